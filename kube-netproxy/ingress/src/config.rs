@@ -71,7 +71,7 @@ pub struct Config {
     /// Timeout for connecting to an endpoint. Default: 5 s.
     pub connect_timeout: Duration,
     /// Timeout for an endpoint to start its response; it restarts if part of the request body was sent meanwhile.
-    /// An upload to an HTTP/1.1 endpoint that continues after the response ends when it stalls for this long.
+    /// An upload that is being buffered, or that continues after the response, ends when it stalls for this long.
     /// Default: 60 s.
     pub response_timeout: Duration,
     /// Grace period for in-flight requests after shutdown. Default: 10 s.

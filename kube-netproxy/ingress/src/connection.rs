@@ -27,6 +27,7 @@ use crate::Config;
 use crate::client_info::ClientConnectionState;
 use crate::forward::RequestForwarder;
 use crate::gateway::SocketProtocol;
+use crate::headers::MAX_HEADERS;
 use crate::relay::TcpRelay;
 use crate::routes::normalize_host;
 use crate::tls_acceptor::TlsAcceptor;
@@ -151,7 +152,11 @@ impl ClientConnection {
 
 fn http_builder(config: &Config) -> Builder<TokioExecutor> {
     let mut http = Builder::new(TokioExecutor::new());
+    // Invalid header lines are refused. hyper can only ignore all of them, including a malformed
+    // `Transfer-Encoding` that a proxy in front may have honoured.
     http.http1()
+        .preserve_header_case(true)
+        .max_headers(MAX_HEADERS)
         .timer(TokioTimer::new())
         .header_read_timeout(config.idle_timeout)
         // One contiguous write is cheaper for the kernel than a vectored write.

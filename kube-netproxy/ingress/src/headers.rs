@@ -1,10 +1,17 @@
 //! Rewrites the headers of proxied requests and responses.
 
-use http::header::{CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, TE, UPGRADE};
+use http::header::{
+    CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
+};
 use http::uri::{PathAndQuery, Scheme};
 use http::{Request, Uri, Version, request};
+use hyper::upgrade::OnUpgrade;
 
 use crate::client_info::ClientConnectionState;
+use crate::request_target::RequestAuthority;
+
+/// Maximum number of header lines in an HTTP/1.1 request or response.
+pub(crate) const MAX_HEADERS: usize = 1000;
 
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The `X-Forwarded-For` that the proxy received, which only a trusted proxy vouches for.
@@ -22,16 +29,15 @@ static FORWARDING_HEADERS: [HeaderName; 7] = [
     HeaderName::from_static("x-scheme"),
 ];
 
-/// Returns the host that the client requested, from the URI authority or the `Host` header; empty if
-/// there is none.
-pub(crate) fn request_host<B>(request: &Request<B>) -> HeaderValue {
-    let authority = request.uri().authority().and_then(|authority| authority.as_str().parse().ok());
-    let named = || request.headers().get(HOST).filter(|host| host.to_str().is_ok()).cloned();
-    authority.or_else(named).unwrap_or(HeaderValue::from_static(""))
+/// Whether a body has another transfer coding than `chunked`, which is all that hyper decodes.
+pub(crate) fn has_unknown_transfer_coding(headers: &HeaderMap) -> bool {
+    let mut lines = headers.get_all(TRANSFER_ENCODING).iter();
+    lines.next().is_some_and(|line| !line.as_bytes().eq_ignore_ascii_case(b"chunked"))
+        || lines.next().is_some()
 }
 
 /// Returns the options listed in the `Connection` header.
-pub(crate) fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(CONNECTION).iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }
@@ -60,11 +66,25 @@ fn is_hop_by_hop(name: &str) -> bool {
 }
 
 /// Whether a backend might take a client's header for one that the proxy has set. CGI turns `Proxy` into
-/// `HTTP_PROXY`, and treats `_` and `-` as the same character.
+/// `HTTP_PROXY`.
 fn is_misleading(name: &str) -> bool {
-    let is_alias = || FORWARDING_HEADERS.iter().any(|header| header.as_str() == name.replace('_', "-"));
+    let others =
+        [ORIGINAL_FORWARDED_FOR.as_str(), REQUEST_ID.as_str(), "content-length", "transfer-encoding"];
+    let mut reserved = FORWARDING_HEADERS.iter().map(HeaderName::as_str).chain(others);
     matches!(name, "forwarded" | "proxy" | "x-original-forwarded-for")
-        || (name.starts_with('x') && name.contains('_') && is_alias())
+        || reserved.any(|reserved| is_spelling_of(name, reserved) && name != reserved)
+}
+
+/// Whether two lower-case header names differ at most in punctuation. CGI and its successors turn `-` into `_`,
+/// and some do so with `.` or all punctuation.
+fn is_spelling_of(name: &str, other: &str) -> bool {
+    let fold = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };
+    name.len() == other.len() && name.bytes().map(fold).eq(other.bytes().map(fold))
+}
+
+/// Removes a header in every spelling that a backend might take for it, such as `X_User` for `x-user`.
+pub(crate) fn remove_spellings(headers: &mut HeaderMap, name: &str) {
+    strip(headers, |other| is_spelling_of(other, name));
 }
 
 /// Removes the hop-by-hop headers, including those listed in `Connection`.
@@ -88,8 +108,9 @@ fn strip(headers: &mut HeaderMap, mut is_unwanted: impl FnMut(&str) -> bool) {
 pub(crate) fn set_forwarding_headers(
     headers: &mut HeaderMap,
     client_info: &ClientConnectionState,
-    host: &HeaderValue,
+    authority: &RequestAuthority,
 ) {
+    let host = authority.header();
     let (origin, mut was_forwarded) = (&client_info.origin, false);
     strip(headers, |name| {
         was_forwarded |= name == "x-forwarded-for";
@@ -117,7 +138,8 @@ pub(crate) fn ensure_request_id(headers: &mut HeaderMap, client_info: &ClientCon
 /// Converts a request head to the endpoint's HTTP version. Returns `None` if its host is invalid.
 pub(crate) fn convert_http_version(head: &mut request::Parts, to_http2: bool) -> Option<()> {
     let from = std::mem::replace(&mut head.version, Version::HTTP_11);
-    head.extensions.clear();
+    // The other extensions stay, since one holds the original case of the header names.
+    head.extensions.remove::<OnUpgrade>();
     let path = |uri: &Uri| uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
     if to_http2 {
         // gRPC requires `TE: trailers`, and HTTP/2 always supports trailers.

@@ -35,8 +35,9 @@
 //!   newer object gets only the requests that they do not match. Other namespaces' wildcards, rules without a host,
 //!   annotations and certificates do not apply to it. The loser gets a `HostConflict` event. The owner's annotation
 //!   `cluster.local/share-hosts-with` lists namespaces, or `*`, whose Ingresses count as its own.
-//! - Requests go directly to the endpoints, round-robin. If an endpoint is unreachable, the next one is tried. A
-//!   request that hits a pooled connection as it closes is retried if it has no body and its method is idempotent.
+//! - Requests go directly to the endpoints, round-robin. If an endpoint is unreachable, the next one is tried. An
+//!   idempotent request with at most 64 KiB of body also goes on if its endpoint fails or times out, to three at most.
+//! - A request with a malformed host or path gets 400.
 //! - A port with `appProtocol: kubernetes.io/h2c` is proxied over HTTP/2, as gRPC requires. WebSockets are proxied;
 //!   `CONNECT` and upgrades to HTTP/2 are not.
 //! - The proxy sets ingress-nginx's `X-Forwarded-*` headers, and believes only those of [`Config::trusted_proxies`].
@@ -99,7 +100,7 @@
 //! | `tuning` | ingress-nginx annotations other than access control |
 //! | `peers` | running several proxy replicas in one cluster |
 //! | `secrets`, `certificates` | TLS Secrets, and certificates by host |
-//! | `forward`, `upstream_request`, `headers` | proxying one request |
+//! | `forward`, `request_target`, `upstream_request`, `headers` | proxying one request |
 //! | `listen`, `gateway_listeners`, `connection`, `client_info` | listeners and client connections |
 //! | `upstream` | connections to endpoints |
 //! | `gateway` | the Gateway API: compiling objects to rules, and executing the rules |
@@ -126,6 +127,7 @@ mod ownership;
 mod peers;
 mod problems;
 mod relay;
+mod request_target;
 mod routes;
 mod secrets;
 #[cfg(test)]

@@ -44,6 +44,8 @@ struct HostRoutes {
     paths: Vec<PathRoute>,
     /// The default backends, oldest Ingress first.
     defaults: Vec<IngressRuleBackend>,
+    /// The rules with `app-root`, oldest Ingress first.
+    app_roots: Vec<IngressRuleBackend>,
     guards: Vec<PathPrefixAccessRules>,
 }
 
@@ -172,12 +174,14 @@ impl Routes {
         let interpretations = path_interpretations(path);
         for namespaces in self.ingress_groups(host) {
             let paths = interpretations.iter().map(String::as_str).chain([path]);
-            for guard in paths.flat_map(|path| self.path_guards(namespaces, host, path)) {
+            let app_root = self.app_root(namespaces, host, path);
+            let path_guards = paths.flat_map(|path| self.path_guards(namespaces, host, path));
+            for guard in path_guards.chain(app_root.and_then(|rule| rule.guard.as_ref())) {
                 if !guards.iter().any(|existing| Arc::ptr_eq(existing, guard)) {
                     guards.push(guard.clone());
                 }
             }
-            if self.target(namespaces, host, path).is_some() {
+            if app_root.is_some() || self.target(namespaces, host, path).is_some() {
                 break;
             }
         }
@@ -223,6 +227,25 @@ impl Routes {
     fn hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = &'r HostRoutes> {
         let wildcard = host.find('.').and_then(|dot| host.get(dot..));
         [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?))
+    }
+
+    /// Returns the rule whose `app-root` redirects a request for `/`. As in ingress-nginx, it applies whatever
+    /// its own path is, and precedes the other rules of its host.
+    pub(crate) fn app_root(
+        &self,
+        namespaces: MergedIngressNamespaces<'_>,
+        host: &str,
+        path: &str,
+    ) -> Option<&IngressRuleBackend> {
+        if path != "/" {
+            return None;
+        }
+
+        let applies = |rule: &IngressRuleBackend| namespaces.contains(&rule.namespace);
+        let most_specific = self.hosts(host).find(|host| {
+            host.app_roots.iter().chain(&host.defaults).any(applies) || host.route(namespaces, path).is_some()
+        })?;
+        most_specific.app_roots.iter().find(|rule| applies(rule))
     }
 
     /// Returns the rule or default backend that matches a request, among the Ingresses of `namespaces`.

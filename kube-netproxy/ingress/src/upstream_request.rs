@@ -1,6 +1,5 @@
 //! Proxies one request to a backend endpoint and returns its response.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,26 +11,26 @@ use http_body::Body;
 use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use tokio::time::timeout;
 
 use crate::Backend;
 use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
 use crate::gateway::{HeaderEdits, MirrorSender, TeeBody};
 use crate::headers::{convert_http_version, requested_upgrade, set_forwarding_headers, strip_hop_by_hop};
-use crate::upstream::{UpstreamBody, UpstreamResponse, tunnel};
+use crate::request_target::RequestAuthority;
+use crate::upstream::{UpstreamBody, UpstreamError, UpstreamResponse, tunnel};
 
 /// The settings for proxying one request to a backend.
 pub(crate) struct UpstreamRequest<'a> {
     pub(crate) client_info: &'a Arc<ClientConnectionState>,
     /// The host that the client requested.
-    pub(crate) host: &'a HeaderValue,
+    pub(crate) authority: &'a RequestAuthority,
     /// The `Host` header to send to the endpoint instead of the client's.
     pub(crate) host_override: Option<&'a str>,
     /// Request header modifications. They are applied last, after the hop-by-hop headers that the client
     /// names are removed.
     pub(crate) edits: &'a [&'a HeaderEdits],
-    /// Timeout for the endpoint to start its response. It restarts if part of the request body was sent in
+    /// Timeout for each endpoint to start its response. It restarts if part of the request body was sent in
     /// the meantime.
     pub(crate) response_timeout: Duration,
     /// Senders that receive a copy of the body, for mirrored requests.
@@ -42,9 +41,6 @@ pub(crate) struct UpstreamRequest<'a> {
     /// then carries the chosen endpoint in its extensions.
     pub(crate) sticky: Option<Option<usize>>,
 }
-
-/// A flag that is set whenever a frame of the request body is forwarded.
-type BodyProgressFlag = Arc<AtomicBool>;
 
 impl UpstreamRequest<'_> {
     /// Sends the request to one of the backend's endpoints.
@@ -66,24 +62,17 @@ impl UpstreamRequest<'_> {
         if head.method == Method::CONNECT || self.rewrite_head(&mut head, protocol, backend).is_none() {
             return text_response(StatusCode::BAD_REQUEST, "the request cannot be proxied");
         }
-        let (body, progress) = tee_body(body, self.mirrors);
-        let (body, exceeded) = limit_body(body, self.body_limit);
-        let mut request = Request::from_parts(head, body);
-        let mut pending = pin!(self.client_info.pool.send_to(backend, self.sticky.flatten(), &mut request));
-        loop {
-            match timeout(self.response_timeout, pending.as_mut()).await {
-                Ok(Some((mut response, endpoint))) => {
-                    self.sticky.inspect(|_| _ = response.extensions_mut().insert(endpoint));
-                    return finish_response(response, upgrade, self.client_info);
-                }
-                Ok(None) if exceeded.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) => {
-                    return payload_too_large();
-                }
-                Ok(None) => return text_response(StatusCode::BAD_GATEWAY, "the service is unreachable"),
-                Err(_)
-                    if progress.as_ref().is_some_and(|progress| progress.swap(false, Ordering::Relaxed)) => {}
-                Err(_) => return gateway_timeout(),
+
+        let (body, exceeded) = upstream_body(body, self.mirrors, self.body_limit);
+        let request = Request::from_parts(head, body);
+        match self.client_info.pool.send(backend, self.sticky.flatten(), request, self.response_timeout).await
+        {
+            Ok((mut response, endpoint)) => {
+                self.sticky.inspect(|_| _ = response.extensions_mut().insert(endpoint));
+                finish_response(response, upgrade, self.client_info)
             }
+            Err(_) if exceeded.is_some_and(|flag| flag.load(Ordering::Relaxed)) => payload_too_large(),
+            Err(error) => error_response(error),
         }
     }
 
@@ -93,11 +82,11 @@ impl UpstreamRequest<'_> {
         upgrade: Option<HeaderValue>,
         backend: &Backend,
     ) -> Option<()> {
-        set_forwarding_headers(&mut head.headers, self.client_info, self.host);
+        set_forwarding_headers(&mut head.headers, self.client_info, self.authority);
         if let Some(host_override) = self.host_override {
             head.headers.insert(HOST, host_override.parse().ok()?);
         }
-        self.edits.iter().for_each(|edits| edits.apply(&mut head.headers));
+        self.edits.iter().for_each(|edits| edits.apply_to_request(&mut head.headers));
         if let Some(protocol) = upgrade {
             head.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
             head.headers.insert(UPGRADE, protocol);
@@ -106,32 +95,46 @@ impl UpstreamRequest<'_> {
     }
 }
 
-pub(crate) fn gateway_timeout() -> ProxyResponse {
-    text_response(StatusCode::GATEWAY_TIMEOUT, "the service timed out")
+pub(crate) fn error_response(error: UpstreamError) -> ProxyResponse {
+    let (status, message) = match error {
+        UpstreamError::Unreachable => (StatusCode::BAD_GATEWAY, "the service is unreachable"),
+        UpstreamError::ResponseTimeout => (StatusCode::GATEWAY_TIMEOUT, "the service timed out"),
+        UpstreamError::InvalidResponse => (StatusCode::BAD_GATEWAY, "the service's response is malformed"),
+        UpstreamError::InvalidBody => (StatusCode::BAD_REQUEST, "the request body is malformed"),
+        UpstreamError::BodyTimeout => (StatusCode::REQUEST_TIMEOUT, "the request body timed out"),
+        UpstreamError::LengthRequired => {
+            (StatusCode::LENGTH_REQUIRED, "a GET or HEAD body of this size needs Content-Length")
+        }
+    };
+    text_response(status, message)
 }
 
 fn payload_too_large() -> ProxyResponse {
     text_response(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large")
 }
 
-/// Wraps a body so that it fails beyond `limit`. Also returns a flag that is set when the limit is exceeded.
-fn limit_body(body: UpstreamBody, limit: Option<u64>) -> (UpstreamBody, Option<Arc<AtomicBool>>) {
-    let Some(limit) = limit.filter(|_| body.0.is_some()) else { return (body, None) };
+/// Wraps a body so that it is copied to `mirrors` and fails beyond `limit`. Also returns a flag that is set when
+/// the limit is exceeded.
+fn upstream_body(
+    body: Incoming,
+    mirrors: Vec<MirrorSender>,
+    limit: Option<u64>,
+) -> (UpstreamBody, Option<Arc<AtomicBool>>) {
+    if body.is_end_stream() {
+        return (UpstreamBody::default(), None);
+    }
+
+    let length = body.size_hint().exact();
+    let body = TeeBody::new(body, mirrors);
+    let Some(limit) = limit else { return (UpstreamBody::streaming(body.boxed_unsync(), length), None) };
+
     let exceeded = Arc::<AtomicBool>::default();
     let exceeded_flag = exceeded.clone();
     let body = Limited::new(body, usize::try_from(limit).unwrap_or(usize::MAX)).map_err(move |error| {
         exceeded_flag.store(error.is::<LengthLimitError>(), Ordering::Relaxed);
         error
     });
-    (UpstreamBody(Some(body.boxed_unsync())), Some(exceeded))
-}
-
-fn tee_body(body: Incoming, mirrors: Vec<MirrorSender>) -> (UpstreamBody, Option<BodyProgressFlag>) {
-    if body.is_end_stream() {
-        return (UpstreamBody::default(), None);
-    }
-    let progress = BodyProgressFlag::default();
-    (UpstreamBody(Some(TeeBody::new(body, mirrors, progress.clone()).boxed_unsync())), Some(progress))
+    (UpstreamBody::streaming(body.boxed_unsync(), length), Some(exceeded))
 }
 
 fn finish_response(
@@ -146,11 +149,7 @@ fn finish_response(
         strip_hop_by_hop(response.headers_mut());
         return response.map(Either::Left);
     }
-    let endpoint = match response.body_mut() {
-        Either::Left(http1) => http1.take_upgraded(),
-        Either::Right(_) => None,
-    };
-    let Some((client, (endpoint, received))) = client.zip(endpoint) else {
+    let Some(client) = client else {
         return text_response(
             StatusCode::BAD_GATEWAY,
             "the service switched protocols without an upgrade request",
@@ -158,6 +157,6 @@ fn finish_response(
     };
     // The tunnel holds the connection's state, so that it keeps counting toward the limit.
     let counted = client_info.clone();
-    tokio::spawn(tunnel(client, endpoint, received).map(move |()| drop(counted)));
+    tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response)).map(move |()| drop(counted)));
     response.map(|_| Either::Right(Full::default()))
 }

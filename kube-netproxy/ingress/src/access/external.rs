@@ -12,12 +12,23 @@ use super::read::{IngressReferenceLookups, invalid_annotation, nginx_annotation}
 use crate::Backend;
 use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
-use crate::headers::{convert_http_version, set_forwarding_headers, strip_hop_by_hop};
+use crate::headers::{convert_http_version, remove_spellings, set_forwarding_headers, strip_hop_by_hop};
 use crate::problems::WarningEvent;
+use crate::request_target::{RequestAuthority, RequestTarget};
 use crate::tuning::{NginxTemplate, TemplateVariables, redirect_response};
 use crate::upstream::{UpstreamBody, UpstreamResponse};
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The headers from which authentication servers learn about the original request. The last two are set by other
+/// proxies, but a server that supports those may prefer them.
+const ORIGINAL_REQUEST_HEADERS: [&str; 6] = [
+    "x-original-url",
+    "x-original-method",
+    "x-original-uri",
+    "x-auth-request-redirect",
+    "x-forwarded-uri",
+    "x-forwarded-method",
+];
 
 /// The external authentication settings from `auth-url` and related annotations.
 #[derive(Debug)]
@@ -68,12 +79,7 @@ impl ExternalAuth {
     /// Removes client-supplied copies of the `auth-response-headers`. Also resets `Connection`, so that
     /// the client cannot have those headers dropped as hop-by-hop.
     pub(crate) fn strip_reserved_headers(&self, headers: &mut HeaderMap) {
-        // CGI-style backends treat `_` and `-` in header names as the same character.
-        let normalize = |name: &HeaderName| name.as_str().replace('_', "-");
-        let is_reserved =
-            |name: &&HeaderName| self.headers.iter().any(|reserved| normalize(reserved) == normalize(name));
-        let forged: Vec<_> = headers.keys().filter(is_reserved).cloned().collect();
-        forged.iter().for_each(|name| _ = headers.remove(name));
+        self.headers.iter().for_each(|name| remove_spellings(headers, name.as_str()));
         let options = headers.get_all("connection").iter().filter_map(|line| line.to_str().ok());
         let is_upgrade = options
             .flat_map(|line| line.split(','))
@@ -87,14 +93,25 @@ impl ExternalAuth {
     pub(crate) async fn authenticate(
         &self,
         visitor: &ClientConnectionState,
-        named: &HeaderValue,
+        requested: &RequestTarget,
         backend: &Backend,
         request: &mut Request<Incoming>,
     ) -> Result<HeaderMap, Box<ProxyResponse>> {
+        // The server might judge another path than the backend serves: `/public/../admin` by its prefix, and
+        // `http:///admin/public` as `/public` on the host `admin`.
+        if requested.path.has_dot_segment() || requested.authority.host().is_empty() {
+            let message = "authentication needs a host, and a path without dot segments";
+            return Err(text_response(StatusCode::BAD_REQUEST, message).into());
+        }
+
         self.strip_reserved_headers(request.headers_mut());
-        let variables = TemplateVariables::new(&visitor.origin, named, request, backend);
-        let auth_response =
-            tokio::time::timeout(AUTH_TIMEOUT, self.send_subrequest(visitor, named, &variables)).await;
+        let variables =
+            TemplateVariables::new(&visitor.origin, requested.authority.header(), request, backend);
+        let auth_response = tokio::time::timeout(
+            AUTH_TIMEOUT,
+            self.send_subrequest(visitor, &requested.authority, &variables),
+        )
+        .await;
         let failed = || text_response(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed");
         let (auth_response, _) = auth_response.ok().flatten().ok_or_else(failed)?.into_parts();
         let select_headers = |names: &[HeaderName]| -> HeaderMap {
@@ -122,14 +139,15 @@ impl ExternalAuth {
     async fn send_subrequest(
         &self,
         visitor: &ClientConnectionState,
-        host_header: &HeaderValue,
+        authority: &RequestAuthority,
         variables: &TemplateVariables<'_>,
     ) -> Option<UpstreamResponse> {
         let url: Uri = self.url.expand(variables).parse().ok()?;
         let (mut head, ()) = Request::new(()).into_parts();
         (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), variables.headers.clone());
-        set_forwarding_headers(&mut head.headers, visitor, host_header);
+        set_forwarding_headers(&mut head.headers, visitor, authority);
         [CONTENT_LENGTH, EXPECT].iter().for_each(|name| _ = head.headers.remove(name));
+        ORIGINAL_REQUEST_HEADERS.iter().for_each(|name| remove_spellings(&mut head.headers, name));
         head.headers.insert(HOST, url.authority()?.as_str().parse().ok()?);
         head.headers.insert("x-original-url", variables.url().parse().ok()?);
         head.headers.insert("x-original-method", variables.method.as_str().parse().ok()?);
@@ -137,8 +155,8 @@ impl ExternalAuth {
         head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse().ok()?);
         let backend = self.server.backend(&url).await?;
         convert_http_version(&mut head, backend.http2)?;
-        let mut auth_response =
-            visitor.pool.send(&backend, Request::from_parts(head, UpstreamBody::default())).await?;
+        let request = Request::from_parts(head, UpstreamBody::default());
+        let (mut auth_response, _) = visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await.ok()?;
         strip_hop_by_hop(auth_response.headers_mut());
         Some(auth_response)
     }

@@ -2,9 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use http::uri::Authority;
 use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
+
+use crate::request_target::RequestAuthority;
 
 #[derive(Debug, Clone)]
 pub(crate) struct ClientOrigin {
@@ -44,10 +45,9 @@ impl ClientOrigin {
         };
         let default_port = is_https.map_or(self.port, |is_https| if is_https { 443 } else { 80 });
         let port = first("x-forwarded-port").and_then(|port| port.parse().ok()).unwrap_or(default_port);
-        let host =
-            first("x-forwarded-host").filter(|host| host.parse::<Authority>().is_ok() && !host.contains('@'));
+        let host = first("x-forwarded-host").and_then(RequestAuthority::parse);
         let peer = self.forwarded_peer(headers, trusted_proxies);
-        let forwarded_host = host.and_then(|host| host.parse().ok());
+        let forwarded_host = host.map(|host| host.header().clone());
         Self { forwarded_host, ..Self::new(peer, is_https.unwrap_or(self.is_https), port) }
     }
 

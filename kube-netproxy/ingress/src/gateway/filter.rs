@@ -1,9 +1,10 @@
 //! Route filters: header modifiers, path rewrites and redirects.
 
-use http::header::{HeaderMap, HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use http::{StatusCode, Uri};
 
 use super::objects::{HeaderModifier, NameValueMatch, PathModifier, RequestRedirect};
+use crate::headers::remove_spellings;
 
 /// An error message that explains why a rule is unsupported or invalid.
 pub(super) type RuleError = String;
@@ -34,11 +35,25 @@ impl HeaderEdits {
         })
     }
 
+    pub(crate) fn setting(name: HeaderName, value: HeaderValue) -> Self {
+        Self { set: vec![(name, value)], ..Self::default() }
+    }
+
+    /// Applies the edits, after removing the client's other spellings of the headers to set or remove.
+    pub(crate) fn apply_to_request(&self, headers: &mut HeaderMap) {
+        for name in self.set.iter().map(|(name, _)| name).chain(&self.remove) {
+            remove_spellings(headers, name.as_str());
+        }
+        self.apply(headers);
+    }
+
+    /// Applies the edits, but writes no framing header: the peer would take part of the body for the next message.
     pub(crate) fn apply(&self, headers: &mut HeaderMap) {
-        for (name, value) in &self.set {
+        let is_editable = |(name, _): &&(HeaderName, _)| name != CONTENT_LENGTH && name != TRANSFER_ENCODING;
+        for (name, value) in self.set.iter().filter(is_editable) {
             headers.insert(name.clone(), value.clone());
         }
-        for (name, value) in &self.add {
+        for (name, value) in self.add.iter().filter(is_editable) {
             headers.append(name.clone(), value.clone());
         }
         for name in &self.remove {

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use http::{Request, Response, StatusCode, Uri};
 use http_body::Body;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use super::action::{MirrorBackend, RuleTimeouts, WeightedBackend};
-use super::filter::{RequestOrigin, with_path};
+use super::filter::{PathRewrite, RequestOrigin, with_path};
 use super::rule::RouteRule;
 use super::tee::{MirrorSender, mirror_body};
 use crate::Backend;
 use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, RequestForwarder, text_response};
 use crate::headers::{convert_http_version, set_forwarding_headers};
-use crate::routes::normalize_host;
-use crate::upstream::UpstreamBody;
-use crate::upstream_request::{UpstreamRequest, gateway_timeout};
+use crate::request_target::RequestTarget;
+use crate::upstream::UpstreamError;
+use crate::upstream_request::{UpstreamRequest, error_response};
 
 impl RequestForwarder {
     /// Handles a request with a Gateway rule. Returns the response, and the backend that it was forwarded to,
@@ -27,7 +27,7 @@ impl RequestForwarder {
     pub(crate) async fn handle_gateway_rule(
         &self,
         client_info: &Arc<ClientConnectionState>,
-        host: &HeaderValue,
+        requested: &RequestTarget,
         rule: &RouteRule,
         request: Request<Incoming>,
     ) -> (ProxyResponse, Option<Arc<Backend>>) {
@@ -40,7 +40,7 @@ impl RequestForwarder {
         let cors = rule.action.cors.as_ref().map(|filter| Box::new(filter.evaluate(&request)));
         let (mut response, backend) = match cors.as_ref().is_some_and(|cors| cors.is_preflight) {
             true => (no_content(), None),
-            false => self.redirect_or_forward(client_info, host, rule, request).await,
+            false => self.redirect_or_forward(client_info, requested, rule, request).await,
         };
         if let Some(cors) = cors {
             cors.apply(response.headers_mut());
@@ -51,12 +51,12 @@ impl RequestForwarder {
     async fn redirect_or_forward(
         &self,
         client_info: &Arc<ClientConnectionState>,
-        host: &HeaderValue,
+        requested: &RequestTarget,
         rule: &RouteRule,
         mut request: Request<Incoming>,
     ) -> (ProxyResponse, Option<Arc<Backend>>) {
         let action = &rule.action;
-        if let Some(response) = redirect_response(client_info, host, rule, request.uri()) {
+        if let Some(response) = redirect_response(client_info, requested, rule, request.uri()) {
             return (response, None);
         }
         let Some(WeightedBackend { backend: Some(backend), edits, .. }) = action.pick_backend() else {
@@ -67,19 +67,25 @@ impl RequestForwarder {
             };
             return (text_response(status, "the route has no valid backend"), None);
         };
-        let edited = action.path.as_ref().map(|edit| edit.apply(request.uri().path(), rule.prefix()));
-        if let Some(uri) = edited.and_then(|path| with_path(request.uri(), &path)) {
+        if let Some(rewrite) = &action.path {
+            // A dot segment could lead out of the new prefix.
+            let may_escape = matches!(rewrite, PathRewrite::Prefix(_)) && requested.path.has_dot_segment();
+            let path = rewrite.apply(requested.path.as_str(), rule.prefix());
+            let Some(uri) = with_path(request.uri(), &path).filter(|_| !may_escape) else {
+                return (text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten"), None);
+            };
             *request.uri_mut() = uri;
         }
         let mirrors = action.mirrors.iter().filter(|mirror| mirror.should_mirror());
-        let mirrors =
-            mirrors.filter_map(|mirror| self.send_mirror(client_info, host, mirror, &request)).collect();
+        let mirrors = mirrors
+            .filter_map(|mirror| self.send_mirror(client_info, requested, rule, mirror, &request))
+            .collect();
         let (host_override, changes) = (action.host.as_deref(), [&action.edits.request, &edits.request]);
         let upstream = UpstreamRequest {
             host_override,
             edits: &changes,
             mirrors,
-            ..self.upstream_request(client_info, host)
+            ..self.upstream_request(client_info, &requested.authority)
         };
         let mut response = send_with_timeouts(action.timeouts, upstream, backend, request).await;
         edits.response.apply(response.headers_mut());
@@ -91,21 +97,26 @@ impl RequestForwarder {
     fn send_mirror(
         &self,
         client_info: &ClientConnectionState,
-        host: &HeaderValue,
+        requested: &RequestTarget,
+        rule: &RouteRule,
         mirror: &MirrorBackend,
         request: &Request<Incoming>,
     ) -> Option<MirrorSender> {
         // Skip mirroring above the in-flight limit, where it would only add load.
         let permit = self.mirrors.clone().try_acquire_owned().ok()?;
-        let (body_sender, body) = (!request.body().is_end_stream()).then(mirror_body).unzip();
-        let (mut head, body) = Request::new(UpstreamBody(body)).into_parts();
+        let length = request.body().size_hint().exact();
+        let (body_sender, body) = (!request.body().is_end_stream()).then(|| mirror_body(length)).unzip();
+        let (mut head, body) = Request::new(body.unwrap_or_default()).into_parts();
         (head.method, head.uri) = (request.method().clone(), request.uri().clone());
         (head.version, head.headers) = (request.version(), request.headers().clone());
-        set_forwarding_headers(&mut head.headers, client_info, host);
+        head.extensions = request.extensions().clone();
+        set_forwarding_headers(&mut head.headers, client_info, &requested.authority);
+        rule.action.edits.request.apply_to_request(&mut head.headers);
         convert_http_version(&mut head, mirror.backend.http2)?;
         let (pool, backend) = (client_info.pool.clone(), mirror.backend.clone());
-        tokio::spawn(timeout(self.config.response_timeout, async move {
-            pool.send(&backend, Request::from_parts(head, body)).await;
+        let limit = self.config.response_timeout;
+        tokio::spawn(timeout(limit, async move {
+            _ = pool.send(&backend, None, Request::from_parts(head, body), limit).await;
             drop(permit);
         }));
         body_sender
@@ -120,14 +131,13 @@ fn no_content() -> ProxyResponse {
 
 fn redirect_response(
     client_info: &ClientConnectionState,
-    host: &HeaderValue,
+    requested: &RequestTarget,
     rule: &RouteRule,
     uri: &Uri,
 ) -> Option<ProxyResponse> {
     let redirect = rule.action.redirect.as_ref()?;
-    let host = normalize_host(host.to_str().unwrap_or_default());
-    let origin =
-        RequestOrigin { scheme: client_info.origin.scheme(), host: &host, port: client_info.origin.port };
+    let host = requested.authority.host();
+    let origin = RequestOrigin { scheme: client_info.origin.scheme(), host, port: client_info.origin.port };
     let mut response = text_response(redirect.status, "redirecting");
     if let Ok(location) = redirect.location(origin, uri, rule.prefix()).parse() {
         response.headers_mut().insert(http::header::LOCATION, location);
@@ -147,9 +157,9 @@ async fn send_with_timeouts(
         upstream.response_timeout = Duration::MAX;
     }
     match [timeouts.request, timeouts.attempt].into_iter().flatten().filter(|limit| !limit.is_zero()).min() {
-        Some(limit) => {
-            timeout(limit, upstream.send(backend, request)).await.unwrap_or_else(|_| gateway_timeout())
-        }
+        Some(limit) => timeout(limit, upstream.send(backend, request))
+            .await
+            .unwrap_or_else(|_| error_response(UpstreamError::ResponseTimeout)),
         None => upstream.send(backend, request).await,
     }
 }

@@ -1,8 +1,6 @@
 //! Streams a request body to an endpoint while copying it to mirrored requests.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -13,7 +11,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use tokio::sync::mpsc;
 
-use crate::upstream::BoxError;
+use crate::upstream::{BoxError, UpstreamBody};
 
 /// Number of body chunks that a mirrored request may lag behind before it is abandoned.
 const MAX_MIRROR_LAG: usize = 16;
@@ -26,12 +24,10 @@ pub(crate) type MirrorSender = mpsc::Sender<Option<Bytes>>;
 pub(crate) struct TeeBody {
     body: Incoming,
     mirrors: Vec<MirrorSender>,
-    /// A flag that is set whenever a frame of the request body is read, so that the response timeout restarts.
-    progress: Arc<AtomicBool>,
 }
 
 /// Creates the body of a mirrored request, and the sender that fills it.
-pub(super) fn mirror_body() -> (MirrorSender, UnsyncBoxBody<Bytes, BoxError>) {
+pub(super) fn mirror_body(length: Option<u64>) -> (MirrorSender, UpstreamBody) {
     let (sender, mut chunks) = mpsc::channel(MAX_MIRROR_LAG);
     let stream = poll_fn(move |context| {
         chunks.poll_recv(context).map(|chunk| match chunk {
@@ -40,12 +36,12 @@ pub(super) fn mirror_body() -> (MirrorSender, UnsyncBoxBody<Bytes, BoxError>) {
             None => Some(Err(BoxError::from("mirrored request fell behind"))),
         })
     });
-    (sender, UnsyncBoxBody::new(StreamBody::new(stream)))
+    (sender, UpstreamBody::streaming(UnsyncBoxBody::new(StreamBody::new(stream)), length))
 }
 
 impl TeeBody {
-    pub(crate) fn new(body: Incoming, mirrors: Vec<MirrorSender>, progress: Arc<AtomicBool>) -> Self {
-        Self { body, mirrors, progress }
+    pub(crate) fn new(body: Incoming, mirrors: Vec<MirrorSender>) -> Self {
+        Self { body, mirrors }
     }
 
     fn send_to_mirrors(&mut self, chunk: Option<&Bytes>) {
@@ -62,7 +58,6 @@ impl Body for TeeBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        self.progress.store(true, Ordering::Relaxed);
         match &frame {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {

@@ -361,3 +361,17 @@ fn access_rules_of_implementation_specific_path_match_string_prefix() {
         assert_eq!(others, ["bank/web!", "bank/web", "bank/web"]);
     }
 }
+
+#[test]
+fn app_root_stays_within_host_ownership() {
+    let with_app_root = |ingress| annotated(ingress, &format!("{NGINX_PREFIX}app-root"), "/app");
+    for address in ["a.test/app", "*.test/app", "/app"] {
+        let fixture =
+            HostOwnershipFixture::new([ingress("shop", "a.test/"), with_app_root(ingress("other", address))]);
+        assert_eq!(fixture.route("a.test/"), "shop/web");
+    }
+
+    let owner = with_app_root(ingress("shop", "a.test/app"));
+    let fixture = HostOwnershipFixture::new([owner, with_invalid_allowlist(ingress("other", "a.test/"))]);
+    assert_eq!(fixture.route("a.test/"), "shop/web");
+}

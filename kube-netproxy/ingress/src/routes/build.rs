@@ -142,6 +142,9 @@ impl IngressRouteBuilder<'_> {
             );
             self.problems.push(WarningEvent::new("RuleConflict", message));
         }
+        if target.tuning.as_ref().is_some_and(|tuning| tuning.has_app_root()) {
+            host.app_roots.push(target.clone());
+        }
         host.paths.push(PathRoute { path: path.to_owned(), exact, target });
     }
 

@@ -54,6 +54,10 @@ impl NginxOptions {
         self.use_regex || self.rewrites()
     }
 
+    pub(crate) fn has_app_root(&self) -> bool {
+        self.app_root.is_some()
+    }
+
     pub(crate) fn rewrites(&self) -> bool {
         self.rewrite.is_some()
     }

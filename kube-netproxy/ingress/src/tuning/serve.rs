@@ -1,7 +1,7 @@
 //! Applies the ingress-nginx options to a request and its response.
 
 use http::header::{LOCATION, ORIGIN, SET_COOKIE};
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 
@@ -10,7 +10,7 @@ use super::read::check_host;
 use super::{NginxOptions, NginxTemplate, TemplateVariables};
 use crate::Backend;
 use crate::forward::{ProxyResponse, text_response};
-use crate::gateway::form_decoded;
+use crate::gateway::{HeaderEdits, form_decoded};
 use crate::routes::IngressRuleBackend;
 use crate::upstream_request::UpstreamRequest;
 
@@ -47,7 +47,8 @@ impl NginxOptions {
             return response;
         }
         let (origin, captures) = (&upstream.client_info.origin, path_captures(target, request.uri().path()));
-        let variables = TemplateVariables::new(origin, upstream.host, &request, &target.backend);
+        let variables =
+            TemplateVariables::new(origin, upstream.authority.header(), &request, &target.backend);
         let variables = TemplateVariables { captures: &captures, ..variables };
         let expand =
             |template: &Option<NginxTemplate>| template.as_ref().map(|template| template.expand(&variables));
@@ -61,10 +62,10 @@ impl NginxOptions {
         if host.as_deref().is_some_and(|host| check_host(host).is_err()) {
             return text_response(StatusCode::BAD_REQUEST, "the host cannot be rewritten");
         }
-        if let Some(prefix) = prefix.and_then(|prefix| prefix.parse().ok()) {
-            request.headers_mut().insert("x-forwarded-prefix", prefix);
-        }
+        let set_prefix = |prefix| HeaderEdits::setting(HeaderName::from_static("x-forwarded-prefix"), prefix);
+        let edits = prefix.and_then(|prefix| prefix.parse().ok()).map(set_prefix).unwrap_or_default();
         let upstream = UpstreamRequest {
+            edits: &[&edits],
             host_override: host.as_deref(),
             response_timeout: self.response_timeout.unwrap_or(upstream.response_timeout),
             body_limit: self.body_bytes,

@@ -1,34 +1,119 @@
-//! The body of a request to an endpoint.
+//! The bodies of requests to endpoints, and of their responses.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::Incoming;
+use tokio::sync::{oneshot, watch};
 
 use super::BoxError;
+use super::upload::UploadProgress;
 
-/// An optional boxed request body. Most requests have none and avoid the allocation.
-#[derive(Default)]
-pub(crate) struct UpstreamBody(pub(crate) Option<UnsyncBoxBody<Bytes, BoxError>>);
+/// The body of a request to an endpoint.
+pub(crate) enum UpstreamBody {
+    /// A complete body, possibly empty, which can be sent more than once.
+    Buffered(Bytes),
+    Streaming {
+        body: UnsyncBoxBody<Bytes, BoxError>,
+        length: Option<u64>,
+        progress: watch::Sender<()>,
+    },
+}
+
+/// The body of an endpoint's response.
+pub(crate) struct ResponseBody {
+    pub(super) body: Incoming,
+    /// Dropping this tells the connection's task that the response is over.
+    pub(super) _in_use: Option<oneshot::Sender<()>>,
+}
+
+impl Default for UpstreamBody {
+    fn default() -> Self {
+        Self::Buffered(Bytes::new())
+    }
+}
+
+impl UpstreamBody {
+    pub(crate) fn streaming(body: UnsyncBoxBody<Bytes, BoxError>, length: Option<u64>) -> Self {
+        Self::Streaming { body, length, progress: watch::Sender::default() }
+    }
+
+    /// Returns the length of an unread body, if it is known.
+    pub(super) fn length(&self) -> Option<u64> {
+        match self {
+            Self::Buffered(bytes) => Some(bytes.len() as u64),
+            Self::Streaming { length, .. } => *length,
+        }
+    }
+
+    pub(super) fn try_clone(&self) -> Option<Self> {
+        match self {
+            Self::Buffered(bytes) => Some(Self::Buffered(bytes.clone())),
+            Self::Streaming { .. } => None,
+        }
+    }
+
+    pub(super) fn progress(&self) -> UploadProgress {
+        match self {
+            Self::Buffered(_) => UploadProgress(None),
+            Self::Streaming { progress, .. } => UploadProgress(Some(progress.subscribe())),
+        }
+    }
+}
 
 impl Body for UpstreamBody {
     type Data = Bytes;
     type Error = BoxError;
 
     fn poll_frame(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        self.0.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(context))
+        match self.get_mut() {
+            Self::Buffered(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Self::Buffered(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            Self::Streaming { body, progress, .. } => {
+                let frame = ready!(Pin::new(body).poll_frame(context));
+                progress.send_replace(());
+                Poll::Ready(frame)
+            }
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.as_ref().is_none_or(Body::is_end_stream)
+        match self {
+            Self::Buffered(bytes) => bytes.is_empty(),
+            Self::Streaming { body, .. } => body.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        match self {
+            Self::Buffered(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Self::Streaming { body, .. } => body.size_hint(),
+        }
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }

@@ -5,19 +5,25 @@
 //! thread's pool (`pool`), and keeps its body until an endpoint has accepted it (`send`).
 
 mod body;
+mod error;
+mod framing;
 mod http1;
+mod http2;
+mod lenient_stream;
 mod pool;
 mod send;
 mod stream;
 mod tls;
 mod tunnel;
+mod upload;
 mod validation;
 
-use http::Response;
-use http_body_util::Either;
+use http::{Request, Response};
 use hyper::body::Incoming;
+use hyper::client::conn::TrySendError;
 
-pub(crate) use body::UpstreamBody;
+pub(crate) use body::{ResponseBody, UpstreamBody};
+pub(crate) use error::UpstreamError;
 pub(crate) use pool::ConnectionPool;
 pub(crate) use stream::BoxStream;
 pub(crate) use tunnel::tunnel;
@@ -25,7 +31,7 @@ pub(crate) use validation::{CaBundle, ServerValidation, TrustedCas};
 
 /// A type-erased error from a connection or a body.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
-/// The body of a response from an HTTP/1.1 or an HTTP/2 endpoint.
-pub(crate) type ResponseBody = Either<http1::Http1Body, Incoming>;
+/// A response, or an error that returns the request if none of it was written.
+type UpstreamSendResult = Result<Response<Incoming>, Box<TrySendError<Request<UpstreamBody>>>>;
 /// An endpoint's response.
 pub(crate) type UpstreamResponse = Response<ResponseBody>;

@@ -5,19 +5,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use http::Request;
-use http_body_util::Either;
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::body::Incoming;
 use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::http1::{Http1Body, Http1Connection, Http1Error};
-use super::{BoxError, ServerValidation, UpstreamBody, UpstreamResponse, tls};
-use crate::Config;
+use super::http1::Http1Connection;
+use super::http2::Http2Connection;
+use super::upload::UploadProgress;
+use super::{BoxError, ResponseBody, ServerValidation, UpstreamBody, UpstreamSendResult, tls};
+use crate::{Backend, Config};
 
 /// Maximum number of idle connections per endpoint.
 const MAX_IDLE_PER_ENDPOINT: usize = 256;
@@ -36,31 +38,54 @@ pub(super) struct ConnectionPoolKey {
 
 /// An HTTP/1.1 or HTTP/2 connection to an endpoint.
 pub(super) enum PooledConnection {
-    Http1(Box<Http1Connection>),
-    /// An HTTP/2 connection, which concurrent requests share.
-    Http2(http2::SendRequest<UpstreamBody>),
-}
-
-/// A request that got no response.
-pub(super) struct SendError {
-    pub(super) cause: BoxError,
-    /// Whether the request is intact, and safe to send on another connection.
-    pub(super) can_retry: bool,
+    Http1(Http1Connection),
+    Http2(Http2Connection),
 }
 
 /// A pool of reusable upstream connections, each with the number of periodic idle checks since its last use.
 pub(crate) struct ConnectionPool {
     idle: Mutex<BTreeMap<ConnectionPoolKey, Vec<(PooledConnection, u8)>>>,
     pub(super) connect_timeout: Duration,
-    /// How long an upload that outlasts its response may make no progress.
+    /// How long an upload that is being buffered, or that outlasts its response, may make no progress.
     pub(super) upload_timeout: Duration,
 }
 
+impl ConnectionPoolKey {
+    pub(super) fn new(backend: &Backend, endpoint: SocketAddr) -> Self {
+        Self {
+            endpoint,
+            is_http2: backend.http2,
+            server_name: backend.tls.clone(),
+            validation: backend.validation.clone(),
+        }
+    }
+}
+
 impl PooledConnection {
+    /// Sends a request and waits for the response head.
+    pub(super) async fn send(&mut self, request: Request<UpstreamBody>) -> UpstreamSendResult {
+        match self {
+            Self::Http1(http1) => http1.send(request).await,
+            Self::Http2(http2) => http2.send(request).await,
+        }
+    }
+
+    /// Waits for the end of the request and response bodies. Returns whether the connection is then reusable.
+    async fn finish(&mut self, upload: UploadProgress, response_ended: impl Future) -> bool {
+        match self {
+            Self::Http1(http1) => http1.finish().await,
+            Self::Http2(http2) => {
+                response_ended.await;
+                upload.ended().await;
+                http2.is_open()
+            }
+        }
+    }
+
     fn is_open(&mut self) -> bool {
         match self {
             Self::Http1(http1) => http1.is_open(),
-            Self::Http2(sender) => !sender.is_closed(),
+            Self::Http2(http2) => http2.is_open(),
         }
     }
 }
@@ -85,7 +110,7 @@ impl ConnectionPool {
             .find_map(|(mut connection, _)| connection.is_open().then_some(connection))
     }
 
-    pub(super) fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
+    fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
         let mut idle = self.idle.lock();
         let idle = idle.entry(key).or_default();
         if idle.len() < MAX_IDLE_PER_ENDPOINT {
@@ -112,51 +137,41 @@ impl ConnectionPool {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         is_http2: bool,
     ) -> Result<PooledConnection, BoxError> {
-        if !is_http2 {
-            return Ok(PooledConnection::Http1(Box::new(Http1Connection::new(Box::new(stream)))));
-        }
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        Ok(PooledConnection::Http2(sender))
+        Ok(match is_http2 {
+            true => PooledConnection::Http2(Http2Connection::handshake(stream).await?),
+            false => PooledConnection::Http1(Http1Connection::handshake(stream).await?),
+        })
     }
 
-    /// Sends a request and waits for the response head. The connection returns to the pool as soon as it can
-    /// take another request.
-    pub(super) async fn send_on(
+    /// Returns a connection to the pool once the upload and the response `body` have ended.
+    pub(super) fn release_after(
         self: &Arc<Self>,
         key: ConnectionPoolKey,
-        connection: PooledConnection,
-        request: &mut Request<UpstreamBody>,
-    ) -> Result<UpstreamResponse, SendError> {
-        let is_replayable = is_replayable(request);
-        match connection {
-            PooledConnection::Http1(mut connection) => match connection.send(request).await {
-                Ok(head) => Ok(head.map(|()| Either::Left(Http1Body::new(connection, self.clone(), key)))),
-                Err(error) => {
-                    let can_retry = is_replayable && matches!(error, Http1Error::Io(_));
-                    Err(SendError { cause: error.into(), can_retry })
-                }
-            },
-            // Boxed so that this large future does not inflate the future of HTTP/1.1 requests.
-            PooledConnection::Http2(sender) => Box::pin(self.send_http2(key, sender, request)).await,
+        mut connection: PooledConnection,
+        upload: UploadProgress,
+        body: Incoming,
+    ) -> ResponseBody {
+        // A small response is complete with its head, and needs no task.
+        if matches!(&connection, PooledConnection::Http1(http1) if http1.is_idle()) {
+            self.put(key, connection);
+            return ResponseBody { body, _in_use: None };
         }
-    }
 
-    async fn send_http2(
-        &self,
-        key: ConnectionPoolKey,
-        mut sender: http2::SendRequest<UpstreamBody>,
-        request: &mut Request<UpstreamBody>,
-    ) -> Result<UpstreamResponse, SendError> {
-        let copy = is_replayable(request).then(|| clone_head(request));
-        let response = sender.try_send_request(std::mem::take(request));
-        self.put(key, PooledConnection::Http2(sender));
-        response.await.map(|response| response.map(Either::Right)).map_err(|mut error| {
-            let retry = error.take_message().or(copy);
-            let can_retry = retry.is_some();
-            *request = retry.unwrap_or_default();
-            SendError { cause: error.into_error().into(), can_retry }
-        })
+        let pool = self.clone();
+        let (in_use, response_ended) = oneshot::channel();
+        let response_ended = response_ended.shared();
+        tokio::spawn(async move {
+            // There is no timeout while the response lasts, since either direction of a duplex stream may be idle.
+            let stalled = response_ended.clone().then(|_| upload.clone().idle_for(pool.upload_timeout));
+            let is_reusable = tokio::select! {
+                is_reusable = connection.finish(upload.clone(), response_ended) => is_reusable,
+                () = stalled => false,
+            };
+            if is_reusable {
+                pool.put(key, connection);
+            }
+        });
+        ResponseBody { body, _in_use: Some(in_use) }
     }
 
     /// Drops connections that the endpoint has closed or that have been idle for too long.
@@ -169,19 +184,6 @@ impl ConnectionPool {
             !idle.is_empty()
         });
     }
-}
-
-/// Whether a request is safe to retry even if the endpoint has received it: idempotent and without a body.
-fn is_replayable(request: &Request<UpstreamBody>) -> bool {
-    request.method().is_idempotent() && request.body().0.is_none()
-}
-
-fn clone_head(request: &Request<UpstreamBody>) -> Request<UpstreamBody> {
-    let mut copy = Request::new(UpstreamBody::default());
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.headers_mut() = request.headers().clone();
-    copy
 }
 
 pub(super) async fn dial(endpoint: SocketAddr, limit: Duration) -> Result<TcpStream, BoxError> {

@@ -4,25 +4,21 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{Either, select};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, split};
 use tokio::time::timeout;
-
-use super::BoxStream;
 
 /// How long one direction may go on after the other has ended. An endpoint that ignores the end of its input would
 /// otherwise hold the connection of a client that is gone.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// `received` has already been read from the endpoint. Either side may close or reset the tunnel, so errors are not worth reporting.
-pub(crate) async fn tunnel(client: OnUpgrade, endpoint: BoxStream, received: Bytes) {
-    let Ok(client) = client.await else { return };
+/// Either side may close or reset the tunnel, so errors are not worth reporting.
+pub(crate) async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade) {
+    let Ok((client, endpoint)) = tokio::try_join!(client, endpoint) else { return };
     let ((from_client, to_client), (from_endpoint, to_endpoint)) =
-        (split(TokioIo::new(client)), split(endpoint));
-    let from_endpoint = AsyncReadExt::chain(io::Cursor::new(received), from_endpoint);
+        (split(TokioIo::new(client)), split(TokioIo::new(endpoint)));
     let (upload, download) = (pin!(relay(from_client, to_endpoint)), pin!(relay(from_endpoint, to_client)));
     match select(upload, download).await {
         Either::Left((Ok(()), rest)) => _ = timeout(HALF_CLOSED_TIMEOUT, rest).await,

@@ -1,5 +1,6 @@
 //! Tests of the ingress-nginx annotations.
 
+mod ambiguity;
 mod variables;
 
 use hyper_util::server::conn::auto::Builder as Server;
@@ -26,7 +27,7 @@ async fn echo(request: Request<Incoming>, port: u16) -> Result<Response<Full<Byt
     Ok(response.body(Full::from(text)).unwrap())
 }
 
-async fn start_echo_server(is_tls: bool) -> SocketAddr {
+fn tls_acceptor() -> tokio_rustls::TlsAcceptor {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec!["pod".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der()).into();
     let tls = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into());
@@ -35,7 +36,11 @@ async fn start_echo_server(is_tls: bool) -> SocketAddr {
         .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![cert.der().clone()], key);
-    let tls = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
+    Arc::new(tls.unwrap()).into()
+}
+
+async fn start_echo_server(is_tls: bool) -> SocketAddr {
+    let tls = tls_acceptor();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -224,4 +229,37 @@ async fn cookie_affinity_routes_to_same_endpoint() {
     }
     let others = futures::future::join_all((0..8).map(|_| exchange(proxy, "GET /"))).await;
     assert!(others.iter().any(|other| port(other) != port(&first)), "without it requests are balanced");
+}
+
+#[tokio::test]
+async fn app_root_needs_no_rule_for_root() {
+    let app_root = ("app-root", "/app");
+    let cases: [(_, &[_]); 4] = [
+        ("GET /?a", &[" 302 ", "location: /app"]),
+        ("GET /app", &[" 200 "]),
+        ("GET /other", &[" 404 "]),
+        ("GET http://b.test/", &[" 404 "]),
+    ];
+    assert_responses("/app", &[app_root], &cases).await;
+    assert_responses("/app", &[app_root, ("allowlist-source-range", "192.0.2.1")], &[("GET /", &[" 403 "])])
+        .await;
+}
+
+#[tokio::test]
+async fn https_backend_may_end_response_without_close_notify() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = start_proxy("/", &[("backend-protocol", "HTTPS")], &[listener.local_addr().unwrap()]).await;
+    for (rest, is_complete) in
+        [("\r\npage", true), ("transfer-encoding: chunked\r\n\r\n4\r\npage\r\n", false)]
+    {
+        let respond = async {
+            let mut stream = tls_acceptor().accept(listener.accept().await.unwrap().0).await.unwrap();
+            assert_ne!(stream.read(&mut [0; 4096]).await.unwrap(), 0);
+            stream.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).await.unwrap();
+            stream.flush().await.unwrap();
+        };
+        let (response, ()) =
+            endpoints::with_timeout(futures::future::join(exchange(proxy, "GET /"), respond)).await;
+        assert_eq!(response.ends_with("page\r\n0\r\n\r\n"), is_complete, "{response}");
+    }
 }

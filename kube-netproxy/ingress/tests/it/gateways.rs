@@ -1,5 +1,6 @@
 //! End-to-end tests of Gateway routes, with real clients and servers.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -20,7 +21,14 @@ pub(crate) fn object(kind: &str, name: &str, spec: Value) -> Value {
 /// Starts a proxy with a Service `web` backed by a test server, and a Gateway whose HTTPRoute has the given
 /// rules for all hosts.
 async fn start(rules: Value, secrets: Vec<Value>) -> ProxyFixture {
-    let server = start_backend().await;
+    start_with_backend(start_backend().await, rules, secrets).await
+}
+
+pub(crate) async fn start_with_backend(
+    server: SocketAddr,
+    rules: Value,
+    secrets: Vec<Value>,
+) -> ProxyFixture {
     let (http, https) =
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let addresses = (http.local_addr().unwrap(), https.local_addr().unwrap());
@@ -57,7 +65,7 @@ async fn start(rules: Value, secrets: Vec<Value>) -> ProxyFixture {
     ProxyFixture { cluster, http: addresses.0, https: addresses.1, metrics, _shutdown: shutdown.drop_guard() }
 }
 
-fn to_web() -> Value {
+pub(crate) fn to_web() -> Value {
     json!([{"name": "web", "port": 80}])
 }
 

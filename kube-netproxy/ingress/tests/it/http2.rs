@@ -1,6 +1,8 @@
 //! Tests of HTTP/2 on the client side and the backend side.
 
 use http::HeaderMap;
+use http_body::Frame;
+use http_body_util::StreamBody;
 
 use super::*;
 use crate::endpoints::{OK_RESPONSE, RawTcpConnection, start_with_raw_endpoint, with_timeout};
@@ -13,7 +15,7 @@ async fn http2_client(client: RawTcpConnection) -> hyper::client::conn::http2::S
 }
 
 #[tokio::test]
-async fn grpc_keeps_authority_and_trailers_on_shared_connection() {
+async fn grpc_keeps_authority_and_trailers_on_reused_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let setup =
         ProxyFixtureOptions { app_protocol: Some("kubernetes.io/h2c"), ..ProxyFixtureOptions::default() };
@@ -81,4 +83,53 @@ async fn h2c_upgrade_and_connect_cannot_bypass_routing() {
         .await;
     let mut client = RawTcpConnection::connect(&running).await;
     client.send("CONNECT a.test:80 HTTP/1.1\r\n\r\n").await.read_until("HTTP/1.1 400").await;
+}
+
+/// Starts an HTTP/2 endpoint whose response to `/endless` never ends.
+async fn start_streaming_endpoint(max_streams: u32) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let service = service_fn(|request: Request<Incoming>| async move {
+        let count = if request.uri().path() == "/endless" { usize::MAX } else { 1 };
+        let frame = || Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[b'x'; 1 << 16])));
+        let frames = futures::stream::iter(std::iter::repeat_with(frame).take(count));
+        Ok::<_, Infallible>(Response::new(StreamBody::new(frames)))
+    });
+
+    let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    http.max_concurrent_streams(max_streams);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(http.serve_connection(TokioIo::new(stream), service));
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn slow_grpc_clients_exhaust_neither_window_nor_streams_of_others() {
+    for max_streams in [100, 2] {
+        let options = ProxyFixtureOptions { app_protocol: Some("grpc"), ..ProxyFixtureOptions::default() };
+        let running = start_with(options, &[start_streaming_endpoint(max_streams).await], vec![]).await;
+        let mut unread = Vec::new();
+        for _ in 0..6 {
+            let mut client = http2_client(RawTcpConnection::connect(&running).await).await;
+            let request = Request::get("http://a.test/endless").body(Full::default()).unwrap();
+            unread.push(with_timeout(client.send_request(request)).await.unwrap());
+        }
+
+        for _ in 0..20 {
+            assert_eq!(with_timeout(http_get(running.http, "a.test", "/")).await.1.len(), 1 << 16);
+        }
+    }
+}
+
+#[tokio::test]
+async fn malformed_http2_authority_gets_400() {
+    let running = start(&[start_backend().await], vec![]).await;
+    let mut client = http2_client(RawTcpConnection::connect(&running).await).await;
+    for url in ["http://a.test:80@b.test/", "http://a.test:x/", "http://a.test/%zz"] {
+        let response = client.send_request(Request::get(url).body(Full::default()).unwrap());
+        assert_eq!(with_timeout(response).await.unwrap().status(), StatusCode::BAD_REQUEST, "{url}");
+    }
 }

@@ -6,9 +6,11 @@ mod addresses;
 mod annotations;
 mod endpoints;
 mod fake_apiserver;
+mod gateway_filters;
 mod gateways;
 mod http2;
 mod limits;
+mod nginx;
 mod peers;
 mod streams;
 

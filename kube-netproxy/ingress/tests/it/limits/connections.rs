@@ -32,13 +32,8 @@ async fn early_response_reaches_client_that_is_still_uploading() {
 async fn idle_connection_makes_room_at_connection_limit() {
     let config = Config { connections: 1, idle_timeout: Duration::from_secs(3600), ..Config::default() };
     let (running, mut idle, _) = start_with_raw_endpoint(config).await;
-    idle.send("GET / HTTP/1.1\r\n\r\n").await.read_until("matches the request\n").await;
-    RawTcpConnection::connect(&running)
-        .await
-        .send("GET / HTTP/1.1\r\n\r\n")
-        .await
-        .read_until("HTTP/1.1 404")
-        .await;
+    idle.send(UNROUTED).await.read_until("matches the request\n").await;
+    RawTcpConnection::connect(&running).await.send(UNROUTED).await.read_until("HTTP/1.1 404").await;
     assert_eq!(idle.read_to_close().await, "");
 }
 
@@ -58,12 +53,7 @@ async fn closed_websocket_frees_its_slot_even_if_endpoint_stays() {
     drop(client);
     assert_eq!(with_timeout(endpoint.0.read(&mut [0])).await.unwrap(), 0);
     advance_time(31).await;
-    RawTcpConnection::connect(&running)
-        .await
-        .send("GET / HTTP/1.1\r\n\r\n")
-        .await
-        .read_until("HTTP/1.1 404")
-        .await;
+    RawTcpConnection::connect(&running).await.send(UNROUTED).await.read_until("HTTP/1.1 404").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,36 @@
+//! The reasons why a request gets no response from a backend.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UpstreamError {
+    /// No endpoint accepted a connection, or the connection ended before the response.
+    Unreachable,
+    ResponseTimeout,
+    InvalidResponse,
+    /// The request body is malformed or incomplete.
+    InvalidBody,
+    /// The client stalled while its body was being buffered.
+    BodyTimeout,
+    /// The request body has no declared length, and is too large to buffer.
+    LengthRequired,
+}
+
+impl UpstreamError {
+    /// Whether another endpoint might succeed, by ingress-nginx's default for `proxy-next-upstream`.
+    pub(super) fn is_retryable(self) -> bool {
+        matches!(self, Self::Unreachable | Self::ResponseTimeout)
+    }
+}
+
+impl From<&hyper::Error> for UpstreamError {
+    fn from(error: &hyper::Error) -> Self {
+        // The source is then the error of the connection from which the body was read.
+        if error.is_user() && std::error::Error::source(error).is_some_and(|cause| cause.is::<hyper::Error>())
+        {
+            Self::InvalidBody
+        } else if error.is_parse() {
+            Self::InvalidResponse
+        } else {
+            Self::Unreachable
+        }
+    }
+}
