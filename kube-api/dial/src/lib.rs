@@ -25,6 +25,8 @@
 //! | [`Stream`] | a direct or proxied connection; also usable with hyper's pooling client |
 //! | [`Verifier`] | verifies servers' and clients' certificates for rustls |
 
+mod authority;
+mod client_verifier;
 mod dialer;
 mod ecdsa;
 #[cfg(feature = "grpc")]
@@ -41,6 +43,10 @@ mod stream;
 mod trust_store;
 mod verifier;
 
+#[doc(hidden)]
+pub use authority::AuthorityRewriter;
+#[doc(hidden)]
+pub use client_verifier::ClientVerifier;
 pub use dialer::Dialer;
 pub use happy_eyeballs::{connect, connect_with};
 #[doc(hidden)]

@@ -32,6 +32,15 @@ impl Verifier {
         Self { trust_store: Some(Arc::new(TrustStore::new(trusted))) }
     }
 
+    /// Like [`Verifier::new`], but fails if a certificate cannot be parsed.
+    #[doc(hidden)]
+    pub fn try_new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+        for certificate in &trusted {
+            LeafCertificate::parse(certificate)?;
+        }
+        Ok(Self::new(trusted))
+    }
+
     /// Creates a verifier that trusts the system's root certificates and `extra`. Blocks while loading the
     /// system's roots.
     pub fn with_system_roots(extra: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {

@@ -2,7 +2,6 @@
 //!
 //! `client` makes calls on a socket, and `server` serves them, both through `codec`.
 
-mod authority;
 mod client;
 mod codec;
 mod server;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use hyper::{body::Incoming, server::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kube_api_dial::AuthorityRewriter;
 use tokio::{net::UnixListener, task::JoinSet};
 use tonic::{
     Request, Response, Status,
@@ -18,8 +19,6 @@ use crate::{Error, Result, volumes::blocking};
 
 /// The maximum number of concurrent connections per server. Further clients wait.
 const MAX_CONNECTIONS: usize = 256;
-/// The number of received bytes buffered for each connection.
-const BUFFER_SIZE: usize = 32 << 10;
 /// The delay between attempts to bind a socket.
 const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
@@ -73,13 +72,9 @@ async fn accept(listener: UnixListener, handler: HttpHandler) {
                 Ok((stream, _)) => {
                     let service = handler.clone();
                     connections.spawn(async move {
-                        let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::duplex(BUFFER_SIZE));
-                        let io = TokioIo::new(tokio::io::join(stripped, to));
-                        let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(io, service);
-                        tokio::select! {
-                            _ = connection => {}
-                            _ = super::authority::strip(from, passed) => {}
-                        }
+                        let (from, to) = stream.into_split();
+                        let io = TokioIo::new(tokio::io::join(AuthorityRewriter::new(from), to));
+                        let _closed = http2::Builder::new(TokioExecutor::new()).serve_connection(io, service).await;
                     });
                 }
                 Err(error) => {

@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_dial::Verifier;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
 
 use crate::{Error, Result};
 
@@ -45,9 +46,11 @@ impl EtcdConfig {
         if !self.endpoints.iter().any(uses_tls) {
             return Ok(None);
         }
-        let provider = Arc::new(kube_store_jwt::crypto_provider());
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = builder.map_err(tls_config_error)?.with_root_certificates(self.root_store()?);
+        let verifier = match &self.ca_pem {
+            None => Verifier::with_system_roots([]),
+            Some(pem) => Verifier::try_new(parse_certificates(pem)?).map_err(tls_config_error)?,
+        };
+        let builder = verifier.client_config().map_err(tls_config_error)?;
         let mut config = match &self.identity_pem {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
@@ -59,19 +62,6 @@ impl EtcdConfig {
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(Arc::new(config)))
-    }
-
-    fn root_store(&self) -> Result<RootCertStore> {
-        let mut roots = RootCertStore::empty();
-        match &self.ca_pem {
-            None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
-            Some(pem) => {
-                for certificate in parse_certificates(pem)? {
-                    roots.add(certificate).map_err(tls_config_error)?;
-                }
-            }
-        }
-        Ok(roots)
     }
 }
 
@@ -89,5 +79,34 @@ impl fmt::Debug for EtcdConfig {
     /// Formats the configuration without the client's private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdConfig").field("endpoints", &self.endpoints).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn etcd_client_accepts_trusted_ca_as_server_certificate() {
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let mut params = CertificateParams::new(["etcd.test".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let certificate = params.self_signed(&key).unwrap();
+
+        let config = EtcdConfig { ca_pem: Some(certificate.pem()), ..EtcdConfig::new(["https://etcd.test"]) };
+        let server = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.into()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))
+            .unwrap();
+
+        let (near, far) = tokio::io::duplex(64 << 10);
+        let connect =
+            TlsConnector::from(config.tls().unwrap().unwrap()).connect("etcd.test".try_into().unwrap(), near);
+        tokio::try_join!(connect, TlsAcceptor::from(Arc::new(server)).accept(far)).unwrap();
     }
 }

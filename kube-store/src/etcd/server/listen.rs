@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::authority::AuthorityRewriter;
+pub(super) use super::accepted_connection::AcceptedConnection;
 use super::client_identity::ClientIdentity;
 use super::metrics::TrafficCounters;
 use crate::etcd::AsyncByteStream;
@@ -29,9 +29,6 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The time that in-flight requests get to finish after shutdown.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(10);
-
-/// An accepted client connection, with or without TLS.
-pub(crate) type AcceptedConnection = AuthorityRewriter<Box<dyn AsyncByteStream>>;
 
 /// A listening socket for client connections.
 #[derive(Debug)]
@@ -151,7 +148,7 @@ async fn accept(
         };
         match &tls {
             None => {
-                let connection = AuthorityRewriter::new(stream, ClientIdentity::default(), traffic.clone());
+                let connection = AcceptedConnection::new(stream, ClientIdentity::default(), traffic.clone());
                 let _ = sender.send(Ok(connection)).await;
             }
             Some(tls) => {
@@ -205,7 +202,7 @@ async fn tls_handshake(
     match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, kube_store_jwt::accept_tls(config, stream)).await {
         Ok(Ok(stream)) => {
             let client_identity = ClientIdentity::from_connection(stream.get_ref().1);
-            Some(AuthorityRewriter::new(Box::new(stream), client_identity, traffic))
+            Some(AcceptedConnection::new(Box::new(stream), client_identity, traffic))
         }
         Ok(Err(error)) => {
             tracing::debug!(%error, "TLS handshake failed");

@@ -1,8 +1,8 @@
 //! The etcd v3 server. Each gRPC service has its own module, and their shared state is in `etcd_server`.
 
+mod accepted_connection;
 mod alarm;
 mod auth;
-mod authority;
 mod bolt;
 mod check;
 mod client_identity;

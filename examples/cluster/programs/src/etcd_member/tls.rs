@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kube_api::pki::{Identity, Pki, Subject};
+use kube_api_dial::{ClientVerifier, Verifier};
 use kube_cluster_compose::Failure;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig as Tls};
+use rustls::{ClientConfig, ServerConfig as Tls};
 
 /// Builds a TLS server config that requires client certificates signed by `ca_pem`.
 ///
@@ -16,11 +16,15 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig as Tls};
 /// Fails if a certificate or the key is invalid.
 pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure> {
     let provider = Arc::new(kube_api_dial::crypto_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots(ca_pem)?.into(), provider.clone());
+    let verifier = verifier(ca_pem)?;
+    if verifier.subjects().is_empty() {
+        return Err("no CA certificate".into());
+    }
+
     let (chain, key) = parse_identity(identity)?;
     let mut config = Tls::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(verifier.build()?)
+        .with_client_cert_verifier(Arc::new(ClientVerifier::new(verifier)))
         .with_single_cert(chain, key)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
@@ -28,9 +32,7 @@ pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure
 
 /// Builds a TLS client config that trusts `ca_pem`, with an optional client certificate.
 pub fn client_tls(identity: Option<&Identity>, ca_pem: &str) -> Result<ClientConfig, Failure> {
-    let provider = Arc::new(kube_api_dial::crypto_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let builder = builder.with_root_certificates(roots(ca_pem)?);
+    let builder = verifier(ca_pem)?.client_config()?;
     Ok(match identity.map(parse_identity).transpose()? {
         Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
         None => builder.with_no_client_auth(),
@@ -44,13 +46,9 @@ fn parse_identity(
     Ok((chain, PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())?))
 }
 
-/// Parses PEM CA certificates into a root store.
-fn roots(ca_pem: &str) -> Result<RootCertStore, Failure> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
-        roots.add(certificate?)?;
-    }
-    Ok(roots)
+fn verifier(ca_pem: &str) -> Result<Verifier, Failure> {
+    let trusted = CertificateDer::pem_slice_iter(ca_pem.as_bytes()).collect::<Result<_, _>>()?;
+    Ok(Verifier::try_new(trusted)?)
 }
 
 /// Returns the directory of etcd's certificates. They have their own CA, because access to etcd exposes every

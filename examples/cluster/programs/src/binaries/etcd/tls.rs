@@ -1,28 +1,19 @@
 //! Loads TLS configuration from files and reloads it when they change.
 
-mod ca_as_leaf;
 mod policy;
 pub(super) mod self_signed;
-mod verifier;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kube_api_dial::{ClientVerifier, Verifier};
 use kube_cluster_compose::Failure;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, ServerConfig};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use self::ca_as_leaf::CaAsLeafVerifier;
-use self::verifier::{ClientAllowlist, ClientVerifier, InsecureServerVerifier, ServerVerifier};
 
 pub(super) use self::policy::TlsPolicy;
 
@@ -58,10 +49,10 @@ impl TlsFiles {
     /// Builds the server configuration: the serving certificate and client verification.
     fn server(&self) -> Result<Arc<ServerConfig>, Failure> {
         let provider = Arc::new(self.limits.provider());
-        let builder = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&self.limits.versions())?;
+        let builder =
+            ServerConfig::builder_with_provider(provider).with_protocol_versions(&self.limits.versions())?;
         let builder = match &self.trusted_ca {
-            Some(_) => builder.with_client_cert_verifier(self.client_verifier(provider)?),
+            Some(_) => builder.with_client_cert_verifier(Arc::new(self.client_verifier()?)),
             None => builder.with_no_client_auth(),
         };
         let (chain, key) = load(&self.server)?;
@@ -70,45 +61,29 @@ impl TlsFiles {
         Ok(Arc::new(config))
     }
 
-    fn client_verifier(&self, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ClientCertVerifier>, Failure> {
-        let cas = self.ca_certificates()?;
-        let roots = Arc::new(roots(&cas)?);
-        let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider);
-        let crls = self.crl.as_ref().map(|file| load_crls(file)).transpose()?.unwrap_or_default();
-        let rooted = CaAsLeafVerifier::new(cas, &crls)?;
-        if !crls.is_empty() {
-            // Only certificates listed in a CRL are rejected. An unknown revocation status is accepted.
-            builder =
-                builder.with_crls(crls).only_check_end_entity_revocation().allow_unknown_revocation_status();
-        }
-        let allowed = ClientAllowlist::new(&self.allowed_names, &self.allowed_hosts)?;
-        Ok(Arc::new(ClientVerifier { webpki: builder.build()?, ca_as_leaf: rooted, allowed }))
+    fn client_verifier(&self) -> Result<ClientVerifier, Failure> {
+        let crls = self.crl.as_deref().map(load_crls).transpose()?.unwrap_or_default();
+        let hosts = self.allowed_hosts.iter().cloned().map(ServerName::try_from).collect::<Result<_, _>>()?;
+        let verifier = ClientVerifier::new(self.verifier()?).with_revocation_lists(&crls)?;
+        Ok(verifier.with_allowed_names(self.allowed_names.clone(), hosts))
     }
 
     /// Builds the client configuration: the client certificate and server verification.
     fn client(&self) -> Result<Arc<ClientConfig>, Failure> {
         let provider = Arc::new(self.limits.provider());
-        let builder = ClientConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&self.limits.versions())?;
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_protocol_versions(&self.limits.versions())?;
         let (chain, key) = load(&self.client)?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(self.server_verifier(provider)?);
+        let verifier = if self.insecure_skip_verify { Verifier::insecure() } else { self.verifier()? };
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = builder.with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))
     }
 
-    fn server_verifier(&self, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ServerCertVerifier>, Failure> {
-        if self.insecure_skip_verify {
-            return Ok(Arc::new(InsecureServerVerifier(provider)));
-        }
-        let cas = self.ca_certificates()?;
-        let roots = Arc::new(roots(&cas)?);
-        let webpki = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
-        Ok(Arc::new(ServerVerifier { webpki, ca_as_leaf: CaAsLeafVerifier::new(cas, &[])? }))
-    }
-
-    fn ca_certificates(&self) -> Result<Vec<CertificateDer<'static>>, Failure> {
-        certificates(self.trusted_ca.as_ref().ok_or("no trusted CA is configured")?)
+    fn verifier(&self) -> Result<Verifier, Failure> {
+        let file = self.trusted_ca.as_ref().ok_or("no trusted CA is configured")?;
+        Verifier::try_new(certificates(file)?).map_err(|e| file_error(file, &e))
     }
 
     /// Returns each file's modification time.
@@ -120,12 +95,6 @@ impl TlsFiles {
         let time = |file: &PathBuf| std::fs::metadata(file).and_then(|data| data.modified()).ok();
         files.map(time).collect()
     }
-}
-
-fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, Failure> {
-    let mut roots = RootCertStore::empty();
-    cas.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
-    Ok(roots)
 }
 
 /// Loads a certificate chain and its private key.
