@@ -36,6 +36,19 @@ pub struct AuthorizerCheck {
     pub verb: String,
 }
 
+impl AuthorizerCheck {
+    /// Returns the bytes in the attributes of unlimited length, which each builder method copies.
+    pub(crate) fn size(&self) -> usize {
+        let Self {
+            path, group, resource, subresource, namespace, name, field_selector, label_selector, ..
+        } = self;
+        [path, group, resource, subresource, namespace, name, field_selector, label_selector]
+            .map(String::len)
+            .iter()
+            .sum()
+    }
+}
+
 /// The decision for an [`AuthorizerCheck`].
 #[doc(alias = "Decision")]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

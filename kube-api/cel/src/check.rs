@@ -10,6 +10,9 @@ use crate::signatures;
 use crate::types::{CelTypeKind, Type};
 use crate::value::Value;
 
+/// Larger types become `dyn`. Each `.map(a, {a: a})` doubles a type, and with it the time to compare or print it.
+const MAX_TYPE_NODES: usize = 256;
+
 /// Returns the type and the maximum cost of an expression, or all of its type errors.
 pub(crate) fn check(expr: &Expr, environment: &Environment) -> Result<(Type, u64), Vec<CompileIssue>> {
     let root = environment.variables.iter().find(|(name, _)| &**name == "self").map(|(_, of)| of);
@@ -74,6 +77,14 @@ impl TypeChecker<'_> {
     }
 
     fn check(&mut self, expr: &Expr) -> CheckedExpr {
+        let mut found = self.infer(expr);
+        if found.ty.subtract_nodes(MAX_TYPE_NODES).is_none() {
+            found.ty = Type::dynamic().with_max_size(found.ty.max_size);
+        }
+        found
+    }
+
+    fn infer(&mut self, expr: &Expr) -> CheckedExpr {
         match &expr.kind {
             Node::Constant(value) => checked(constant_type(value), 0),
             Node::Global(index) => {

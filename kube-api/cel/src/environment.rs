@@ -36,6 +36,8 @@ pub struct Program {
     pub(crate) dependencies: Vec<usize>,
     /// The AST depth of the expression, plus that of its deepest dependency.
     pub(crate) depth: usize,
+    /// The number of levels that the result may nest deeper than the input.
+    pub(crate) value_nesting: usize,
     result_type: Type,
     cost: u64,
 }
@@ -74,6 +76,7 @@ impl Environment {
             used_variables: uses,
             dependencies,
             depth: parsed.depth + max_depth,
+            value_nesting: parsed.value_nesting,
             result_type: Type::dynamic(),
             cost: u64::MAX,
         })

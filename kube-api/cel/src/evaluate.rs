@@ -7,13 +7,15 @@ use crate::authorizer::{AuthorizerCheck, AuthorizerDecision};
 use crate::environment::{Environment, Program};
 use crate::error::Failure;
 use crate::functions::BuiltinFunction;
-use crate::json::{self, JsonList, JsonObject};
 use crate::parser::MAX_DEPTH;
 use crate::scope::Scope;
+use crate::size::value_size;
 use crate::structure::StructValue;
 use crate::value::Value;
 
 pub(crate) type EvalResult<'d> = Result<Value<'d>, Failure>;
+/// The value of a key, if it is present, or the reason why it cannot be read.
+type Lookup<'d> = Result<Option<Value<'d>>, String>;
 
 pub(crate) fn no_overload() -> Failure {
     Failure::Error("no such overload".to_owned())
@@ -28,6 +30,7 @@ pub(crate) fn is_constant(expr: &Expr) -> bool {
 /// The cost of evaluating one AST node, in hundredths of a cost unit. Upstream charges nothing for constants
 /// and logical operators, and 1 for other nodes.
 const NODE_COST: usize = 25;
+const FREE_KEY_BYTES: usize = 320;
 
 /// The state of one evaluation of a CEL expression.
 pub(crate) struct Evaluator<'d, 's> {
@@ -268,8 +271,7 @@ impl<'d> Evaluator<'d, '_> {
             Value::Optional(Some(inner)) => ((*inner).clone(), true),
             operand => (operand, access.optional),
         };
-        self.charge_key_lookup(&operand, &key)?;
-        match (operand.lookup(&key), optional) {
+        match (self.lookup(&operand, &key)?, optional) {
             (found, true) => Ok(Value::Optional(presence_result(&operand, found)?.map(Arc::new))),
             (found, false) => found?.ok_or_else(|| missing_key_error(&operand, &key)),
         }
@@ -285,27 +287,39 @@ impl<'d> Evaluator<'d, '_> {
             return Err(no_overload());
         }
         let field = Value::text(Arc::clone(field));
-        self.charge_key_lookup(&operand, &field)?;
-        Ok(Value::Bool(presence_result(&operand, operand.lookup(&field))?.is_some()))
+        Ok(Value::Bool(presence_result(&operand, self.lookup(&operand, &field)?)?.is_some()))
     }
 
     /// Charges for a key lookup, which is a linear scan in a map built by the expression.
     fn charge_key_lookup(&mut self, operand: &Value<'d>, key: &Value<'d>) -> Result<(), Failure> {
-        match operand {
-            Value::Map(entries) => {
-                self.charge_read(value_size(key).saturating_add(1).saturating_mul(entries.len()))
-            }
-            _ => Ok(()),
+        let scanned = match operand {
+            Value::Map(entries) => entries.len(),
+            Value::Struct(object) => object.fields.len(),
+            // Upstream charges nothing for a key's length, so only keys longer than any label's are charged here.
+            _ => return self.charge_read(value_size(key).saturating_sub(FREE_KEY_BYTES)),
+        };
+        self.charge_read(value_size(key).saturating_add(1).saturating_mul(scanned.max(1)))
+    }
+
+    /// Charges for taking the elements of a JSON list or map of bytes, which decodes each into a new buffer.
+    pub(crate) fn charge_decoding(&mut self, collection: &Value<'d>) -> Result<(), Failure> {
+        if collection.has_encoded_elements() { self.charge_read(value_size(collection)) } else { Ok(()) }
+    }
+
+    /// Looks up a key, and charges for the search and for decoding the value.
+    pub(crate) fn lookup(&mut self, operand: &Value<'d>, key: &Value<'d>) -> Result<Lookup<'d>, Failure> {
+        self.charge_key_lookup(operand, key)?;
+        let found = operand.lookup(key);
+        if let (Value::Items(_) | Value::Fields(_), Ok(Some(Value::Bytes(decoded)))) = (operand, &found) {
+            self.charge_read(decoded.len())?;
         }
+        Ok(found)
     }
 }
 
 /// Returns the result of a presence test. On a value without fields or items, such as `null`, every field is
 /// absent rather than an error.
-fn presence_result<'d>(
-    operand: &Value<'d>,
-    found: Result<Option<Value<'d>>, String>,
-) -> Result<Option<Value<'d>>, String> {
+fn presence_result<'d>(operand: &Value<'d>, found: Lookup<'d>) -> Lookup<'d> {
     if matches!(operand, Value::Foreign(..)) { found } else { Ok(found.unwrap_or_default()) }
 }
 
@@ -333,50 +347,6 @@ fn negate<'d>(value: &Value<'d>) -> EvalResult<'d> {
         Value::Duration(nanos) => Value::Duration(nanos.checked_neg().ok_or_else(|| overflow("duration"))?),
         _ => return Err(no_overload()),
     })
-}
-
-/// Returns a value's size in bytes and elements, to bound the cost of comparisons. A list that shares nested
-/// lists can be far larger than its memory, so counting stops at a limit, and larger values get a size that
-/// exceeds any cost budget.
-pub(crate) fn value_size(value: &Value<'_>) -> usize {
-    const MAX_COUNTED: usize = 20_000_000;
-    const OVER_BUDGET_SIZE: usize = 200 * crate::MAX_COST as usize;
-    let mut remaining = MAX_COUNTED;
-    subtract_size(value, &mut remaining);
-    if remaining == 0 { OVER_BUDGET_SIZE } else { MAX_COUNTED - remaining }
-}
-
-fn subtract_size(value: &Value<'_>, remaining: &mut usize) {
-    let own_size = match value {
-        Value::Text(text) => text.len(),
-        Value::Bytes(bytes) => bytes.len(),
-        Value::Url(url) => url.len(),
-        Value::Items(JsonList { items, .. }) => {
-            items.iter().for_each(|item| json::subtract_size(item, remaining));
-            10 * items.len()
-        }
-        Value::Fields(JsonObject { map, .. }) => {
-            map.values().for_each(|value| json::subtract_size(value, remaining));
-            20 * map.len()
-        }
-        Value::List(items) => 10 * items.len(),
-        // Comparing maps is quadratic: each key is found by a linear scan.
-        Value::Map(entries) => 20_usize.saturating_mul(entries.len()).saturating_mul(entries.len()),
-        _ => 0,
-    };
-    *remaining = remaining.saturating_sub(own_size);
-    let children: &mut dyn Iterator<Item = &Value<'_>> = match value {
-        Value::List(items) => &mut items.iter(),
-        Value::Map(entries) => &mut entries.iter().flat_map(|(key, value)| [key, value]),
-        Value::Optional(Some(inner)) => &mut std::iter::once(&**inner),
-        _ => return,
-    };
-    for inner in children {
-        if *remaining == 0 {
-            return;
-        }
-        subtract_size(inner, remaining);
-    }
 }
 
 fn missing_key_error(operand: &Value<'_>, key: &Value<'_>) -> Failure {

@@ -34,6 +34,20 @@ impl<'d> Value<'d> {
         Self::from_json_with_type(json, Some(ty))
     }
 
+    /// Whether this is a JSON list, map or object that holds bytes in base64.
+    pub(crate) fn has_encoded_elements(&self) -> bool {
+        let (Self::Items(JsonList { ty, .. }) | Self::Fields(JsonObject { ty, .. })) = self else {
+            return false;
+        };
+        let is_bytes = |ty: &Type| matches!(ty.kind, CelTypeKind::Bytes);
+        match ty.map(|ty| &ty.kind) {
+            Some(CelTypeKind::List(element, _)) => is_bytes(element),
+            Some(CelTypeKind::Map(entry)) => is_bytes(&entry[1]),
+            Some(CelTypeKind::ObjectType(object)) => object.fields.values().any(|field| is_bytes(&field.ty)),
+            _ => false,
+        }
+    }
+
     fn from_json_with_type(json: &'d Json, ty: Option<&'d Type>) -> Self {
         match json {
             Json::Null => Self::Null,
@@ -110,6 +124,14 @@ impl<'d> JsonObject<'d> {
         }
     }
 
+    /// Returns the number of [keys](Self::keys).
+    pub(crate) fn key_count(self) -> usize {
+        match self.ty.map(|ty| &ty.kind) {
+            Some(CelTypeKind::ObjectType(_)) => self.keys().len(),
+            _ => self.map.len(),
+        }
+    }
+
     pub(crate) fn keys(self) -> Vec<&'d str> {
         match self.ty.map(|ty| &ty.kind) {
             Some(CelTypeKind::ObjectType(object)) => {
@@ -121,27 +143,5 @@ impl<'d> JsonObject<'d> {
             }
             _ => self.map.keys().map(String::as_str).collect(),
         }
-    }
-}
-
-/// Subtracts a JSON value's size in bytes and elements from `remaining`, and stops at zero.
-pub(crate) fn subtract_size(json: &Json, remaining: &mut usize) {
-    let own_size = match json {
-        Json::String(text) => text.len(),
-        Json::Array(items) => 10 * items.len(),
-        Json::Object(map) => 20 * map.len(),
-        _ => 1,
-    };
-    *remaining = remaining.saturating_sub(own_size);
-    let children: &mut dyn Iterator<Item = &Json> = match json {
-        Json::Array(items) => &mut items.iter(),
-        Json::Object(map) => &mut map.values(),
-        _ => return,
-    };
-    for inner in children {
-        if *remaining == 0 {
-            return;
-        }
-        subtract_size(inner, remaining);
     }
 }

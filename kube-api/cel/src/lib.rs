@@ -31,6 +31,7 @@
 //! - An expression that calls the authorizer stops with [`Failure::Unanswered`]; the caller obtains the decision and
 //!   evaluates again. Authorization checks therefore never block a thread.
 //! - The estimated cost is never above upstream's, and lower where more is known about sizes.
+//! - An expression has at most 100,000 characters, and builds values that nest at most 200 levels deeper than its input.
 //! - Regular expressions are Go's, from `kube-api-compat`.
 //!
 //! # Why not the `cel` crate
@@ -57,6 +58,7 @@ mod lexer;
 mod macros;
 mod named_format;
 mod names;
+mod nesting;
 mod operators;
 mod parser;
 mod path;
@@ -65,10 +67,12 @@ mod schema;
 mod scope;
 mod semver;
 mod signatures;
+mod size;
 mod structure;
 mod text;
 mod timestamp;
 mod types;
+mod unordered;
 mod url;
 mod value;
 

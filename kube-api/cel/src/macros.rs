@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crate::ast::{Comprehension, Expr, MacroKind};
 use crate::error::Failure;
-use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
+use crate::evaluate::{EvalResult, Evaluator, no_overload};
 use crate::functions::sort_by_keys;
+use crate::size::value_size;
 use crate::value::Value;
 
 /// The variables of one iteration of a comprehension: an element, or an index or key with its value.
@@ -17,6 +18,9 @@ impl<'d> Evaluator<'d, '_> {
         let over = self.eval(over)?;
         if matches!(kind, MacroKind::OptMap | MacroKind::OptFlatMap) {
             return self.map_optional(over, *kind == MacroKind::OptFlatMap, body);
+        }
+        if *pairs || over.is_list() {
+            self.charge_decoding(&over)?;
         }
         let mut iterations = collect_iterations(&over, *pairs)?;
         let collects =
@@ -103,6 +107,7 @@ impl<'d> Evaluator<'d, '_> {
         let mut entries: Vec<(Value<'d>, Value<'d>)> = Vec::new();
         for iteration in iterations {
             let more = self.eval_iteration(iteration, body)?;
+            self.charge_decoding(&more)?;
             for (key, value) in &more.pairs()?.filter(|_| more.is_map()).ok_or_else(no_overload)? {
                 self.charge_alloc(value_size(key).saturating_add(10).saturating_mul(entries.len()))?;
                 if entries.iter().any(|(other, _)| other.equals(key)) {

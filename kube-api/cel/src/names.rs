@@ -117,7 +117,8 @@ impl Parser<'_> {
         if self.environment.patches_enabled && matches!(name, "Object" | "JSONPatch") {
             let mut path = name.to_owned();
             while self.eat(".") {
-                path = format!("{path}.{}", self.expect_identifier()?);
+                path.push('.');
+                path.push_str(&self.expect_identifier()?);
             }
             if self.eat("{") {
                 return self.parse_struct(&path);

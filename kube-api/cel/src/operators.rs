@@ -4,7 +4,8 @@ use std::cmp::Ordering;
 
 use crate::ast::BinaryOperator;
 use crate::error::Failure;
-use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
+use crate::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::size::value_size;
 use crate::types::ListType;
 use crate::value::Value;
 
@@ -20,20 +21,33 @@ impl<'d> Evaluator<'d, '_> {
                 self.charge_read(value_size(left).saturating_add(value_size(right)))?;
                 Ok(Value::Bool(left.equals(right) == (operator == BinaryOperator::Equal)))
             }
-            BinaryOperator::Less => compare_with(left, right, Ordering::is_lt),
-            BinaryOperator::LessOrEqual => compare_with(left, right, Ordering::is_le),
-            BinaryOperator::Greater => compare_with(left, right, Ordering::is_gt),
-            BinaryOperator::GreaterOrEqual => compare_with(left, right, Ordering::is_ge),
+            BinaryOperator::Less => self.order(left, right, Ordering::is_lt),
+            BinaryOperator::LessOrEqual => self.order(left, right, Ordering::is_le),
+            BinaryOperator::Greater => self.order(left, right, Ordering::is_gt),
+            BinaryOperator::GreaterOrEqual => self.order(left, right, Ordering::is_ge),
             BinaryOperator::In => self.contains(right, left).map(Value::Bool),
             BinaryOperator::Add => self.add(left, right),
             _ => arithmetic(operator, left, right),
         }
     }
 
+    fn order(
+        &mut self,
+        left: &Value<'d>,
+        right: &Value<'d>,
+        predicate: fn(Ordering) -> bool,
+    ) -> EvalResult<'d> {
+        if !left.is_comparable() || !right.is_comparable() {
+            return Err(no_overload());
+        }
+        self.charge_read(value_size(left).min(value_size(right)))?;
+        compare_with(left, right, predicate)
+    }
+
     pub(crate) fn contains(&mut self, container: &Value<'d>, element: &Value<'d>) -> Result<bool, Failure> {
         match container {
             // A JSON object looks up its key directly, without a scan.
-            Value::Fields(fields) => Ok(matches!(element, Value::Text(key) if fields.get(key).is_some())),
+            Value::Fields(_) => Ok(self.lookup(container, element)??.is_some()),
             container if container.is_list() || container.is_map() => {
                 let elements = container.elements().unwrap_or_default();
                 self.charge_read(value_size(container).saturating_add(10 * elements.len()))?;
@@ -65,6 +79,8 @@ impl<'d> Evaluator<'d, '_> {
     /// Concatenates two lists. If the first has the list type `set` or `map`, an element of the second
     /// replaces the matching element of the first.
     fn concat_lists(&mut self, a: &Value<'d>, b: &Value<'d>) -> EvalResult<'d> {
+        self.charge_decoding(a)?;
+        self.charge_decoding(b)?;
         let (mut all, more) = (a.elements().unwrap_or_default(), b.elements().unwrap_or_default());
         self.charge_alloc(10 * (all.len() + more.len()))?;
         let list_type = match a {
@@ -76,7 +92,7 @@ impl<'d> Evaluator<'d, '_> {
             return Ok(Value::list(all));
         }
         for element in more {
-            self.charge_read(value_size(&element).saturating_add(10).saturating_mul(all.len()))?;
+            self.charge_read(value_size(&element).saturating_add(10).saturating_mul(all.len().max(1)))?;
             match all.iter_mut().find(|other| is_same_element(list_type, other, &element)) {
                 Some(other) => *other = element,
                 None => all.push(element),
@@ -102,7 +118,7 @@ fn compare_with<'d>(left: &Value<'d>, right: &Value<'d>, predicate: fn(Ordering)
     // A comparison with NaN is false, not an error.
     let undefined = matches!((left, right), (Value::Double(_), _) | (_, Value::Double(_)));
     match left.compare(right) {
-        Some(order) if left.is_comparable() => Ok(Value::Bool(predicate(order))),
+        Some(order) => Ok(Value::Bool(predicate(order))),
         None if undefined && left.is_number() && right.is_number() => Ok(Value::Bool(false)),
         _ => Err(no_overload()),
     }

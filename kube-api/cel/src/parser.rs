@@ -7,13 +7,16 @@ use crate::ast::{BinaryOperator, Expr, ExprKind, MemberAccess};
 use crate::environment::Environment;
 use crate::error::CompileIssue;
 use crate::lexer::{Token, tokenize};
+use crate::nesting::value_nesting;
 use crate::types;
 use crate::value::Value;
 
 /// The maximum nesting of brackets, and the maximum depth of the AST.
 const MAX_NESTING: usize = 40;
 pub(crate) const MAX_DEPTH: usize = 150;
-const RECURSION_LIMIT_ERROR: &str = "expression recursion limit exceeded";
+pub(crate) const RECURSION_LIMIT_ERROR: &str = "expression recursion limit exceeded";
+/// The maximum length of an expression in characters, as upstream.
+const MAX_LENGTH: usize = 100_000;
 
 /// An expression with its AST depth.
 pub(crate) type ExprWithDepth = (Expr, usize);
@@ -23,11 +26,18 @@ pub(crate) type ExprWithDepth = (Expr, usize);
 pub(crate) struct ParsedExpr {
     pub(crate) expr: Expr,
     pub(crate) depth: usize,
+    pub(crate) value_nesting: usize,
     pub(crate) variables: Vec<usize>,
     pub(crate) definitions: Vec<usize>,
 }
 
 pub(crate) fn parse(text: &str, environment: &Environment) -> Result<ParsedExpr, CompileIssue> {
+    let length = text.chars().count();
+    if length > MAX_LENGTH {
+        let message = format!("expression code point size exceeds limit: size: {length}, limit {MAX_LENGTH}");
+        return Err(CompileIssue::new(0, message));
+    }
+
     let (tokens, offsets) = tokenize(text)?.into_iter().unzip();
     let mut parser = Parser {
         environment,
@@ -43,8 +53,11 @@ pub(crate) fn parse(text: &str, environment: &Environment) -> Result<ParsedExpr,
     };
     match parser.parse_to_end() {
         Ok((expr, depth)) => {
-            let (variables, definitions) = parser.used;
-            Ok(ParsedExpr { expr, depth, variables, definitions })
+            let value_nesting = value_nesting(&expr, environment)?;
+            let (variables, mut definitions) = parser.used;
+            definitions.sort_unstable();
+            definitions.dedup();
+            Ok(ParsedExpr { expr, depth, value_nesting, variables, definitions })
         }
         Err(message) => Err(CompileIssue::new(
             parser.error_offset.unwrap_or_else(|| parser.token_offset(parser.position)),

@@ -17,6 +17,15 @@ enum PrereleaseIdentifier {
 }
 
 impl SemanticVersion {
+    /// Returns the size of the pre-release part, in bytes and identifiers.
+    pub(crate) fn size(&self) -> usize {
+        let sizes = self.prerelease.iter().map(|identifier| match identifier {
+            PrereleaseIdentifier::Number(_) => 1,
+            PrereleaseIdentifier::Text(text) => text.len(),
+        });
+        sizes.sum()
+    }
+
     /// Parses a version. The error messages match upstream's.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.is_empty() {

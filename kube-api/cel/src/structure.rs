@@ -16,8 +16,15 @@ impl Value<'_> {
     /// Converts the value to JSON.
     ///
     /// # Errors
-    /// Fails if the value has no JSON representation.
+    /// Fails if the value has no JSON representation, or expands to more than about 20 MB.
     pub fn to_json(&self) -> Result<Json, String> {
+        if !crate::size::fits_json(self) {
+            return Err("the value is too large".to_owned());
+        }
+        self.copy_to_json()
+    }
+
+    fn copy_to_json(&self) -> Result<Json, String> {
         Ok(match self {
             Self::Null | Self::Optional(None) => Json::Null,
             Self::Bool(value) => (*value).into(),
@@ -26,15 +33,15 @@ impl Value<'_> {
             Self::Double(value) => Number::from_f64(*value).map_or(Json::Null, Json::Number),
             Self::Items(JsonList { items, .. }) => items.to_vec().into(),
             Self::Fields(JsonObject { map, .. }) => Json::Object((*map).clone()),
-            Self::List(items) => items.iter().map(Self::to_json).collect::<Result<Vec<_>, _>>()?.into(),
+            Self::List(items) => items.iter().map(Self::copy_to_json).collect::<Result<Vec<_>, _>>()?.into(),
             Self::Map(entries) => {
                 let entry = |(key, value): &(Self, Self)| match key {
-                    Self::Text(key) => Ok((key.to_string(), value.to_json()?)),
+                    Self::Text(key) => Ok((key.to_string(), value.copy_to_json()?)),
                     other => Err(format!("a key of type {} cannot stand in JSON", other.type_name())),
                 };
                 Json::Object(entries.iter().map(entry).collect::<Result<_, _>>()?)
             }
-            Self::Optional(Some(inner)) => inner.to_json()?,
+            Self::Optional(Some(inner)) => inner.copy_to_json()?,
             Self::Struct(object) => object.to_json()?,
             other => match crate::functions::text_of(other) {
                 Ok(Some(text)) => Json::String(text.to_string()),
@@ -68,7 +75,7 @@ impl StructValue<'_> {
                     ));
                 }
             }
-            map.insert(unescape_field_name(field), value.to_json()?);
+            map.insert(unescape_field_name(field), value.copy_to_json()?);
         }
         Ok(Json::Object(map))
     }

@@ -191,6 +191,17 @@ impl Type {
         matches!(self.kind, CelTypeKind::Dyn | CelTypeKind::Error)
     }
 
+    /// Subtracts the type's nodes from `limit`; `None` if it has more. A long name counts as several nodes.
+    pub(crate) fn subtract_nodes(&self, limit: usize) -> Option<usize> {
+        let limit = limit.checked_sub(1)?;
+        match &self.kind {
+            CelTypeKind::List(inner, _) | CelTypeKind::Optional(inner) => inner.subtract_nodes(limit),
+            CelTypeKind::Map(parts) => parts[1].subtract_nodes(parts[0].subtract_nodes(limit)?),
+            CelTypeKind::Struct(name) => limit.checked_sub(name.len() / 8),
+            _ => Some(limit),
+        }
+    }
+
     /// Returns the inner type and `true` for an optional type; otherwise the type itself and `false`.
     pub(crate) fn unwrap_optional(&self) -> (&Self, bool) {
         match &self.kind {

@@ -282,18 +282,24 @@ impl<'d> Value<'d> {
         }
         let (a, b) = (self.elements().unwrap_or_default(), other.elements().unwrap_or_default());
         match self {
-            Self::Items(list) if *list.list_type() != ListType::Atomic => {
-                a.iter().all(|element| b.iter().any(|other| element.equals(other)))
-            }
+            Self::Items(list) if *list.list_type() != ListType::Atomic => crate::unordered::is_subset(&a, &b),
             _ => a.iter().zip(b.iter()).all(|(a, b)| a.equals(b)),
         }
     }
 
     fn map_equals(&self, other: &Self) -> bool {
-        let (Ok(Some(a)), Ok(b)) = (self.pairs(), other.elements().ok_or(())) else { return false };
+        let key_count = |map: &Self| match map {
+            Self::Fields(fields) => Some(fields.key_count()),
+            map => map.len(),
+        };
+        if key_count(self) != key_count(other) {
+            return false;
+        }
+
+        let Ok(Some(entries)) = self.pairs() else { return false };
         let has =
             |key: &Self, value: &Self| matches!(other.lookup(key), Ok(Some(found)) if value.equals(&found));
-        a.len() == b.len() && a.iter().all(|(key, value)| has(key, value))
+        entries.iter().all(|(key, value)| has(key, value))
     }
 
     /// Whether this is the zero value of its type.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::{BuiltinFunction, FunctionCallResult, to_cel_int};
 use crate::error::Failure;
-use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
+use crate::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::size::value_size;
 use crate::value::Value;
 
 pub(super) fn call<'d>(
@@ -17,6 +18,7 @@ pub(super) fn call<'d>(
     if let (BuiltinFunction::Size | BuiltinFunction::SizeOf, []) = (function, rest) {
         return Ok(list.len().map(|count| Value::Int(to_cel_int(count))));
     }
+    evaluator.charge_decoding(list)?;
     let items = list.elements().unwrap_or_default();
     evaluator.charge_alloc(items.len())?;
     Ok(Some(match (function, rest) {
@@ -150,7 +152,9 @@ pub(crate) fn sort_by_keys<'d>(
         keys.iter().fold(0, |sum: usize, key| sum.saturating_add(20 * (value_size(key) + 1))),
     )?;
     let mut pairs: Vec<_> = keys.into_iter().zip(items).collect();
-    pairs.sort_by(|(a, _), (b, _)| a.compare(b).unwrap_or(Ordering::Equal));
+    // NaN goes last, because sorting panics unless the order is total.
+    let is_nan = |key: &Value<'_>| matches!(key, Value::Double(number) if number.is_nan());
+    pairs.sort_by(|(a, _), (b, _)| a.compare(b).unwrap_or_else(|| is_nan(a).cmp(&is_nan(b))));
     Ok(Value::list(pairs.into_iter().map(|(_, item)| item).collect()))
 }
 

@@ -14,7 +14,8 @@ pub(crate) use list::sort_by_keys;
 
 use crate::authorizer;
 use crate::error::Failure;
-use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
+use crate::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::size::value_size;
 use crate::value::Value;
 
 /// The result of a function call; `Ok(None)` if no overload matches the argument types.
