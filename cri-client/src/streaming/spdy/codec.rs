@@ -165,7 +165,9 @@ impl FrameDecoder {
             self.data = Some(rest);
             return None;
         }
-        let data = input.split_to(len.min(input.len()).min(MAX_CHUNK_BYTES)).freeze();
+        // The data is copied, because an unread slice of one byte would keep the whole read buffer allocated.
+        let data = Bytes::copy_from_slice(&input[..len.min(input.len()).min(MAX_CHUNK_BYTES)]);
+        input.advance(data.len());
         let left = len - data.len();
         if left > 0 {
             self.data = Some(PartialDataFrame { len: left, ..rest });

@@ -5,7 +5,7 @@
 //! milliseconds to build. Over the reduced alphabet it is `[A-Za-z\x80]{1,256}`.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
@@ -26,13 +26,15 @@ pub(super) struct ReducedAlphabet {
 
 /// A set of non-ASCII characters, as half-open ranges of code points.
 type CodePointSet = Vec<(u32, u32)>;
+/// The distinct sets of a regex, and how often each occurs.
+type SetCounts = BTreeMap<CodePointSet, usize>;
 
 impl ReducedAlphabet {
     /// Computes the reduced alphabet of a regex; `None` if the regex distinguishes too many characters.
     pub(super) fn from_hir(hir: &Hir) -> Option<Self> {
-        let mut sets = BTreeSet::new();
+        let mut sets = SetCounts::new();
         collect_sets(hir, &mut sets);
-        let mut starts: Vec<u32> = sets.iter().flatten().flat_map(|range| [range.0, range.1]).collect();
+        let mut starts: Vec<u32> = sets.keys().flatten().flat_map(|range| [range.0, range.1]).collect();
         starts.push(FIRST_NON_ASCII);
         starts.sort_unstable();
         starts.dedup();
@@ -42,12 +44,13 @@ impl ReducedAlphabet {
     }
 
     /// Assigns each interval an equivalence class. Intervals that belong to the same sets get the same class.
-    fn partition(&self, sets: &BTreeSet<CodePointSet>) -> Option<Vec<usize>> {
+    fn partition(&self, sets: &SetCounts) -> Option<Vec<usize>> {
         let (mut parts, mut work) = (vec![0; self.starts.len()], 0);
-        for set in sets {
+        for (set, count) in sets {
             let mut split = HashMap::new();
             for interval in set.iter().flat_map(|range| self.intervals(*range)) {
-                work += 1;
+                // `reduce` takes this step again for each occurrence.
+                work += count;
                 parts[interval] = *split.entry(parts[interval]).or_insert(work);
             }
             if work > MAX_PARTITION_STEPS {
@@ -133,14 +136,14 @@ fn non_ascii_set(class: &ClassUnicode) -> CodePointSet {
     ranges.map(|range| (u32::from(range.start()).max(FIRST_NON_ASCII), u32::from(range.end()) + 1)).collect()
 }
 
-fn collect_sets(hir: &Hir, sets: &mut BTreeSet<CodePointSet>) {
+fn collect_sets(hir: &Hir, sets: &mut SetCounts) {
     match hir.kind() {
         HirKind::Literal(literal) => {
             let text = String::from_utf8_lossy(&literal.0);
             let non_ascii = text.chars().map(u32::from).filter(|char| *char >= FIRST_NON_ASCII);
-            sets.extend(non_ascii.map(|char| vec![(char, char + 1)]));
+            non_ascii.for_each(|char| *sets.entry(vec![(char, char + 1)]).or_default() += 1);
         }
-        HirKind::Class(Class::Unicode(class)) => _ = sets.insert(non_ascii_set(class)),
+        HirKind::Class(Class::Unicode(class)) => *sets.entry(non_ascii_set(class)).or_default() += 1,
         kind => kind.subs().iter().for_each(|sub| collect_sets(sub, sets)),
     }
 }

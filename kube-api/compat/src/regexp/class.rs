@@ -1,10 +1,17 @@
 //! Parses regex character classes.
 
+use std::sync::LazyLock;
+
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 use super::Error;
 use super::cursor::PatternCursor;
+use super::subexpression::TOO_LARGE;
 
+/// The maximum number of ranges and case-folded letters in a pattern: `\pL` takes three bytes but has 700 ranges.
+pub(super) const MAX_CLASS_WORK: usize = 1 << 20;
+/// Limits the search for the end of a POSIX class, which every `[:` starts anew.
+const MAX_POSIX_CLASS_BYTES: usize = 256;
 const BAD_RANGE: &str = "invalid character class range";
 
 /// The POSIX classes. Each string lists ranges as pairs of a first and a last character.
@@ -34,11 +41,30 @@ pub(super) enum CaseSensitivity {
     Insensitive,
 }
 
-impl CaseSensitivity {
-    /// Applies case folding and then negation to a class, in that order.
-    fn apply(self, mut class: ClassUnicode, negated: bool) -> ClassUnicode {
-        if self == Self::Insensitive {
-            class.case_fold_simple();
+/// The characters that case folding can affect.
+static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
+    let is_cased = |char: &char| char.is_lowercase() || char.to_lowercase().next() != Some(*char);
+    ClassUnicode::new(('A'..'\u{20000}').filter(is_cased).map(|char| ClassUnicodeRange::new(char, char)))
+});
+
+impl PatternCursor<'_> {
+    /// Applies case folding and then negation to a class, in that order, and counts the work.
+    fn finish_class(
+        &mut self,
+        case: CaseSensitivity,
+        mut class: ClassUnicode,
+        negated: bool,
+    ) -> ClassUnicode {
+        self.class_work += class.ranges().len();
+        if case == CaseSensitivity::Insensitive {
+            // Folding visits every code point, and a class may have a million.
+            let mut letters = class.clone();
+            if !class.is_ascii() {
+                letters.intersect(&CASED);
+            }
+            self.class_work += letters.iter().map(ClassUnicodeRange::len).sum::<usize>();
+            letters.case_fold_simple();
+            class.union(&letters);
         }
         if negated {
             class.negate();
@@ -48,14 +74,16 @@ impl CaseSensitivity {
 
     /// Returns the class of the code points from `first` to `last`. Surrogates are excluded, because no
     /// string contains them.
-    pub(super) fn range(self, first: u32, last: u32) -> ClassUnicode {
+    pub(super) fn range(&mut self, case: CaseSensitivity, first: u32, last: u32) -> ClassUnicode {
         let (first, last) =
             (char::from_u32(first).unwrap_or('\u{e000}'), char::from_u32(last).unwrap_or('\u{d7ff}'));
-        self.apply(ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last))), false)
+        self.finish_class(
+            case,
+            ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last))),
+            false,
+        )
     }
-}
 
-impl PatternCursor<'_> {
     /// Parses a bracketed class, starting at its `[`.
     pub(super) fn parse_bracketed_class(&mut self, case: CaseSensitivity) -> Result<ClassUnicode, Error> {
         let whole = self.rest;
@@ -66,11 +94,11 @@ impl PatternCursor<'_> {
                 return Err(Error::new("missing closing ]", whole));
             }
             ranges.extend(self.parse_class_item(case)?.iter().copied());
-            if ranges.len() > 1 << 16 {
-                ranges = ClassUnicode::new(ranges).ranges().to_vec();
+            if self.class_work > MAX_CLASS_WORK {
+                return Err(Error::new(TOO_LARGE, whole));
             }
             if self.eat("]") {
-                return Ok(CaseSensitivity::Sensitive.apply(ClassUnicode::new(ranges), negated));
+                return Ok(self.finish_class(CaseSensitivity::Sensitive, ClassUnicode::new(ranges), negated));
             }
         }
     }
@@ -83,19 +111,25 @@ impl PatternCursor<'_> {
         let first = self.parse_literal()?;
         let is_range = self.rest.len() > 1 && !self.rest.starts_with("-]") && self.eat("-");
         let last = if is_range { self.parse_literal()? } else { first };
-        if last < first { Err(self.error(BAD_RANGE, start)) } else { Ok(case.range(first, last)) }
+        if last < first { Err(self.error(BAD_RANGE, start)) } else { Ok(self.range(case, first, last)) }
     }
 
     fn parse_posix_class(&mut self, case: CaseSensitivity) -> Option<Result<ClassUnicode, Error>> {
-        let (start, mut ahead) = (*self, *self);
-        let name = ahead.eat("[:").then(|| ahead.take_until(":]"))??;
-        *self = ahead;
+        let start = *self;
+        let inside = self.rest.strip_prefix("[:")?;
+        let (name, _) = inside[..inside.floor_char_boundary(MAX_POSIX_CLASS_BYTES)].split_once(":]")?;
+        self.rest = &inside[name.len() + ":]".len()..];
+
         let (negated, name) = name.strip_prefix('^').map_or((false, name), |name| (true, name));
         let class = POSIX_CLASSES
             .iter()
             .find(|(candidate, _)| *candidate == name)
             .map(|(_, ranges)| ascii_class(ranges));
-        Some(class.map(|class| case.apply(class, negated)).ok_or_else(|| self.error(BAD_RANGE, start)))
+        Some(
+            class
+                .map(|class| self.finish_class(case, class, negated))
+                .ok_or_else(|| self.error(BAD_RANGE, start)),
+        )
     }
 
     /// Parses a Perl or Unicode class such as `\d` or `\p{Greek}`, if one is next.
@@ -116,7 +150,7 @@ impl PatternCursor<'_> {
         *self = ahead;
         Some(
             found
-                .map(|(class, negated)| case.apply(class, negated))
+                .map(|(class, negated)| self.finish_class(case, class, negated))
                 .ok_or_else(|| self.error(BAD_RANGE, start)),
         )
     }
@@ -156,5 +190,17 @@ fn unicode_class(name: &str) -> Option<ClassUnicode> {
             str::from_utf8(&one.0).ok()?.chars().map(|one| ClassUnicodeRange::new(one, one)),
         )),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn case_folding_never_leads_out_of_cased_characters() {
+        let mut folded = CASED.clone();
+        folded.case_fold_simple();
+        assert_eq!(folded, *CASED);
     }
 }

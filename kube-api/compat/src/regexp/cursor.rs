@@ -5,6 +5,8 @@ use super::Error;
 #[derive(Clone, Copy)]
 pub(super) struct PatternCursor<'p> {
     pub(super) rest: &'p str,
+    /// The number of ranges and case-folded letters in the classes so far.
+    pub(super) class_work: usize,
 }
 
 impl<'p> PatternCursor<'p> {

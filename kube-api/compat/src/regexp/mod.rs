@@ -4,7 +4,8 @@
 //! `[`, `&&` and `--` have no special meaning inside brackets; and a brace that starts no repetition is a
 //! literal. Error messages match Go's.
 //!
-//! The limits are lower than Go's: 250 levels of nesting, and a [size](Regex::size) of 200,000.
+//! The limits are lower than Go's: 250 levels of nesting, and a [size](Regex::size) of 200,000, and about a
+//! million ranges and case-folded letters in all classes.
 
 mod alphabet;
 mod class;
@@ -18,8 +19,9 @@ mod tests;
 use std::sync::OnceLock;
 
 use regex_automata::meta;
+use regex_automata::nfa::thompson::WhichCaptures;
 use regex_automata::util::interpolate;
-use regex_syntax::hir::Hir;
+use regex_syntax::hir::{Capture, Hir, HirKind};
 
 use alphabet::ReducedAlphabet;
 
@@ -61,14 +63,19 @@ impl Regex {
         let (piece, names) = parser::parse(pattern)?;
         let alphabet = ReducedAlphabet::from_hir(&piece.hir)
             .ok_or_else(|| Error::new(subexpression::TOO_LARGE, pattern))?;
-        let (hir, automaton) = (alphabet.reduce(&piece.hir), OnceLock::new());
+        let hir = alphabet.reduce(&piece.hir);
+        let size = piece.size.saturating_add(subexpression::large_classes_size(&hir));
+        if size > subexpression::MAX_SIZE {
+            return Err(Error::new(subexpression::TOO_LARGE, pattern));
+        }
+
         Ok(Self {
             pattern: pattern.to_owned(),
-            size: piece.size,
+            size,
             capture_names: names,
             alphabet,
             hir,
-            automaton,
+            automaton: OnceLock::new(),
         })
     }
 
@@ -102,15 +109,26 @@ impl Regex {
     }
 
     /// Replaces every match with `template`, in which `$1`, `${1}` and `$name` refer to capture groups.
+    /// Each call builds an automaton that tracks these groups.
     #[must_use]
     pub fn replace_all(&self, text: &str, template: &str) -> String {
-        let Some(automaton) = self.automaton() else { return text.to_owned() };
         let translated = self.alphabet.translate(text);
         let offset = alphabet::offset_mapper(text, &translated);
         let part = |start, end| text.get(offset(start)..offset(end)).unwrap_or_default();
         let number = |name: &str| {
             self.capture_names.iter().position(|candidate| candidate == name).map(|index| index + 1)
         };
+
+        let mut last_group = 0;
+        interpolate::string(
+            template,
+            |index, _| last_group = last_group.max(index),
+            number,
+            &mut String::new(),
+        );
+        let hir = without_groups_after(&self.hir, last_group);
+        let Some(automaton) = build(&hir, WhichCaptures::All) else { return text.to_owned() };
+
         let (mut replaced, mut done) = (String::new(), 0);
         for captures in automaton.captures_iter(&*translated) {
             let Some(whole) = captures.get_match() else { continue };
@@ -127,10 +145,31 @@ impl Regex {
     /// Returns the automaton, building it on first use. Building does not fail, because the parser has
     /// bounded the size.
     fn automaton(&self) -> Option<&meta::Regex> {
-        let build = || {
-            let config = meta::Config::new().nfa_size_limit(None).hybrid_cache_capacity(DFA_CACHE_CAPACITY);
-            meta::Builder::new().configure(config.onepass(false).dfa(false)).build_from_hir(&self.hir).ok()
-        };
-        self.automaton.get_or_init(build).as_ref()
+        self.automaton.get_or_init(|| build(&self.hir, WhichCaptures::Implicit)).as_ref()
+    }
+}
+
+/// Builds an automaton. A search takes memory for each pair of a state and a tracked group.
+fn build(hir: &Hir, captures: WhichCaptures) -> Option<meta::Regex> {
+    let config = meta::Config::new()
+        .nfa_size_limit(None)
+        .hybrid_cache_capacity(DFA_CACHE_CAPACITY)
+        .which_captures(captures)
+        .onepass(false)
+        .dfa(false);
+    meta::Builder::new().configure(config).build_from_hir(hir).ok()
+}
+
+fn without_groups_after(hir: &Hir, last: usize) -> Hir {
+    let convert = |part: &Hir| without_groups_after(part, last);
+    match hir.kind() {
+        HirKind::Capture(group) if group.index as usize > last => convert(&group.sub),
+        HirKind::Capture(group) => {
+            Hir::capture(Capture { index: group.index, name: None, sub: Box::new(convert(&group.sub)) })
+        }
+        HirKind::Repetition(repetition) => Hir::repetition(repetition.with(convert(&repetition.sub))),
+        HirKind::Concat(parts) => Hir::concat(parts.iter().map(convert).collect()),
+        HirKind::Alternation(parts) => Hir::alternation(parts.iter().map(convert).collect()),
+        _ => hir.clone(),
     }
 }

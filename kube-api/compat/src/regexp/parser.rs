@@ -5,12 +5,9 @@ use std::mem::{replace, take};
 use regex_syntax::hir::{ClassUnicode, Hir, Look};
 
 use super::Error;
-use super::class::CaseSensitivity;
+use super::class::{CaseSensitivity, MAX_CLASS_WORK};
 use super::cursor::PatternCursor;
 use super::subexpression::{MAX_HEIGHT, MAX_REPEAT, MAX_SIZE, Subexpression, TOO_LARGE};
-
-/// The maximum total number of ranges in a pattern's classes: `\pL` takes three bytes but has 700 ranges.
-const MAX_RANGES: usize = 1 << 20;
 
 const ASSERTIONS: [(&str, Look); 4] =
     [(r"\A", Look::Start), (r"\z", Look::End), (r"\b", Look::WordAscii), (r"\B", Look::WordAsciiNegate)];
@@ -50,13 +47,12 @@ struct RegexParser<'p> {
     group: UnclosedGroup,
     outer: Vec<UnclosedGroup>,
     names: Vec<String>,
-    ranges: usize,
 }
 
 /// Parses a pattern, and returns its syntax tree and the names of its capture groups.
 pub(super) fn parse(pattern: &str) -> Result<(Subexpression, Vec<String>), Error> {
-    let (cursor, group) = (PatternCursor { rest: pattern }, UnclosedGroup::default());
-    let mut parser = RegexParser { pattern, cursor, group, outer: Vec::new(), names: Vec::new(), ranges: 0 };
+    let (cursor, group) = (PatternCursor { rest: pattern, class_work: 0 }, UnclosedGroup::default());
+    let mut parser = RegexParser { pattern, cursor, group, outer: Vec::new(), names: Vec::new() };
     parser.check_size(pattern.len() <= MAX_SIZE)?;
     while !parser.cursor.rest.is_empty() {
         parser.parse_token()?;
@@ -83,8 +79,7 @@ impl RegexParser<'_> {
     }
 
     fn push_class(&mut self, class: ClassUnicode) -> Result<(), Error> {
-        self.ranges += class.ranges().len();
-        self.check_size(self.ranges <= MAX_RANGES)?;
+        self.check_size(self.cursor.class_work <= MAX_CLASS_WORK)?;
         self.push(Subexpression::class(class))
     }
 
@@ -117,7 +112,7 @@ impl RegexParser<'_> {
                 let mut class = if flags.dot_all {
                     ClassUnicode::empty()
                 } else {
-                    CaseSensitivity::Sensitive.range(0x0a, 0x0a)
+                    self.cursor.range(CaseSensitivity::Sensitive, 0x0a, 0x0a)
                 };
                 class.negate();
                 self.push_class(class)
@@ -133,12 +128,15 @@ impl RegexParser<'_> {
     fn parse_characters(&mut self, case: CaseSensitivity) -> Result<(), Error> {
         if self.cursor.eat(r"\Q") {
             let quoted = self.cursor.take_until(r"\E").unwrap_or_else(|| take(&mut self.cursor.rest));
-            return quoted.chars().try_for_each(|char| self.push_class(case.range(char.into(), char.into())));
+            return quoted.chars().try_for_each(|char| {
+                let class = self.cursor.range(case, char.into(), char.into());
+                self.push_class(class)
+            });
         }
         let class = match self.cursor.parse_escaped_class(case) {
             Some(class) => class?,
             None if self.cursor.rest.starts_with('[') => self.cursor.parse_bracketed_class(case)?,
-            None => self.cursor.parse_literal().map(|code| case.range(code, code))?,
+            None => self.cursor.parse_literal().map(|code| self.cursor.range(case, code, code))?,
         };
         self.push_class(class)
     }

@@ -1,6 +1,6 @@
 //! A parsed regex subexpression, with the size, height and repeat count that the limits apply to.
 
-use regex_syntax::hir::{Capture, Class, ClassUnicode, Hir, Look, Repetition};
+use regex_syntax::hir::{Capture, Class, ClassUnicode, Hir, HirKind, Look, Repetition};
 
 pub(super) const TOO_LARGE: &str = "expression too large";
 pub(super) const MAX_SIZE: usize = 200_000;
@@ -32,6 +32,12 @@ impl Subexpression {
 
     /// A concatenation or an alternation.
     pub(super) fn join(parts: Vec<Self>, join: fn(Vec<Hir>) -> Hir) -> Self {
+        // Joining a single part would copy it once for each enclosing group.
+        let parts = match <[Self; 1]>::try_from(parts) {
+            Ok([only]) => return only,
+            Err(parts) => parts,
+        };
+
         let size = parts.iter().fold(0_usize, |sum, part| sum.saturating_add(part.size)).max(1);
         let height = parts.iter().map(|part| part.height).max().unwrap_or(1) + usize::from(parts.len() > 1);
         let repeat = parts.iter().map(|part| part.repeat_count).max().unwrap_or(1);
@@ -59,5 +65,17 @@ impl Subexpression {
         let repeat = if max == Some(0) { 1 } else { self.repeat_count.saturating_mul(times) };
         let hir = Hir::repetition(Repetition { min, max, greedy, sub: Box::new(self.hir) });
         Self { hir, size, height: self.height + 1, repeat_count: repeat }
+    }
+}
+
+/// Returns the size that classes with many ranges add to the automaton, beyond their one unit.
+pub(super) fn large_classes_size(hir: &Hir) -> usize {
+    const RANGES_PER_UNIT: usize = 16;
+    match hir.kind() {
+        HirKind::Class(Class::Unicode(class)) => class.ranges().len() / RANGES_PER_UNIT,
+        HirKind::Repetition(Repetition { min, max, sub, .. }) => {
+            large_classes_size(sub).saturating_mul(max.unwrap_or(*min).max(1) as usize)
+        }
+        kind => kind.subs().iter().map(large_classes_size).fold(0, usize::saturating_add),
     }
 }

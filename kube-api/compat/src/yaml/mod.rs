@@ -6,7 +6,7 @@
 //!   deserializes as a string.
 //! - Errors give the line number and quote only the offending key or value.
 //! - The input may nest 128 levels deep and have 800,000 nodes. Aliases may expand it to 100 times its nodes
-//!   plus 100,000, up to 2 million nodes and 64 MiB of scalars.
+//!   plus 100,000, up to 2 million nodes and 64 MiB of scalars. Merge keys may copy as many nodes.
 //!
 //! Three things that the YAML specification forbids but Go accepts are errors here: a quoted string with
 //! unindented continuation lines, a comment directly after a quote or bracket, and a lone `-` in brackets.

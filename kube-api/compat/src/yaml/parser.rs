@@ -32,6 +32,8 @@ pub(super) struct YamlParser<'t> {
     events: granit_parser::Parser<'t, StrInput<'t>>,
     anchors: HashMap<usize, (YamlNode, AliasExpandedSize)>,
     nodes: usize,
+    /// The keys and values that merge keys have copied. Nested merges copy the same ones at each level.
+    merged_nodes: usize,
     /// The expanded size of all input parsed so far. Its `height` is the greatest depth since the current
     /// node began.
     total: AliasExpandedSize,
@@ -56,6 +58,7 @@ impl<'t> YamlParser<'t> {
             events,
             anchors: HashMap::new(),
             nodes: 0,
+            merged_nodes: 0,
             total: AliasExpandedSize::default(),
             duplicate_key_error: None,
         }
@@ -125,7 +128,18 @@ impl<'t> YamlParser<'t> {
         if self.duplicate_key_error.is_none() {
             self.duplicate_key_error = node::find_duplicate_key(&entries);
         }
-        Ok(YamlNodeKind::Map(node::expand_merge_keys(entries)?.into()))
+
+        let written = entries.len();
+        let entries = node::expand_merge_keys(entries)?;
+        self.merged_nodes += 2 * entries.len().saturating_sub(written);
+        if self.merged_nodes > self.max_expanded_nodes() {
+            return Err(Error::new(line, "document contains excessive merging"));
+        }
+        Ok(YamlNodeKind::Map(entries.into()))
+    }
+
+    fn max_expanded_nodes(&self) -> usize {
+        MAX_EXPANDED.nodes.min(FREE_NODES + MAX_GROWTH * self.nodes)
     }
 
     /// Counts one input node with the expanded size `size`, and checks the limits.
@@ -136,7 +150,7 @@ impl<'t> YamlParser<'t> {
             bytes: self.total.bytes + size.bytes,
             ..size
         };
-        let allowed = MAX_EXPANDED.nodes.min(FREE_NODES + MAX_GROWTH * self.nodes);
+        let allowed = self.max_expanded_nodes();
         let cause = if self.nodes > MAX_NODES {
             TOO_LARGE
         } else if self.total.height > MAX_EXPANDED.height {

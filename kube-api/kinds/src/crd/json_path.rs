@@ -1,7 +1,10 @@
 //! kubectl's dialect of JSONPath, as used by a CRD's printer columns.
+//!
+//! The fuzz targets include this file, and give it another JSON decoder as `super::decode_embedded_json`.
 
-use kube_api_schema::decode::decode_embedded_json;
 use serde_json::Value;
+
+use super::decode_embedded_json;
 
 /// A parsed JSONPath, such as `.spec.containers[0].image`, `.status.conditions[?(@.type=="Ready")].status` or
 /// `.metadata.labels['a.b/c']`.
@@ -31,6 +34,8 @@ const MAX_FILTER_DEPTH: usize = 8;
 /// The maximum number of values that a step yields. Consecutive `..` steps would otherwise match the same
 /// values many times.
 const MAX_VALUES: usize = 1000;
+/// The maximum number of values that a search visits. Each nested filter with `..` multiplies their number.
+const MAX_VISITS: usize = 1_000_000;
 
 const OPERATORS: [&str; 6] = ["==", "!=", "<=", ">=", "<", ">"];
 
@@ -72,12 +77,22 @@ impl JsonPath {
         Some(Self(steps))
     }
 
-    /// Returns the values that the path matches, in order.
+    /// Returns the values that the path matches, in order. Returns none if the search visits a million values.
     pub fn find<'v>(&self, value: &'v Value) -> Vec<&'v Value> {
-        let follow = |values: Vec<&'v Value>, step: &JsonPathStep| {
-            values.into_iter().flat_map(|value| step.select(value)).take(MAX_VALUES).collect::<Vec<_>>()
-        };
-        self.0.iter().fold(vec![value], follow)
+        let mut budget = MAX_VISITS;
+        self.find_within(value, &mut budget).unwrap_or_default()
+    }
+
+    /// Returns `None` once `budget` is used up.
+    fn find_within<'v>(&self, value: &'v Value, budget: &mut usize) -> Option<Vec<&'v Value>> {
+        let mut found = vec![value];
+        for step in &self.0 {
+            for value in std::mem::take(&mut found) {
+                step.select(value, &mut found, budget)?;
+            }
+            found.truncate(MAX_VALUES);
+        }
+        Some(found)
     }
 
     /// Converts the path to a JSON pointer, if it consists only of field names.
@@ -159,32 +174,49 @@ fn parse_filter(text: &str, depth: usize) -> Option<JsonPathStep> {
     Some(JsonPathStep::Filter { left: path(text.get(..at)?)?, operator, right: Some(right) })
 }
 
+fn children(value: &Value) -> impl Iterator<Item = &Value> {
+    let items = value.as_array().into_iter().flatten();
+    items.chain(value.as_object().into_iter().flat_map(|map| map.values()))
+}
+
 impl JsonPathStep {
-    fn select<'v>(&self, value: &'v Value) -> Vec<&'v Value> {
+    /// Appends the matches in `value` to `found`, unless that is full. Returns `None` once `budget` is used up.
+    fn select<'v>(&self, value: &'v Value, found: &mut Vec<&'v Value>, budget: &mut usize) -> Option<()> {
+        *budget = budget.checked_sub(1)?;
         match (self, value) {
-            (Self::Field(name), value) => value.get(name).into_iter().collect(),
+            _ if found.len() >= MAX_VALUES => {}
+            (Self::Field(name), value) => found.extend(value.get(name)),
             (Self::Index(at), Value::Array(items)) => {
                 let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
                 let at = if *at < 0 { length + at } else { *at };
-                usize::try_from(at).ok().and_then(|at| items.get(at)).into_iter().collect()
+                found.extend(usize::try_from(at).ok().and_then(|at| items.get(at)));
             }
-            (Self::Wildcard, Value::Array(items)) => items.iter().collect(),
-            (Self::Wildcard, Value::Object(map)) => map.values().collect(),
-            (Self::Filter { .. }, Value::Array(items)) => {
-                items.iter().filter(|item| self.matches_filter(item)).collect()
+            (Self::Wildcard, value) => {
+                for child in children(value).take(MAX_VALUES) {
+                    *budget = budget.checked_sub(1)?;
+                    found.push(child);
+                }
+            }
+            (Self::Filter { left, .. }, Value::Array(items)) => {
+                *budget = budget.checked_sub(items.len())?;
+                for item in items {
+                    if self.matches_filter(&left.find_within(item, budget)?) {
+                        found.push(item);
+                    }
+                }
             }
             (Self::RecursiveField(name), value) => {
-                let mut found: Vec<&Value> = value.get(name).into_iter().collect();
-                found.extend(Self::Wildcard.select(value).into_iter().flat_map(|value| self.select(value)));
-                found
+                found.extend(value.get(name));
+                children(value).try_for_each(|child| self.select(child, found, budget))?;
             }
-            _ => Vec::new(),
+            _ => {}
         }
+        Some(())
     }
 
-    fn matches_filter(&self, value: &Value) -> bool {
-        let Self::Filter { left, operator, right } = self else { return false };
-        let found = left.find(value);
+    /// Whether the values that the left side has found pass the filter.
+    fn matches_filter(&self, found: &[&Value]) -> bool {
+        let Self::Filter { operator, right, .. } = self else { return false };
         let Some(right) = right else { return !found.is_empty() };
         let order = |left: &Value| match (left, right) {
             (Value::String(left), Value::String(right)) => Some(left.cmp(right)),

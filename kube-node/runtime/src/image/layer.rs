@@ -20,17 +20,12 @@ mod stream;
 mod tree;
 mod xattrs;
 
-use std::cell::RefCell;
 use std::ffi::CStr;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
-
-use tar::Archive;
 
 use self::entry::TarEntryWriter;
-use self::headers::{TarHeaderRecorder, TarHeaderRecordingReader};
-use self::stream::{HashingReader, decompress};
+use self::stream::{HashingReader, MAX_LAYER_BYTES, decompress};
 use self::tree::LayerTree;
 
 /// The buffer size for reading, piping and writing layer data, in bytes.
@@ -84,26 +79,13 @@ pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<Ext
 }
 
 fn write_entries(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
-    let (headers, mut writer) =
-        (Rc::new(RefCell::new(TarHeaderRecorder::default())), TarEntryWriter::new(LayerTree::open(target)?));
-    let mut archive = Archive::new(TarHeaderRecordingReader { inner: source, headers: Rc::clone(&headers) });
-    headers.borrow_mut().begin();
-    for entry in archive.entries()? {
-        let mut entry =
-            entry.map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))?;
-        let pax_header = headers.borrow_mut().end();
-        let path = tree::clean(sparse::name(&pax_header).unwrap_or(&entry.path()?));
-        let written = writer.write(&mut entry, &path, &pax_header);
-        written.map_err(|error| {
-            io::Error::new(error.kind(), sanitize_message(&format!("{}: {error}", path.display())))
-        })?;
-        // Drain any content that the tar entry's type does not use, so that it is not mistaken for the next
-        // entry's headers.
-        io::copy(&mut entry, &mut io::sink())?;
-        headers.borrow_mut().begin();
-    }
-    // Trailing data after the last entry is part of the digest.
-    io::copy(&mut archive.into_inner().inner, &mut io::sink())?;
+    let mut writer = TarEntryWriter::new(LayerTree::open(target)?);
+    let written = headers::for_each_entry(source, MAX_LAYER_BYTES, |entry, pax_header| {
+        let path = tree::clean(sparse::name(pax_header).unwrap_or(&entry.path()?));
+        let written = writer.write(entry, &path, pax_header);
+        written.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    });
+    written.map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))?;
     writer.finish()
 }
 

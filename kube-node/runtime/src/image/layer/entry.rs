@@ -99,7 +99,8 @@ impl TarEntryWriter {
         let stored = entry.size();
         let layout = sparse::layout(pax_header, entry, stored)?;
         layout.extents.into_iter().try_for_each(|piece| self.copy_extent(entry, &file, piece))?;
-        layout.size.map_or(Ok(()), |size| file.set_len(size))?;
+        let sparse_size = layout.size.or(entry.header().entry_type().is_gnu_sparse().then_some(stored));
+        sparse_size.map_or(Ok(()), |size| file.set_len(size))?;
         if entry.size() >= EARLY_WRITEBACK_BYTES {
             // `DONTNEED` starts writeback; pages that are being written stay in the page cache.
             let _best_effort = fadvise(&file, 0, None, Advice::DontNeed);
@@ -110,15 +111,19 @@ impl TarEntryWriter {
 
     fn copy_extent(
         &mut self,
-        content: &mut impl Read,
+        content: &mut Entry<'_, impl Read>,
         file: &File,
         (mut offset, mut remaining): (u64, u64),
     ) -> io::Result<()> {
+        // The `tar` crate reads the holes of these files as zeros, with which one header could fill the disk.
+        let has_holes = content.header().entry_type().is_gnu_sparse();
         while remaining > 0 {
             let chunk = &mut self.buffer
                 [..usize::try_from(remaining).map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES))];
             content.read_exact(chunk)?;
-            file.write_all_at(chunk, offset)?;
+            if !has_holes || chunk.iter().any(|byte| *byte != 0) {
+                file.write_all_at(chunk, offset)?;
+            }
             (offset, remaining) = (offset.saturating_add(chunk.len() as u64), remaining - chunk.len() as u64);
         }
         Ok(())

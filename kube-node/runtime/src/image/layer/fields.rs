@@ -5,7 +5,9 @@ use std::io;
 
 use kube_node_host::user_namespace::{has_gid, has_uid};
 use rustix::fs::{Gid, Mode, Timespec, Timestamps, Uid, makedev};
-use tar::{EntryType, Header};
+use tar::Header;
+
+use super::headers::default_if_blank;
 
 /// The file metadata in a tar header.
 pub(super) struct TarEntryMetadata {
@@ -55,35 +57,8 @@ pub(super) fn device(header: &Header) -> io::Result<u64> {
     Ok(makedev(major.unwrap_or(0), minor.unwrap_or(0)))
 }
 
-/// Rewrites headers that Go's `archive/tar` accepts but the `tar` crate does not: a blank size, a size on an
-/// entry type without content, or a signed checksum. Returns the content size if the header only extends the
-/// next one (PAX or GNU long name).
-pub(super) fn normalize_header(block: &mut [u8; 512]) -> Option<u64> {
-    use EntryType::{Block, Char, Directory, Fifo, GNULongLink, GNULongName, Link, Symlink, XHeader};
-    let mut header = Header::from_byte_slice(block).clone();
-    let checksummed_bytes = || block[..148].iter().chain(b"        ").chain(&block[156..]);
-    let sums = [
-        checksummed_bytes().map(|byte| i64::from(*byte)).sum(),
-        checksummed_bytes().map(|byte| i64::from(byte.cast_signed())).sum::<i64>(),
-    ];
-    let checksum = header.cksum().ok().map(i64::from).filter(|checksum| sums.contains(checksum))?;
-    let has_content = !matches!(header.entry_type(), Link | Symlink | Char | Block | Directory | Fifo);
-    let size =
-        if has_content { default_if_blank(&header.as_old().size, header.entry_size()).ok()? } else { 0 };
-    if checksum != sums[0] || header.entry_size().ok() != Some(size) {
-        header.set_size(size);
-        header.set_cksum();
-        *block = *header.as_bytes();
-    }
-    matches!(header.entry_type(), XHeader | GNULongName | GNULongLink).then_some(size)
-}
-
 /// Converts a tar mtime to timestamps, clamping times before 1970 to the epoch.
 pub(super) fn times(mtime: u64) -> Timestamps {
     let time = Timespec { tv_sec: i64::try_from(mtime).unwrap_or(0), tv_nsec: 0 };
     Timestamps { last_access: time, last_modification: time }
-}
-
-fn default_if_blank<T: Default>(raw: &[u8], read: io::Result<T>) -> io::Result<T> {
-    if raw.iter().all(|byte| matches!(byte, 0 | b' ')) { Ok(T::default()) } else { read }
 }

@@ -3,19 +3,51 @@
 //! This works around two problems in the `tar` crate. It buffers long names and xattrs without a size limit,
 //! and it truncates an xattr value at the first newline, which file capabilities may contain. The crate is
 //! also stricter than Go's `archive/tar`, so headers are normalized before it reads them.
+//!
+//! The fuzz targets include this file, so it uses nothing else of this crate.
 
 use std::cell::RefCell;
 use std::io::{self, Read};
 use std::rc::Rc;
+
+use tar::{Archive, Entry, EntryType, Header};
 
 /// The size limit for all headers of one entry, in bytes. Go's `archive/tar`, which other runtimes use,
 /// allows 1 MiB for each of four header types.
 const MAX_HEADER_BYTES: usize = 4 << 20;
 const BLOCK: usize = 512;
 
+/// Calls `visit` with each entry and its PAX header, and then reads `source` to its end. Fails if the entries have
+/// more than `max_bytes` of content, with the holes of GNU sparse files, which the `tar` crate reads as zeros.
+pub(super) fn for_each_entry<R: Read>(
+    source: R,
+    mut max_bytes: u64,
+    mut visit: impl FnMut(&mut Entry<'_, TarHeaderRecordingReader<R>>, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let headers = Rc::new(RefCell::new(TarHeaderRecorder::default()));
+    let mut archive = Archive::new(TarHeaderRecordingReader { inner: source, headers: Rc::clone(&headers) });
+    headers.borrow_mut().begin();
+
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        max_bytes =
+            max_bytes.checked_sub(entry.size()).ok_or_else(|| io::Error::other("the layer is too large"))?;
+        let pax_header = headers.borrow_mut().end();
+        visit(&mut entry, &pax_header)?;
+
+        // Drain any content that the tar entry's type does not use, so that it is not mistaken for the next
+        // entry's headers.
+        io::copy(&mut entry, &mut io::sink())?;
+        headers.borrow_mut().begin();
+    }
+
+    // Trailing data after the last entry is part of the digest.
+    io::copy(&mut archive.into_inner().inner, &mut io::sink()).map(drop)
+}
+
 /// Records the raw header bytes as the `tar` crate reads them.
 #[derive(Debug, Default)]
-pub(super) struct TarHeaderRecorder {
+struct TarHeaderRecorder {
     /// The current byte offset in the archive.
     position: usize,
     /// The bytes read since the previous entry's content, or `None` while content is being read.
@@ -28,14 +60,14 @@ pub(super) struct TarHeaderRecorder {
 
 impl TarHeaderRecorder {
     /// Starts recording the next entry's headers.
-    pub(super) fn begin(&mut self) {
+    fn begin(&mut self) {
         self.recorded = Some(Vec::new());
         self.padding_end = self.position.next_multiple_of(BLOCK);
         self.next_header = Some(self.padding_end);
     }
 
     /// Stops recording, and returns the records of the entry's PAX (POSIX.1-2001) extended header, if it has one.
-    pub(super) fn end(&mut self) -> Vec<u8> {
+    fn end(&mut self) -> Vec<u8> {
         let recorded = self.recorded.take().unwrap_or_default();
         // Skip the previous entry's padding.
         let began = self.position.saturating_sub(recorded.len());
@@ -45,11 +77,11 @@ impl TarHeaderRecorder {
 
 fn find_pax_header(mut headers: &[u8]) -> &[u8] {
     while let Some((header, rest)) = headers.split_first_chunk::<BLOCK>() {
-        let header = tar::Header::from_byte_slice(header);
+        let header = Header::from_byte_slice(header);
         let size = header.entry_size().ok().and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX);
         match header.entry_type() {
-            tar::EntryType::XHeader => return rest.get(..size).unwrap_or_default(),
-            tar::EntryType::GNULongName | tar::EntryType::GNULongLink => {
+            EntryType::XHeader => return rest.get(..size).unwrap_or_default(),
+            EntryType::GNULongName | EntryType::GNULongLink => {
                 headers = rest.get(size.saturating_add(BLOCK - 1) / BLOCK * BLOCK..).unwrap_or_default();
             }
             _ => break,
@@ -73,8 +105,8 @@ pub(super) fn pax_records(mut header: &[u8]) -> impl Iterator<Item = (&str, &[u8
 
 /// A reader for the `tar` crate that normalizes and records the headers passing through it.
 pub(super) struct TarHeaderRecordingReader<R> {
-    pub(super) inner: R,
-    pub(super) headers: Rc<RefCell<TarHeaderRecorder>>,
+    inner: R,
+    headers: Rc<RefCell<TarHeaderRecorder>>,
 }
 
 impl<R: Read> Read for TarHeaderRecordingReader<R> {
@@ -87,7 +119,7 @@ impl<R: Read> Read for TarHeaderRecordingReader<R> {
         {
             self.inner.read_exact(block.get_mut(n..).unwrap_or_default())?;
             n = n.max(BLOCK);
-            headers.next_header = super::fields::normalize_header(block).and_then(|extension| {
+            headers.next_header = normalize_header(block).and_then(|extension| {
                 (headers.position + BLOCK)
                     .checked_add(usize::try_from(extension).ok()?.checked_next_multiple_of(BLOCK)?)
             });
@@ -109,6 +141,33 @@ impl<R: Read> Read for TarHeaderRecordingReader<R> {
         }
         Ok(n)
     }
+}
+
+/// Rewrites headers that Go's `archive/tar` accepts but the `tar` crate does not: a blank size, a size on an
+/// entry type without content, or a signed checksum. Returns the content size if the header only extends the
+/// next one (PAX or GNU long name).
+fn normalize_header(block: &mut [u8; 512]) -> Option<u64> {
+    use EntryType::{Block, Char, Directory, Fifo, GNULongLink, GNULongName, Link, Symlink, XHeader};
+    let mut header = Header::from_byte_slice(block).clone();
+    let checksummed_bytes = || block[..148].iter().chain(b"        ").chain(&block[156..]);
+    let sums = [
+        checksummed_bytes().map(|byte| i64::from(*byte)).sum(),
+        checksummed_bytes().map(|byte| i64::from(byte.cast_signed())).sum::<i64>(),
+    ];
+    let checksum = header.cksum().ok().map(i64::from).filter(|checksum| sums.contains(checksum))?;
+    let has_content = !matches!(header.entry_type(), Link | Symlink | Char | Block | Directory | Fifo);
+    let size =
+        if has_content { default_if_blank(&header.as_old().size, header.entry_size()).ok()? } else { 0 };
+    if checksum != sums[0] || header.entry_size().ok() != Some(size) {
+        header.set_size(size);
+        header.set_cksum();
+        *block = *header.as_bytes();
+    }
+    matches!(header.entry_type(), XHeader | GNULongName | GNULongLink).then_some(size)
+}
+
+pub(super) fn default_if_blank<T: Default>(raw: &[u8], read: io::Result<T>) -> io::Result<T> {
+    if raw.iter().all(|byte| matches!(byte, 0 | b' ')) { Ok(T::default()) } else { read }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use super::format_digest;
 
 /// The maximum uncompressed size of a layer, in bytes.
-const MAX_LAYER_BYTES: u64 = 64 << 30;
+pub(super) const MAX_LAYER_BYTES: u64 = 64 << 30;
 
 /// A reader that hashes and counts the bytes it reads.
 pub(super) struct HashingReader<R> {

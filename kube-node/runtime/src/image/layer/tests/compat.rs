@@ -74,6 +74,27 @@ fn pax_sparse_files_are_extracted_with_holes() {
 }
 
 #[test]
+fn gnu_sparse_files_are_extracted_with_holes() {
+    const SIZE: u64 = 4 << 20;
+    let mut sparse = header(EntryType::GNUSparse, 512);
+    sparse.as_mut_bytes()[257..265].copy_from_slice(b"ustar  \0");
+    sparse.set_path("f").unwrap();
+    let gnu = sparse.as_gnu_mut().unwrap();
+    for (extent, (offset, length)) in gnu.sparse.iter_mut().zip([(512, 512), (SIZE, 0)]) {
+        extent.set_offset(offset);
+        extent.set_length(length);
+    }
+    gnu.set_real_size(SIZE);
+    sparse.set_cksum();
+
+    let layer = extracted(&TarBuilder::new().append(&sparse, &[b'a'; 512]).bytes());
+    let metadata = layer.path().join("f").metadata().unwrap();
+    assert_eq!(metadata.len(), SIZE);
+    assert!(metadata.blocks() * 512 < SIZE / 2);
+    assert_eq!(&read(&layer, "f")[511..513], "\0a");
+}
+
+#[test]
 fn tar_entry_names_are_parsed_like_go() {
     let mut dir = header(EntryType::Regular, 0);
     dir.as_old_mut().name[..4].copy_from_slice(b"old/");
