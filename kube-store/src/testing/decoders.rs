@@ -1,9 +1,8 @@
 //! Entry points for fuzzers and property tests into the decoders of untrusted input. None may panic or allocate much
 //! more memory than the size of its input.
 //!
-//! [`Decoder::ALL`] lists them with valid inputs as a seed corpus. A test fuzzes them briefly; for longer runs the
-//! crate in `kube-store/fuzz` has a target for each. In that directory, run `cargo +nightly fuzz run wire` with
-//! `cargo-fuzz`, or `./run.sh wire` with any compiler.
+//! [`Decoder::ALL`] lists them with valid inputs as a seed corpus. A test fuzzes them briefly; for longer runs,
+//! the repository's `examples/fuzz/run.sh` has a target for each.
 
 use tokio::time::Instant;
 

@@ -116,17 +116,3 @@ fn decoders_do_not_panic_on_mutated_valid_input() {
         }
     }
 }
-
-/// With `KUBE_STORE_SEEDS=DIR`, writes the seed corpus to one directory per fuzz target.
-#[test]
-fn fuzz_seed_corpus_can_be_written() {
-    let scratch = tempfile::tempdir().unwrap();
-    let dir = std::env::var_os("KUBE_STORE_SEEDS").unwrap_or_else(|| scratch.path().into());
-    for Decoder { name, valid, .. } in Decoder::ALL {
-        let dir = std::path::Path::new(&dir).join(name);
-        std::fs::create_dir_all(&dir).unwrap();
-        for (n, valid) in valid().into_iter().enumerate() {
-            std::fs::write(dir.join(format!("valid-{n}")), valid).unwrap();
-        }
-    }
-}

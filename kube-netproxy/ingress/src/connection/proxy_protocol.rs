@@ -1,10 +1,12 @@
 //! HAProxy's PROXY protocol, versions 1 and 2, by which a TCP load balancer passes on the client's address.
+//!
+//! The fuzz targets include this file, so it uses nothing else of this crate.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 
 const V1_SIGNATURE: &[u8] = b"PROXY ";
@@ -20,8 +22,19 @@ pub(super) struct ProxiedConnection {
     pub(super) port: u16,
 }
 
+/// A stream whose next bytes can be read without consuming them.
+pub(super) trait Peek: AsyncRead + Unpin {
+    fn peek(&mut self, buffer: &mut [u8]) -> impl Future<Output = io::Result<usize>> + Send;
+}
+
+impl Peek for TcpStream {
+    async fn peek(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        TcpStream::peek(self, buffer).await
+    }
+}
+
 /// Consumes the PROXY header, if the stream starts with one. A health check's header names no client.
-pub(super) async fn read(stream: &mut TcpStream) -> io::Result<Option<ProxiedConnection>> {
+pub(super) async fn read(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>> {
     let mut buffer = [0; V2_SIGNATURE.len()];
     loop {
         let length = stream.peek(&mut buffer).await?;
@@ -35,7 +48,7 @@ pub(super) async fn read(stream: &mut TcpStream) -> io::Result<Option<ProxiedCon
     }
 }
 
-async fn read_v1(stream: &mut TcpStream) -> io::Result<Option<ProxiedConnection>> {
+async fn read_v1(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>> {
     let (mut line, mut buffer) = (Vec::new(), [0; V1_MAX_LENGTH]);
     while !line.ends_with(b"\n") {
         let available = stream.peek(&mut buffer[line.len()..]).await?;
@@ -61,7 +74,7 @@ fn parse_v1(line: &str) -> Option<Option<ProxiedConnection>> {
     }
 }
 
-async fn read_v2(stream: &mut TcpStream) -> io::Result<Option<ProxiedConnection>> {
+async fn read_v2(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>> {
     let mut head = [0; 16];
     stream.read_exact(&mut head).await?;
     let [.., command, family, high, low] = head;

@@ -2,45 +2,23 @@
 //!
 //! No value is percent-decoded, unlike nginx's `$uri`, so that a client cannot put a line break into a header.
 
+mod parser;
+
 use std::borrow::Cow;
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 use kube_api_compat::url;
 
+use self::parser::{IngressName, Part};
 use crate::Backend;
 use crate::connection::ClientOrigin;
 use crate::headers::{REQUEST_ID, cookies};
 use crate::routes::normalize_host;
 
-/// Bounds the size of an expansion, since each variable can be as long as a request's head.
-const MAX_VARIABLES: usize = 32;
-
 #[derive(Debug)]
 pub(crate) struct NginxTemplate(Vec<Part>);
-
-#[derive(Debug)]
-enum Part {
-    Literal(String),
-    Scheme,
-    Host,
-    HttpHost,
-    RequestUri,
-    EscapedRequestUri,
-    Path,
-    Query,
-    QuerySeparator,
-    Method,
-    ClientAddress,
-    Port,
-    ServiceName,
-    ServicePort,
-    Argument(String),
-    Cookie(String),
-    Header(HeaderName),
-    Capture(usize),
-}
 
 /// The values of the nginx variables for one request.
 #[derive(Debug, Clone, Copy)]
@@ -106,6 +84,7 @@ impl<'v> TemplateVariables<'v> {
             Part::Method => Some(self.method.as_str()),
             Part::ClientAddress => self.origin.address_header.to_str().ok(),
             Part::Port => self.origin.port_header.to_str().ok(),
+            Part::RequestId => self.headers.get(&REQUEST_ID).and_then(|value| value.to_str().ok()),
             Part::ServiceName => Some(service().0),
             Part::ServicePort => Some(service().1),
             Part::Argument(name) => {
@@ -123,55 +102,10 @@ fn find_value<'a>(mut pairs: impl Iterator<Item = (&'a str, &'a str)>, name: &st
     pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
-impl Part {
-    fn variable(name: &str, ingress: &Ingress) -> Option<Self> {
-        Some(match (name, name.split_once('_')) {
-            ("scheme" | "pass_access_scheme", _) => Self::Scheme,
-            ("host", _) => Self::Host,
-            ("http_host" | "best_http_host", _) => Self::HttpHost,
-            ("request_uri", _) => Self::RequestUri,
-            ("escaped_request_uri", _) => Self::EscapedRequestUri,
-            ("uri" | "document_uri", _) => Self::Path,
-            ("args" | "query_string", _) => Self::Query,
-            ("is_args", _) => Self::QuerySeparator,
-            ("request_method", _) => Self::Method,
-            ("remote_addr" | "binary_remote_addr", _) => Self::ClientAddress,
-            ("server_port" | "pass_port" | "pass_server_port", _) => Self::Port,
-            ("req_id" | "request_id", _) => Self::Header(REQUEST_ID.clone()),
-            ("namespace", _) => Self::Literal(ingress.namespace().unwrap_or_default()),
-            ("ingress_name", _) => Self::Literal(ingress.name_any()),
-            ("service_name", _) => Self::ServiceName,
-            ("service_port", _) => Self::ServicePort,
-            (_, Some(("arg", argument))) => Self::Argument(argument.to_owned()),
-            (_, Some(("cookie", cookie))) => Self::Cookie(cookie.to_owned()),
-            (_, Some(("http", header))) => Self::Header(header.replace('_', "-").parse().ok()?),
-            (number, _) => Self::Capture(number.parse::<u8>().ok()?.into()),
-        })
-    }
-}
-
 impl NginxTemplate {
-    pub(crate) fn parse(mut text: &str, ingress: &Ingress) -> Result<Self, String> {
-        if text.contains(char::is_control) {
-            return Err("control characters are not allowed".to_owned());
-        }
-        if text.matches('$').count() > MAX_VARIABLES {
-            return Err(format!("at most {MAX_VARIABLES} variables are allowed"));
-        }
-        let mut parts = Vec::new();
-        while let Some((literal, rest)) = text.split_once('$') {
-            let word = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
-            let (name, after) = match rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
-                Some(braced) => braced,
-                None => rest.split_at(if rest.starts_with(|c: char| c.is_ascii_digit()) { 1 } else { word }),
-            };
-            let variable = Part::variable(name, ingress);
-            parts.extend((!literal.is_empty()).then(|| Part::Literal(literal.to_owned())));
-            parts.push(variable.ok_or_else(|| format!("the variable ${name} is not supported"))?);
-            text = after;
-        }
-        parts.push(Part::Literal(text.to_owned()));
-        Ok(Self(parts))
+    pub(crate) fn parse(text: &str, ingress: &Ingress) -> Result<Self, String> {
+        let namespace = ingress.namespace().unwrap_or_default();
+        parser::parse(text, IngressName { namespace: &namespace, name: &ingress.name_any() }).map(Self)
     }
 
     /// Whether the template always expands to an absolute URL, starting with a scheme.
