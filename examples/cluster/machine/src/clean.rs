@@ -6,61 +6,99 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::node_role::{open_cri, open_embedded, pod_network};
+use kube_cluster_programs::data_dir::{DataDir, generated_names};
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::{open_cri, pod_network, reopen_embedded};
+use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
 
+use crate::data_dir::{self, Neighbors};
 use crate::{MachineConfig, Runtime, host_setup, mesh, rootless};
 
 /// The subdirectories of the data directory under which every mount belongs to a pod.
-const POD_MOUNT_DIRS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run"];
+const POD_MOUNT_DIRS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run/netns"];
 
 /// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
+/// Pods and network settings that belong to another data directory, such as the original of a copy, stay.
 ///
 /// # Errors
-/// Returns an error if the data directory is missing or in use, or a cleanup step fails.
-pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
-    if !machine.data_dir.exists() {
-        return Err(format!("{} does not exist", machine.data_dir.display()).into());
+/// Returns an error if the directory is missing, in use or no data directory, or if a cleanup step fails.
+pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
+    let dir = machine.data_dir.clone();
+    if !dir.exists() {
+        return Err(format!("{} does not exist", dir.display()).into());
     }
-    let _lock = StateDir::open(&machine.data_dir)?;
-    if rootless::has_state(&machine.data_dir) {
-        return rootless::clean(&machine.data_dir).await;
+    let inspected = DataDir::inspect(&dir)?;
+    if !inspected.is_ours() && inspected.check().is_ok() {
+        Progress::new().say(&format!("no cluster has run in {}; nothing was changed", dir.display()));
+        return Ok(());
     }
+    inspected.require_ours()?;
+
+    let _lock = StateDir::lock(&dir)?;
+    if rootless::has_state(&dir) && data_dir::refuse_copy_of_running(&dir).is_ok() {
+        return rootless::clean(&dir).await;
+    }
+
+    let joined = || MachineConfig::stored(&dir).ok()?.node.runtime;
+    data_dir::runtime::load_into(&mut machine);
+    machine.node.runtime = machine.node.runtime.take().or_else(joined);
+    data_dir::runtime::check_is_known(&machine)?;
     clean_locked(&machine).await
 }
 
 pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure> {
     let dir = machine.data_dir.canonicalize()?;
-    match machine.runtime() {
-        Runtime::Embedded => {
-            remove_pods(
-                machine,
-                Arc::new(open_embedded(&machine.data_dir, &[machine.ranges.pods]).await?),
-                None,
-            )
-            .await?;
-        }
-        Runtime::Cri(socket) => {
-            // Removes only this cluster's pods, because other clients may share the CRI runtime.
-            let uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
-            remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(uids))
-                .await?;
-        }
-        Runtime::Fake => {}
+    let neighbors = Neighbors::find(&dir);
+    let host_owner = neighbors.host_owner();
+
+    if host_owner.is_none() || neighbors.has_own_pods {
+        remove_embedded_pods(machine).await?;
+    }
+    if let Runtime::Cri(socket) = machine.runtime() {
+        // Removes only this cluster's pods, because other clients may share the CRI runtime.
+        let mut uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
+        uids.retain(|uid| host_owner.iter().all(|owner| !owner.join("kubelet/pods").join(uid).exists()));
+        remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(uids)).await?;
     }
     if !host_setup::is_network_admin() || rootless::is_inside() {
         return Ok(());
     }
-    super::dns::stop_standby().await?;
+
     unmount_pod_mounts(&dir)?;
     super::storage::local(machine).detach_all().await?;
+    host_setup::unmount_standard_paths(machine)?;
+
+    let Some(owner) = host_owner else { return clean_network(machine, &neighbors).await };
+    Progress::new().say(&format!("the pods and the network of {} are left alone", owner.display()));
+    Ok(())
+}
+
+/// Removes the embedded runtime's pods, including those from before a change to another runtime.
+async fn remove_embedded_pods(machine: &MachineConfig) -> Result<(), Failure> {
+    let has_sandboxes = host::is_root() && !generated_names(&machine.data_dir, "sandboxes").is_empty();
+    let is_wrapped = machine.runtime() == Runtime::Embedded && !machine.backends.runtime.is_empty();
+    if !has_sandboxes && !is_wrapped {
+        return Ok(());
+    }
+    let runtime = reopen_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
+    remove_pods(machine, Arc::new(runtime), None).await
+}
+
+async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result<(), Failure> {
+    super::dns::stop_standby().await?;
     host_setup::clean(machine).await?;
     Router::new(mesh::config(machine, ""))?.cleanup().await?;
     pod_network(&machine.data_dir, &[machine.ranges.pods])?.cleanup().await?;
-    Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)
+
+    // A simulated cluster has no pod network, but it has rules for its Services.
+    if neighbors.in_network().next().is_none() {
+        Nftables::new(kube_netproxy::Config::default())?.cleanup().await?;
+    }
+    Ok(())
 }
 
 /// Returns the UIDs of the pods that have a directory in this cluster's kubelet root.

@@ -29,6 +29,7 @@ mod clean;
 mod cni_plugin;
 mod config;
 mod control_plane;
+mod data_dir;
 mod demo_app;
 mod disabled;
 mod dns;
@@ -73,6 +74,8 @@ pub use config::{
     BackupTarget, ComponentOptions, ControlPlaneConfig, CustomBackends, MachineConfig, MaintenanceConfig,
     NodeConfig, Runtime, RuntimeSelection, Store,
 };
+#[doc(hidden)]
+pub use data_dir::refuse_copy_of_running;
 pub use doctor::{DoctorOptions, doctor, doctor_with};
 pub use ha::CertificateKey;
 #[doc(hidden)]

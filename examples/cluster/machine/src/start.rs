@@ -1,14 +1,15 @@
 //! Starts a control plane node's components in dependency order.
 
 use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::state_dir::{StateDir, make_private};
 use tokio_util::sync::CancellationToken;
 
 use crate::control_plane::{self, ControlPlaneHandle};
 use crate::lifecycle::{self, RunningMachine};
+use crate::maintenance::state::DataDirState;
 use crate::{
-    MachineConfig, addons, api_server_names, disabled, encryption, ha, host_setup, ingress, join,
+    MachineConfig, addons, api_server_names, data_dir, disabled, encryption, ha, host_setup, ingress, join,
     maintenance, metrics, node_name, pki, ranges, rootless, self_check, settings, static_pods, store,
     summary, virtual_ips,
 };
@@ -22,14 +23,30 @@ pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Res
     // Reject a joined machine before taking the data directory's lock, which the joined node's process may hold.
     join::refuse_joined(&machine.data_dir)?;
     machine.validate()?;
-    let _lock = StateDir::open(&machine.data_dir)?.hold_until_exit();
-    rootless::select_runtime(&mut machine).await?;
+
+    let dir = DataDir::inspect(&machine.data_dir)?;
+    data_dir::refuse_copy_of_running(&machine.data_dir)?;
+    data_dir::runtime::load_into(&mut machine);
     let mut machine = join::with_former_settings(machine)?;
+    data_dir::runtime::check(&machine)?;
+    // A newer format is refused before the record is written.
+    dir.check()?;
+    DataDirState::read(&machine.data_dir)?;
+    let _lock = dir.open()?.hold_until_exit();
+
+    rootless::select_runtime(&mut machine).await?;
+    data_dir::store::check_custom(&mut machine).await?;
     node_name::resolve_and_save(&mut machine)?;
     let mut machine = ha::with_membership(machine)?;
     machine.maintenance.addons_dir.clone_from(&machine.control_plane.addons_dir);
     maintenance::prepare(&machine).await?;
-    lifecycle::run(shutdown, async |supervisor, progress| start(machine, supervisor, progress).await).await
+
+    lifecycle::run(shutdown, async |supervisor, progress| {
+        let started = start(machine, supervisor, progress).await;
+        dir.record_created();
+        started
+    })
+    .await
 }
 
 /// Writes the certificates and kubeconfigs that the components need to run as separate processes.
@@ -38,9 +55,16 @@ pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Res
 /// Fails if the data directory is not writable, or belongs to a machine that has joined a cluster.
 pub fn write_certificates(mut machine: MachineConfig) -> Result<(), Failure> {
     join::refuse_joined(&machine.data_dir)?;
-    make_private(&machine.data_dir)?;
+    let dir = DataDir::inspect(&machine.data_dir)?;
+    dir.make_private()?;
+    if !dir.is_ours() {
+        dir.claim()?;
+    }
+
     node_name::load_into(&mut machine);
-    pki::write_all(&ranges::load_saved(&machine)?.unwrap_or(machine))
+    pki::write_all(&ranges::load_saved(&machine)?.unwrap_or(machine))?;
+    dir.record_created();
+    Ok(())
 }
 
 async fn start(
@@ -84,6 +108,7 @@ pub(crate) async fn start_control_plane(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
+    data_dir::store::save(machine);
     let declares_virtual_ips =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
     crate::mesh::check(machine)?;

@@ -23,10 +23,9 @@ pub fn write(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     Ok(kubeconfig::replace(path, &text).map_err(|error| format!("{}: {error}", path.display()))?)
 }
 
-/// Removes a file or directory, if it exists.
+/// Removes a file, if it exists.
 pub fn remove(path: &Path) -> Result<(), Failure> {
-    let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
-    match removed {
+    match std::fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(format!("{}: {error}", path.display()).into())
         }

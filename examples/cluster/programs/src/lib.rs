@@ -16,6 +16,8 @@ pub mod client;
 mod component_gates;
 #[doc(hidden)]
 pub mod corruption;
+#[doc(hidden)]
+pub mod data_dir;
 pub mod demo;
 pub mod demo_image;
 pub mod encryption;

@@ -38,6 +38,13 @@ pub async fn open_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<Embedd
     open_embedded_with(dir, network::last_used(dir, cluster_cidrs)?).await
 }
 
+/// Like [`open_embedded`], but without the demo image, for which a full disk has no room.
+#[doc(hidden)]
+pub async fn reopen_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
+    let network = network::last_used(dir, cluster_cidrs)?;
+    Ok(EmbeddedRuntime::open(EmbeddedConfig::new(dir.to_owned(), network)).await?)
+}
+
 /// Like [`open_embedded`], but with the given pod network.
 ///
 /// # Errors

@@ -11,29 +11,7 @@ use kube_cluster_compose::Failure;
 use parking_lot::Mutex;
 use rustix::process::Pid;
 
-/// Entries that identify a state directory created by this workspace's binaries.
-const STATE_ENTRIES: [&str; 15] = [
-    "backups",
-    "config.yaml",
-    "lock",
-    "pki",
-    "store",
-    "rocksdb",
-    "kubelet",
-    "pods",
-    "images",
-    "registries.yaml",
-    "layers",
-    "sandboxes",
-    "network",
-    "logs",
-    "member",
-];
-
-/// Entries that a user or the filesystem may put in a new state directory. They neither block its use nor
-/// identify it as a state directory.
-const PREPARED_ENTRIES: [&str; 8] =
-    ["addons", "manifests", "lost+found", ".snapshot", ".snapshots", ".zfs", ".keep", ".gitkeep"];
+use crate::data_dir;
 
 /// Duplicates of the locks that [`StateDir::hold_until_exit`] keeps, by the lock file's path. `None` in a process that
 /// may go on after its role has ended.
@@ -58,6 +36,12 @@ impl StateDir {
     /// Fails if [`make_private`] fails or another process holds the lock.
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         make_private(dir)?;
+        Self::lock(dir)
+    }
+
+    /// Locks an existing directory, and leaves its mode as it is.
+    #[doc(hidden)]
+    pub fn lock(dir: &Path) -> Result<Self, Failure> {
         let lock = dir.join("lock");
         if let Some(held) = &mut *HELD_UNTIL_EXIT.lock() {
             held.remove(&lock);
@@ -92,6 +76,12 @@ impl StateDir {
 /// Fails if the directory cannot be created, or if other users can access it and it holds unrelated files,
 /// because restricting it could lock them out.
 pub fn make_private(dir: &Path) -> Result<(), Failure> {
+    check(dir)?;
+    restrict(dir)
+}
+
+/// Like [`make_private`], for a directory that the caller has checked.
+pub(crate) fn restrict(dir: &Path) -> Result<(), Failure> {
     let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
     if let Some(parent) = dir.parent() {
         fs::create_dir_all(parent).map_err(failed)?;
@@ -100,8 +90,9 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
         result => return Ok(result.map_err(failed)?),
     }
-    check(dir)?;
-    if is_accessible_to_others(&fs::metadata(dir).map_err(failed)?) {
+    // Fails for a file, whose mode must stay.
+    fs::read_dir(dir).map_err(failed)?;
+    if is_accessible_to_others(dir) {
         fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(failed)?;
     }
     Ok(())
@@ -110,37 +101,11 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
 /// Runs the checks of [`make_private`] without changing anything.
 #[doc(hidden)]
 pub fn check(dir: &Path) -> Result<(), Failure> {
-    let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(failed)?,
-    };
-    let names =
-        Vec::from_iter(entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()));
-    let is_state_entry = |name: &String| {
-        STATE_ENTRIES.contains(&name.as_str()) || name.ends_with(".kubeconfig") || name.ends_with(".log")
-    };
-    if !is_accessible_to_others(&fs::metadata(dir).map_err(failed)?) || names.iter().any(is_state_entry) {
-        return Ok(());
-    }
-    let Some(other) = names.iter().find(|name| !is_prepared(name)) else { return Ok(()) };
-    Err(format!(
-        "{} is accessible to other users and contains an unrelated file ({other}): use a dedicated directory, or chmod 700 this one",
-        dir.display()
-    )
-    .into())
+    if is_accessible_to_others(dir) { data_dir::check_component_dir(dir) } else { Ok(()) }
 }
 
-fn is_accessible_to_others(dir: &fs::Metadata) -> bool {
-    dir.permissions().mode() & 0o077 != 0
-}
-
-/// Whether an entry may exist in a new state directory, including editor backup and swap files of the config files.
-fn is_prepared(name: &str) -> bool {
-    let name = name.to_lowercase();
-    let files = ["config.yaml", "config.yml", "registries.yaml", "registries.yml"];
-    PREPARED_ENTRIES.contains(&name.as_str())
-        || files.iter().any(|file| name.trim_start_matches(['.', '#']).starts_with(file))
+pub(crate) fn is_accessible_to_others(dir: &Path) -> bool {
+    fs::metadata(dir).is_ok_and(|dir| dir.permissions().mode() & 0o077 != 0)
 }
 
 /// Returns the process that holds the state directory, found by its open lock file.
@@ -188,25 +153,6 @@ mod tests {
         assert!(error.contains("(somebody's)") && mode(temp_dir.path()) == 0o755, "{error}");
         fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o700)).unwrap();
         make_private(temp_dir.path()).unwrap();
-    }
-
-    #[test]
-    fn make_private_accepts_new_dir_with_only_config_files() {
-        for (names, is_accepted) in [
-            ("config.yaml audit-policy.yaml", true),
-            ("addons manifests lost+found", true),
-            ("config.yaml~ .config.yaml.swp #config.yaml# registries.yaml.bak", true),
-            ("lost+found photos", false),
-        ] {
-            let dir = tempfile::tempdir().unwrap();
-            names.split(' ').for_each(|name| fs::write(dir.path().join(name), "").unwrap());
-            fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
-            assert_eq!((check(dir.path()).is_ok(), mode(dir.path())), (is_accepted, 0o755), "{names}");
-            match make_private(dir.path()) {
-                Ok(()) => assert!(is_accepted && mode(dir.path()) == 0o700, "{names}"),
-                Err(error) => assert!(!is_accepted && error.to_string().contains("(photos)"), "{error}"),
-            }
-        }
     }
 
     #[test]

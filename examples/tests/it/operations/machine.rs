@@ -51,17 +51,25 @@ impl MachineFixture {
         Some(machine)
     }
 
+    /// Returns a second machine in the same network namespace.
+    pub(super) fn neighbor(&self) -> Self {
+        Self { dir: tempfile::tempdir().unwrap(), data_dir: "data", process: None }
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
     /// Starts the cluster with `flags`, after stopping any running instance.
     pub(super) async fn start(&mut self, flags: &str) {
+        self.launch(&format!("--runtime=fake --no-demo {flags}")).await;
+    }
+
+    /// Like [`start`](Self::start), but adds only `--data-dir` to the command line.
+    pub(super) async fn launch(&mut self, line: &str) {
         self.stop().await;
         let (log, mut command) = (File::create(self.path("log")).unwrap(), self.command(CLUSTER));
-        command
-            .args(["--runtime=fake", "--no-demo", "--data-dir", self.data_dir])
-            .args(flags.split_whitespace());
+        command.args(line.split_whitespace()).args(["--data-dir", self.data_dir]);
         self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
         wait_until(|| self.has_exited() || self.log().contains("Ctrl-C")).await;
         assert!(!self.has_exited(), "the cluster has exited");

@@ -4,6 +4,7 @@
 mod addons;
 mod backups;
 mod config;
+mod data_dir;
 mod doctor;
 mod health;
 mod logs;

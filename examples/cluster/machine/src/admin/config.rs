@@ -8,6 +8,7 @@ use std::fmt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::role_arguments::name;
 use kube_cluster_programs::state_dir;
 
@@ -15,8 +16,8 @@ use crate::join::{self, JoinRecord};
 use crate::maintenance::s3;
 use crate::maintenance::state::DataDirState;
 use crate::{
-    JoinRequest, MachineConfig, Runtime, RuntimeSelection, Store, node_name, ranges, rootless, store,
-    virtual_ips,
+    JoinRequest, MachineConfig, Runtime, RuntimeSelection, Store, data_dir, node_name, ranges, rootless,
+    store, virtual_ips,
 };
 use resolution::ResolvedConfig;
 
@@ -82,7 +83,8 @@ pub async fn effective_settings(
 pub async fn validate_config(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
     machine.validate()?;
-    state_dir::check(&dir)?;
+    DataDir::inspect(&dir)?.check()?;
+    data_dir::refuse_copy_of_running(&dir)?;
     DataDirState::read(&dir)?;
     let role = NodeStartMode::detect(&dir, request)?;
     if role == NodeStartMode::Worker {
@@ -98,6 +100,7 @@ pub async fn validate_config(machine: MachineConfig, request: Option<&JoinReques
     if sets_lan_addresses && role != NodeStartMode::Worker {
         virtual_ips::check(&machine)?;
     }
+    data_dir::runtime::check(&machine)?;
     check_node(&machine)?;
     if role == NodeStartMode::Worker { Ok(()) } else { check_control_plane(machine).await }
 }

@@ -34,7 +34,7 @@ pub enum Runtime {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RuntimeSelection {
-    /// The embedded runtime for root, otherwise the fake one.
+    /// The runtime of the last start. At the first, the embedded runtime for root, otherwise the fake one.
     #[default]
     Configured,
     /// The embedded runtime, rootless for an ordinary user. Falls back to the fake one, with the reason, if the

@@ -32,6 +32,7 @@ pub struct CustomBackends {
 
 impl CustomBackends {
     /// Uses the store that `open` returns for the data directory. The caller is then responsible for backups.
+    /// A start is refused if this store is empty while the directory's cluster has its objects in another one.
     pub fn store<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Arc<dyn Store>, Failure>> + Send + 'static,

@@ -89,7 +89,7 @@ impl MachineConfig {
     }
 
     /// Loads the part of a machine's configuration that its data directory records, for admin commands. The
-    /// machine that created the cluster records neither its node options nor its runtime.
+    /// machine that created the cluster does not record its node options.
     ///
     /// # Errors
     /// Returns an error if a file in the data directory is corrupt.
@@ -103,6 +103,7 @@ impl MachineConfig {
             machine.cluster = published.settings();
         }
         node_name::load_into(&mut machine);
+        crate::data_dir::runtime::load_into(&mut machine);
         ha::with_membership(machine)
     }
 

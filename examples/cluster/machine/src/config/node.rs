@@ -26,7 +26,7 @@ pub struct NodeConfig {
     pub cni: CniFlags,
     /// The TCP port of the kubelet API. 0 disables it. Default: 10250.
     pub kubelet_port: Option<u16>,
-    /// The container runtime. Default: embedded for root, otherwise fake.
+    /// The container runtime. Default: that of the last start; at the first, embedded for root, otherwise fake.
     #[serde(with = "text::optional")]
     pub runtime: Option<Runtime>,
     /// How to choose the runtime if `runtime` is not set. A joining machine ignores it.

@@ -19,6 +19,7 @@ use kube_cluster_compose::TaskSupervisor;
 
 pub(super) use address::{detect_node_ip, wait_for_address_change, watch_overlapping_networks};
 pub(super) use firewall::for_machine as firewall;
+pub(super) use paths::unmount as unmount_standard_paths;
 
 /// Whether this machine runs real containers rather than simulated ones.
 pub(super) fn runs_pods(machine: &MachineConfig) -> bool {
@@ -81,10 +82,9 @@ pub(super) fn with_graceful_shutdown(agent: Kubelet, machine: &MachineConfig) ->
     }
 }
 
-/// Reverts all changes made to the host.
+/// Reverts the changes to the host that all of its clusters share.
 pub(super) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
     kube_node::network::host::LoopbackFallbacks::default().apply()?;
-    paths::unmount(machine)?;
     Logind::default().remove_settings()?;
     firewall::built_in().cleanup().await?;
     pod_network::clean(machine).await

@@ -56,7 +56,7 @@ pub(super) fn configure(config: &mut kube_node::Config) {
     }
 }
 
-pub(super) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
+pub(crate) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
     if is_same_inode(&machine.data_dir.join("logs"), Path::new(POD_LOGS)) {
         let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
         links

@@ -15,6 +15,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
 use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,7 @@ use crate::ha::{self, CertificateKey, ControlPlaneMembership};
 use crate::lifecycle::{self, RestartRequest, RunningMachine};
 use crate::maintenance::state::DataDirState;
 use crate::procedure::join::JoinOutcome;
-use crate::{MachineConfig, encryption, maintenance, pki, procedure, start};
+use crate::{MachineConfig, data_dir, encryption, maintenance, pki, procedure, start};
 
 pub(crate) use ca_rotation::wait_for_ca_change;
 pub(crate) use discover::ADVICE;
@@ -72,7 +73,15 @@ pub async fn join(
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
+    let inspected = DataDir::inspect(&dir)?;
+    inspected.check()?;
     DataDirState::read(&dir)?;
+    data_dir::refuse_copy_of_running(&dir)?;
+    // A joined machine has its runtime among its remembered settings.
+    if !has_joined(&dir) {
+        data_dir::runtime::load_into(&mut machine);
+    }
+
     machine.validate()?;
     machine.maintenance = machine.maintenance.or_stored(&dir)?;
     let next = shutdown.run_until_cancelled(Box::pin(procedure::join::run(&machine, &request))).await;
@@ -82,7 +91,9 @@ pub async fn join(
         JoinOutcome::StartNode { joined, lock } => {
             let _lock = lock.hold_until_exit();
             lifecycle::run(shutdown, async |supervisor, progress| {
-                start(machine, *joined, &request, supervisor, progress).await
+                let started = start(machine, *joined, &request, supervisor, progress).await;
+                inspected.record_created();
+                started
             })
             .await
         }

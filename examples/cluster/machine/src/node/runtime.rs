@@ -11,7 +11,7 @@ use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime as Seam, SandboxFilter};
 
-use crate::{BuiltinComponent, MachineConfig, Runtime, host_setup, pod_network};
+use crate::{BuiltinComponent, MachineConfig, Runtime, data_dir, host_setup, pod_network};
 
 pub(crate) struct NodeRuntime {
     pub(crate) runtime: Arc<dyn Seam>,
@@ -28,6 +28,7 @@ pub(crate) async fn open_runtime(
     let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
     let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
     let runtime = open_built_in(machine, policies.as_ref(), supervisor, progress).await?;
+    data_dir::runtime::save(machine)?;
     Ok(NodeRuntime { runtime: machine.backends.runtime.apply(runtime), policies })
 }
 

@@ -7,6 +7,7 @@ mod plan;
 mod tests;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::state_dir::StateDir;
 
 use super::plan::execute;
@@ -35,7 +36,7 @@ pub(crate) async fn run(machine: &MachineConfig, request: &JoinRequest) -> Resul
     let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
         return Ok(JoinOutcome::StartOwnCluster);
     };
-    let lock = StateDir::open(&machine.data_dir)?;
+    let lock = DataDir::inspect(&machine.data_dir)?.open()?;
     let executor = JoinExecutor { machine, request, enrollment };
     execute(steps, false, async |step| executor.apply(step).await).await?;
     Ok(JoinOutcome::StartNode { joined: Box::new(executor.enrollment.joined), lock })

@@ -34,7 +34,8 @@ impl LeaveProcedure {
     /// Removes the machine from its cluster.
     ///
     /// # Errors
-    /// Fails if the machine has not joined a cluster. Without `force`, also fails if the cluster is
+    /// Fails if the machine has not joined a cluster, or the data directory is a copy.
+    /// Without `force`, also fails if the cluster is
     /// unreachable or etcd would lose quorum.
     pub async fn run(self) -> Result<(), Failure> {
         self.run_with(async || Ok(())).await
@@ -51,6 +52,7 @@ impl LeaveProcedure {
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let records = PersistedJoinState::read(&self.data_dir)?;
+        crate::data_dir::refuse_copy(&self.data_dir)?;
         let facts = observe::observe(&self, &records).await;
         let steps = plan::plan(&facts)?;
         let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service)?;

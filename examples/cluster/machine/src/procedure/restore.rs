@@ -23,14 +23,14 @@ use jiff::Timestamp;
 use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::activity::Activity;
-use kube_cluster_programs::json_file;
+use kube_cluster_programs::data_dir::{DataDir, Removal};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::state_dir::{StateDir, holder, make_private};
+use kube_cluster_programs::state_dir::{StateDir, holder};
 use kube_store::{Config, EmbeddedStore};
 
 use super::plan::execute;
 use crate::maintenance::{backups, state};
-use crate::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig, ranges};
+use crate::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig, data_dir, ranges};
 use executor::RestoreExecutor;
 use plan::{RestorePlanInput, plan};
 use report::NodeAndVolumeInventory;
@@ -76,20 +76,28 @@ impl Restore {
     pub async fn run(self) -> Result<(), Failure> {
         let dir = &self.data_dir;
         let is_new = !dir.exists();
-        make_private(dir)?;
-        let outcome = if self.dry_run { self.run_dry().await } else { self.restore().await };
+        let inspected = DataDir::inspect(dir)?;
+        inspected.make_private()?;
+
+        let outcome = if self.dry_run { self.run_dry().await } else { self.restore(&inspected).await };
         if is_new && !dir.join(state::FILE).exists() {
-            json_file::remove(&dir.join("lock"))?;
+            Removal::all(dir).run()?;
             std::fs::remove_dir(dir)?;
         }
         outcome
     }
 
-    async fn restore(&self) -> Result<(), Failure> {
+    async fn restore(&self, dir: &DataDir) -> Result<(), Failure> {
+        data_dir::refuse_copy_of_running(&self.data_dir)?;
         let staged = self.stage(&self.data_dir).await?;
-        let (description, _lock) = (describe_backup(&staged), StateDir::open(&self.data_dir)?);
+        let (description, _lock) = (describe_backup(&staged), StateDir::lock(&self.data_dir)?);
         let PreparedRestore { mut executor, facts, inventory } = self.prepare(staged).await?;
-        execute(plan(&facts)?, false, async |step| executor.apply(step).await).await?;
+        let steps = plan(&facts)?;
+
+        dir.claim()?;
+        execute(steps, false, async |step| executor.apply(step).await).await?;
+        dir.record_created();
+
         let closing = format!("{description} is restored: {}", report::how_to_start(&facts));
         for line in report::notes(&facts, &inventory).iter().chain([&closing]) {
             Progress::new().say(line);

@@ -1,21 +1,22 @@
 //! `cluster uninstall`: removes the cluster from a machine, with its data.
 
-mod files;
-
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::{DataDir, Removal};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
 
 use super::leave::stop_process;
 use super::plan::execute;
+use crate::clean::mount_points;
 use crate::join::{MachineRole, PersistedJoinState};
-use crate::{CustomBackends, MachineConfig, Runtime, clean};
+use crate::maintenance::state::DataDirState;
+use crate::{CustomBackends, MachineConfig, Runtime, clean, data_dir};
 
 /// Stops the cluster's process and pods on this machine, reverts the changes to the host, and deletes the data.
-/// Files in the data directory that the cluster does not use are kept.
+/// Files in the data directory that the cluster has not created are kept.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct UninstallProcedure {
@@ -45,7 +46,7 @@ impl fmt::Display for UninstallStep {
             Self::RemoveService => f.write_str("remove the systemd unit, if it uses this data directory"),
             Self::StopProcess => f.write_str("stop `cluster`, if it runs"),
             Self::CleanHost => f.write_str("remove the pods, and undo the changes to the host"),
-            Self::DeleteData(entries) => write!(f, "delete {}", entries.join(", ")),
+            Self::DeleteData(entries) => write!(f, "delete the cluster's files among {}", entries.join(", ")),
         }
     }
 }
@@ -63,10 +64,20 @@ impl UninstallProcedure {
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let dir = self.data_dir.as_path();
-        files::check_is_data_dir(dir)?;
-        let role =
-            PersistedJoinState::read(dir).map(|records| records.role).map_err(|error| error.to_string());
-        let (entries, machine) = (files::list(dir)?.own, self.machine()?);
+        DataDir::inspect(dir)?.require_ours()?;
+        if !self.force {
+            DataDirState::read(dir).map_err(|error| format!("{error}; or use --force"))?;
+        }
+
+        // Deleting a copy takes no node out of a cluster.
+        let role = match data_dir::refuse_copy(dir) {
+            Ok(()) => {
+                PersistedJoinState::read(dir).map(|records| records.role).map_err(|error| error.to_string())
+            }
+            Err(_) => Ok(MachineRole::New),
+        };
+        let entries = Removal::all(dir).entries();
+        let machine = self.machine()?;
         let scope = match role {
             Ok(MachineRole::First) => "This ends the cluster, also for any nodes that have joined it. It",
             _ => "This",
@@ -74,7 +85,7 @@ impl UninstallProcedure {
         let steps = plan(role, entries.clone(), self.force)?;
         if !self.dry_run {
             confirm(format!(
-                "{scope} stops all pods here, and deletes the store, keys, volumes, images and backups in {}:\n  {}",
+                "{scope} stops this directory's pods, and deletes the store, keys, volumes, images and backups in {}:\n  {}",
                 dir.display(),
                 entries.join(" ")
             ))
@@ -94,15 +105,7 @@ impl UninstallProcedure {
         let mut machine = MachineConfig::stored(dir).unwrap_or_else(|_| MachineConfig::new(dir));
         machine.backends = self.backends.clone();
         machine.node.runtime = self.runtime.clone().or(machine.node.runtime.take());
-        // The embedded runtime keeps `sandboxes`. Pods of another runtime would go on running without their files.
-        let has_pods = dir.join("kubelet/pods").read_dir().is_ok_and(|mut pods| pods.next().is_some());
-        let is_guess = machine.node.runtime.is_none() && machine.runtime() == Runtime::Embedded;
-        if has_pods && is_guess && !dir.join("sandboxes").exists() {
-            return Err(
-                "this machine's pods are not in the embedded runtime: pass the --runtime that it ran with"
-                    .into(),
-            );
-        }
+        data_dir::runtime::check_is_known(&machine)?;
         Ok(machine)
     }
 }
@@ -137,10 +140,11 @@ fn plan(
 }
 
 async fn delete(dir: &Path) -> Result<(), Failure> {
-    let (_lock, path) = (StateDir::open(dir)?, dir.canonicalize()?);
-    let kept =
-        tokio::task::spawn_blocking(move || files::delete(&path, &std::fs::read("/proc/self/mounts")?))
-            .await??;
+    let _lock = StateDir::lock(dir)?;
+    let path = dir.canonicalize()?;
+    let mounts = std::fs::read("/proc/self/mounts")?;
+    let kept = tokio::task::spawn_blocking(move || delete_files(&path, &mounts)).await??;
+
     Progress::new().say(&match kept.is_empty() {
         true => format!("the cluster's data in {} is deleted", dir.display()),
         false => format!(
@@ -150,6 +154,33 @@ async fn delete(dir: &Path) -> Result<(), Failure> {
         ),
     });
     Ok(())
+}
+
+/// Deletes the cluster's files in the canonical path `dir`, unless one of `mounts` is in the way. Returns what stays:
+/// the other entries, and the targets of symbolic links.
+fn delete_files(dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> {
+    let removal = Removal::all(dir);
+    let paths = Vec::from_iter(removal.paths());
+
+    let mut points = mount_points(mounts).filter(|point| !dir.starts_with(point));
+    let overlaps =
+        |point: &PathBuf| paths.iter().any(|path| point.starts_with(path) || path.starts_with(point));
+    if let Some(point) = points.find(overlaps) {
+        let point = point.display();
+        return Err(format!(
+            "{point} is a mount point, so no data was deleted: unmount it, and run this again"
+        )
+        .into());
+    }
+
+    let targets = paths.iter().filter(|path| path.is_symlink()).filter_map(|link| link.canonicalize().ok());
+    let targets = Vec::from_iter(targets.filter(|target| !target.starts_with(dir)));
+    let mut kept = removal.run()?;
+    kept.extend(targets.iter().map(|target| target.display().to_string()));
+
+    // The directory stays if it has other files, or is a mount point itself.
+    let _ = std::fs::remove_dir(dir);
+    Ok(kept)
 }
 
 #[cfg(test)]
@@ -171,11 +202,32 @@ mod tests {
     #[tokio::test]
     async fn uninstall_changes_nothing_unless_confirmed() {
         let dir = tempfile::tempdir().unwrap();
-        crate::maintenance::state::DataDirState::default().write(dir.path()).unwrap();
+        DataDirState::default().write(dir.path()).unwrap();
         let procedure = UninstallProcedure { data_dir: dir.path().into(), ..UninstallProcedure::default() };
         let refused =
             procedure.run(async |_| Err("no".into()), async || Err("the service was touched".into())).await;
         assert_eq!(refused.unwrap_err().to_string(), "no");
-        assert_eq!(files::list(dir.path()).unwrap().own, ["state.json"]);
+        assert_eq!(Removal::all(dir.path()).entries(), ["state.json"]);
+    }
+
+    #[test]
+    fn uninstall_keeps_link_targets_and_mounts() {
+        let dir = MachineRole::First.example_dir();
+        let disk = tempfile::tempdir().unwrap();
+        let target = disk.path().canonicalize().unwrap().join("store");
+        std::fs::rename(dir.path().join("store"), &target).unwrap();
+        std::os::unix::fs::symlink(&target, dir.path().join("store")).unwrap();
+
+        for point in ["pki", "pki/ca.key"] {
+            let mounts = format!("/dev/sdb {}/{point} ext4 rw 0 0\n", dir.path().display());
+            let refusal = delete_files(dir.path(), mounts.as_bytes()).unwrap_err();
+            assert!(
+                refusal.to_string().contains("is a mount point") && dir.path().join("node.json").exists()
+            );
+        }
+
+        let kept = delete_files(dir.path(), b"").unwrap();
+        assert_eq!(kept.last().map(Path::new), Some(&*target));
+        assert!(target.join("00000001.log").exists() && !dir.path().join("store").exists());
     }
 }

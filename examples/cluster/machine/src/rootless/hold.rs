@@ -15,7 +15,7 @@ use super::cgroup;
 use crate::doctor;
 
 /// The first argument of a holder. The second is the data directory.
-pub(super) const ARGUMENT: &str = "kube-rootless-holder";
+pub(crate) const ARGUMENT: &str = "kube-rootless-holder";
 
 pub(super) fn run(data_dir: &Path) -> ExitCode {
     if let Err(error) = set_up(data_dir) {

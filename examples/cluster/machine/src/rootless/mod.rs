@@ -36,6 +36,7 @@ use kube_node_host::user_namespace::UserNamespace;
 
 pub(crate) use clean::{clean, has_state};
 pub(crate) use entry::{host_networks, maybe_run};
+pub(crate) use hold::ARGUMENT as HOLDER_ARGUMENT;
 pub(crate) use host_network::is_separate as is_inside;
 pub(crate) use limitation::{Limitation, survey};
 pub(crate) use select::{check_options, is_requested, runtime_name, select_runtime};
@@ -75,5 +76,6 @@ pub(crate) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
     let Some(server) = server else { return Ok(()) };
     let searches = kube_node_host::resolv::read(&config.resolv_conf).searches.join(" ");
     config.resolv_conf = resolv_conf(&machine.data_dir);
-    Ok(std::fs::write(&config.resolv_conf, format!("nameserver {server}\nsearch {searches}\n"))?)
+    let text = format!("nameserver {server}\nsearch {searches}\n");
+    Ok(kube_api_compat::file::replace(&config.resolv_conf, 0o666, text.as_bytes())?)
 }

@@ -8,6 +8,7 @@ use kube_cluster_programs::progress::Progress;
 
 use super::holder::Holder;
 use super::{entry, is_inside};
+use crate::data_dir::runtime::LastRuntime;
 use crate::{MachineConfig, Runtime, RuntimeSelection, Store, doctor};
 
 fn selection(machine: &MachineConfig) -> RuntimeSelection {
@@ -52,8 +53,8 @@ pub(crate) async fn select_runtime(machine: &mut MachineConfig) -> Result<(), Fa
     };
     let Err(cause) = outcome else { return Ok(()) };
     // Simulated containers must not take the place of real ones.
-    let has_pods = machine.data_dir.join("sandboxes").read_dir().is_ok_and(|mut pods| pods.next().is_some());
-    if selection(machine) == RuntimeSelection::Rootless || has_holder || has_pods {
+    let was_real = LastRuntime::read(&machine.data_dir).is_some_and(|runtime| !runtime.is_simulated());
+    if selection(machine) == RuntimeSelection::Rootless || has_holder || was_real {
         return Err(cause);
     }
     Progress::new().say(&format!("no real containers, because {cause}"));

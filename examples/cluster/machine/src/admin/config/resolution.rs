@@ -9,7 +9,7 @@ use super::values::flag_values;
 use super::{EffectiveSetting, SettingSource, cluster_exists};
 use crate::join::{self, JoinRecord};
 use crate::settings::{self, PublishedSettings};
-use crate::{MachineConfig, Store, ha, node_name, ranges};
+use crate::{MachineConfig, Store, data_dir, ha, node_name, ranges};
 
 const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
 
@@ -74,7 +74,9 @@ impl ResolvedConfig {
     }
 
     fn merge_first_machine_state(&mut self) -> Result<(), Failure> {
-        self.apply_layer(join::with_former_settings(self.machine.clone())?, &SettingSource::Remembered);
+        let mut remembered = self.machine.clone();
+        data_dir::runtime::load_into(&mut remembered);
+        self.apply_layer(join::with_former_settings(remembered)?, &SettingSource::Remembered);
         let mut machine = self.machine.clone();
         machine.node.name = Some(node_name::resolve(&machine)?);
         if cluster_exists(&machine) {

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::admin_client;
 use crate::MachineConfig;
+use crate::data_dir::runtime::LastRuntime;
 use crate::health::facts::{ApiFailure, FileFacts, MachineFacts, StoreFacts};
 use crate::health::{Condition, MachineHealth, Reason, Severity, checks, observe, printable, socket};
 use crate::join::JoinRecord;
@@ -33,6 +34,8 @@ pub(crate) struct StatusReport {
     pub(crate) healthy: bool,
     pub(crate) node: String,
     pub(crate) process: ProcessStatus,
+    /// Whether this machine's containers are simulated.
+    pub(crate) simulated: bool,
     pub(crate) certificates: CertificateStatus,
     pub(crate) backup: Option<BackupStatus>,
     pub(crate) store: Option<StoreFacts>,
@@ -98,6 +101,7 @@ impl StatusReport {
         let mut report = Self {
             healthy: true,
             node: machine.node_name(),
+            simulated: LastRuntime::read(dir).is_some_and(|runtime| runtime.is_simulated()),
             certificates: certificates(dir, &facts.files),
             backup: backup(&facts.files),
             store: facts.store.iter().flatten().next().cloned(),

@@ -12,6 +12,7 @@ pub(super) fn render(report: &StatusReport) -> String {
     let api = report.api_server_version.as_ref().map(|version| format!("{version}\n{}", machines(report)));
     let sections = [
         ("process", Some(process(&report.process))),
+        ("containers", report.simulated.then(|| "simulated: no pod on this machine really runs".to_owned())),
         ("certificates", Some(certificates(&report.certificates))),
         ("last backup", report.backup.as_ref().map(backup)),
         ("etcd", report.store.as_ref().map(store)),

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::Removal;
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
@@ -14,7 +15,6 @@ use crate::join::{FORMER_JOIN_FILE, JoinRecord, discover};
 use crate::maintenance::{state, store};
 use crate::{JoinRequest, MachineConfig, settings};
 
-const CREDENTIAL_FILES: [&str; 2] = ["kubelet/pki", "kubelet.kubeconfig"];
 /// The files that describe a cluster that this machine created. They are kept if that cluster's store still exists.
 const OWN_CLUSTER_FILES: [&str; 5] =
     [state::FILE, crate::version::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
@@ -41,9 +41,11 @@ impl JoinExecutor<'_> {
     pub(super) async fn apply(&self, step: JoinStep) -> Result<(), Failure> {
         let dir = self.machine.data_dir.as_path();
         match step {
-            JoinStep::DiscardKeys => remove(dir, &["pki"]).and_then(|()| ControlPlaneMembership::forget(dir)),
-            JoinStep::RemoveLeftovers if store::exists(dir) => remove(dir, &CREDENTIAL_FILES),
-            JoinStep::RemoveLeftovers => remove(dir, &[&CREDENTIAL_FILES[..], &OWN_CLUSTER_FILES].concat()),
+            JoinStep::DiscardKeys => {
+                Removal::below(dir, &["pki"]).run()?;
+                ControlPlaneMembership::forget(dir)
+            }
+            JoinStep::RemoveLeftovers => remove_leftovers(dir),
             JoinStep::RequestCertificate => {
                 let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
                 discover::request_certificate(&self.enrollment.joined, dir, token).await
@@ -87,6 +89,12 @@ impl JoinExecutor<'_> {
         // `joined.json` holds the node name from here on.
         remove(dir, &["node.json"])
     }
+}
+
+fn remove_leftovers(dir: &Path) -> Result<(), Failure> {
+    Removal::below(dir, &["kubelet/pki"]).run()?;
+    remove(dir, &["kubelet.kubeconfig"])?;
+    if store::exists(dir) { Ok(()) } else { remove(dir, &OWN_CLUSTER_FILES) }
 }
 
 fn remove(dir: &Path, files: &[&str]) -> Result<(), Failure> {

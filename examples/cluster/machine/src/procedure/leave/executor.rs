@@ -45,7 +45,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
         remove_service: F,
     ) -> Result<Self, Failure> {
         let lock =
-            (!facts.is_running && !leave.dry_run).then(|| StateDir::open(&leave.data_dir)).transpose()?;
+            (!facts.is_running && !leave.dry_run).then(|| StateDir::lock(&leave.data_dir)).transpose()?;
         Ok(Self {
             leave,
             records,
@@ -149,7 +149,7 @@ pub(crate) async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
     }
     let started = Instant::now();
     loop {
-        match StateDir::open(dir) {
+        match StateDir::lock(dir) {
             Err(_) if started.elapsed() <= STOP_TIMEOUT => sleep(Duration::from_millis(50)).await,
             lock => return lock,
         }

@@ -1,19 +1,21 @@
 //! The steps of `cluster leave` that modify the data directory. Each step is idempotent.
 
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::{Removal, is_full};
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 
 use crate::MachineConfig;
 use crate::ha::ControlPlaneMembership;
 use crate::join::{JoinRecord, LeaveMarker, PersistedJoinState};
-use crate::maintenance::state;
+use crate::maintenance::{state, store};
 use crate::static_pods::ROLES;
 
 const DATA_DIRS: [&str; 2] = ["store", "pki"];
-const NODE_FILES: [&str; 2] = ["kubelet.kubeconfig", "kubelet/pki"];
 /// The files to remove from a control plane node. `node.json` is kept, so that the machine that created the
 /// cluster can rejoin under the node name to which its volumes are bound.
 const CONTROL_PLANE_FILES: [&str; 9] = [
@@ -28,7 +30,13 @@ const CONTROL_PLANE_FILES: [&str; 9] = [
     "kube-proxy.kubeconfig",
 ];
 
+/// Writes the leave marker. A full disk does without it, because the machine is already out of its cluster, and the
+/// next steps free space. An interrupted leave may then need `--force`.
 pub(super) fn record_departure(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
+    write_marker(dir, departure).or_else(|error| if is_full(dir) { Ok(()) } else { Err(error) })
+}
+
+fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
     let PersistedJoinState { joined, membership, .. } = PersistedJoinState::read(dir)?;
     match (membership, joined) {
         (Some(mut membership), _) => {
@@ -44,12 +52,20 @@ pub(super) fn record_departure(dir: &Path, departure: LeaveMarker) -> Result<(),
 }
 
 pub(super) fn set_data_aside(dir: &Path) -> Result<(), Failure> {
-    let present = Vec::from_iter(DATA_DIRS.into_iter().filter(|name| dir.join(name).exists()));
-    if present.is_empty() {
+    let has_data = |name: &&str| Removal::below(dir, &[*name]).paths().next().is_some();
+    let present = Vec::from_iter(DATA_DIRS.into_iter().filter(has_data));
+    move_aside(dir, &present)
+}
+
+fn move_aside(dir: &Path, names: &[&str]) -> Result<(), Failure> {
+    if names.is_empty() {
         return Ok(());
     }
     let aside = tempfile::Builder::new().prefix("left-").tempdir_in(dir)?.keep();
-    present.iter().try_for_each(|name| std::fs::rename(dir.join(name), aside.join(name)))?;
+    for name in names {
+        move_dir(dir, name, &aside)?;
+    }
+
     Progress::new().say(&format!(
         "  its data and the keys are in {}; if the cluster still lists this node, `kubectl delete node` removes it and its etcd member",
         aside.display()
@@ -57,16 +73,55 @@ pub(super) fn set_data_aside(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
-    let mut paths = Vec::from(NODE_FILES.map(|file| dir.join(file)));
-    if ControlPlaneMembership::read(dir)?.is_some() {
-        let manifests = MachineConfig::new(dir).manifests();
-        let names =
-            ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|extension| format!("{role}.{extension}")));
-        paths.extend(names.map(|name| manifests.join(name)));
-        paths.extend(DATA_DIRS.iter().chain(&CONTROL_PLANE_FILES).map(|file| dir.join(file)));
+/// Moves a subdirectory into `aside`. A mount point or a symbolic link stays, and is emptied once it is copied.
+fn move_dir(dir: &Path, name: &str, aside: &Path) -> Result<(), Failure> {
+    let source = dir.join(name);
+    let target = aside.join(name);
+    if !source.is_symlink() && fs::rename(&source, &target).is_ok() {
+        return Ok(());
     }
-    paths.iter().try_for_each(|path| json_file::remove(path))
+
+    let removal = Removal::below(dir, &[name]);
+    let copied = removal
+        .paths()
+        .try_for_each(|path| copy(&path, &aside.join(path.strip_prefix(dir).unwrap_or(&path))));
+    if let Err(error) = copied.and_then(|()| Ok(rustix::fs::syncfs(File::open(aside)?)?)) {
+        let _incomplete = fs::remove_dir_all(&target).and_then(|()| fs::remove_dir(aside));
+        return Err(format!("copy {} to {}: {error}", source.display(), target.display()).into());
+    }
+    removal.run().map(drop)
+}
+
+fn copy(source: &Path, target: &Path) -> io::Result<()> {
+    if source.symlink_metadata()?.is_dir() {
+        return source.read_dir()?.try_for_each(|entry| {
+            let name = entry?.file_name();
+            copy(&source.join(&name), &target.join(&name))
+        });
+    }
+    target.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::copy(source, target).map(drop)
+}
+
+pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
+    Removal::below(dir, &["kubelet/pki"]).run()?;
+    json_file::remove(&dir.join("kubelet.kubeconfig"))?;
+    if ControlPlaneMembership::read(dir)?.is_none() {
+        return Ok(());
+    }
+
+    let manifests = MachineConfig::new(dir).manifests();
+    let names =
+        ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|extension| format!("{role}.{extension}")));
+    let mut files =
+        names.map(|name| manifests.join(name)).chain(CONTROL_PLANE_FILES.map(|file| dir.join(file)));
+    files.try_for_each(|file| json_file::remove(&file))?;
+    Removal::below(dir, &DATA_DIRS).run()?;
+
+    // A CA or a store that the user has provided is not deleted, but would mark the machine as having a cluster.
+    let provided = [("store", store::exists(dir)), ("pki", dir.join("pki/ca.key").exists())];
+    let provided = provided.into_iter().filter_map(|(name, is_left)| is_left.then_some(name));
+    move_aside(dir, &Vec::from_iter(provided))
 }
 
 /// Removes the state file and the files that record the join. The file that holds the marker of an unfinished

@@ -29,16 +29,16 @@ impl EnvtestCommand {
 
     fn install_binaries(&self) -> Result<(), Failure> {
         let (dir, libexec) = (&self.dir, self.dir.join(LIBEXEC_DIR));
-        if !libexec.exists() && ["etcd", "kube-apiserver"].iter().any(|name| dir.join(name).exists()) {
+        let own_binary = Path::new(LIBEXEC_DIR).join("kube-apiserver");
+        let is_installed = dir.join("etcd").read_link().is_ok_and(|target| target == own_binary);
+        if !is_installed && ["etcd", "kube-apiserver"].iter().any(|name| dir.join(name).exists()) {
             return Err("it holds other binaries, which are not replaced: name another folder".into());
         }
         fs::create_dir_all(&libexec)?;
         replace_atomically(&libexec.join("kube-apiserver"), |temp_path| {
             fs::copy(std::env::current_exe()?, temp_path).map(drop)
         })?;
-        replace_atomically(&dir.join("etcd"), |temp_path| {
-            symlink(Path::new(LIBEXEC_DIR).join("kube-apiserver"), temp_path)
-        })?;
+        replace_atomically(&dir.join("etcd"), |temp_path| symlink(&own_binary, temp_path))?;
         let flags = self.simulation.args().join(" ");
         let script =
             format!("#!/bin/sh\nexec \"$(dirname \"$0\")/{LIBEXEC_DIR}/kube-apiserver\" {flags} \"$@\"\n");

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags, cri, pod_network};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::state_dir::StateDir;
 use kube_cluster_programs::{host, systemd};
 use kube_node::seam::{Runtime, SandboxFilter};
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,8 @@ impl RuntimeCommand {
     /// Serves CRI until `shutdown` is cancelled. Containers keep running afterwards.
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         let (dir, mut progress) = (&self.data_dir, Progress::new());
-        let _state_dir_lock = StateDir::open(dir)?;
+        kube_cluster_machine::refuse_copy_of_running(dir)?;
+        let _state_dir_lock = DataDir::inspect(dir)?.open()?;
         let mut images = ImageFlags::default();
         images.private_registry.clone_from(&self.private_registry);
         let network = self.network.choose(dir, pod_network(dir, &self.cluster_cidr)?).await?;

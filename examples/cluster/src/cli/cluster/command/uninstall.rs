@@ -23,7 +23,7 @@ pub(super) struct UninstallCommand {
     /// Run the checks and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// The container runtime that the cluster ran with, if it was cri=SOCKET or fake.
+    /// The container runtime that the cluster ran with, if the data directory does not record it.
     #[arg(long, value_parser = runtime::parse, value_name = "RUNTIME")]
     runtime: Option<Runtime>,
     #[command(flatten)]

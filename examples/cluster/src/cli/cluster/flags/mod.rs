@@ -98,7 +98,7 @@ pub struct Flags {
     /// Client options for an external etcd.
     #[command(flatten)]
     pub etcd: EtcdFlags,
-    /// The container runtime: auto (the best that works here), rootless, embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    /// The container runtime: auto (the best that works here), rootless, embedded, cri=SOCKET, or fake [default: as at the last start; at the first, embedded as root, otherwise fake].
     #[arg(long, value_parser = runtime::parse, value_name = "RUNTIME")]
     pub runtime: Option<Runtime>,
     /// The cgroup driver, for a CRI runtime that does not report it, such as containerd before 2.0: cgroupfs or systemd.

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use kube_cluster_programs::json_file;
+use kube_cluster_programs::state_dir::make_private;
 use kube_store::StoreExt;
 use tempfile::TempDir;
 

@@ -1,0 +1,175 @@
+//! The names and formats of the files that this and earlier releases write to a data directory. A file that is
+//! missing here counts as the user's, unless it is inside a directory that the record lists as created.
+
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
+
+use regex::Regex;
+
+pub(super) const RECORD_FILE: &str = "data-dir.json";
+pub(super) const LOCK_FILE: &str = "lock";
+/// The number of bytes that are read to recognize a file.
+const MAX_READ_BYTES: u64 = 64 << 10;
+
+/// The files of which any one proves that a release has used the directory.
+pub(super) const IDENTIFYING_FILES: [&str; 4] =
+    ["control-plane.json", "images.json", "joined.json", "state.json"];
+/// The directories that a user may fill before the first start.
+pub(super) const PREPARABLE_DIRS: [&str; 7] =
+    ["addons", "backups", "images", "kubelet", "manifests", "pki", "volumes"];
+/// The directories that are deleted whole if the cluster has created them. The others invite a user's files.
+pub(super) const PRIVATE_DIRS: [&str; 8] =
+    ["etcd", "kubelet", "layers", "network", "pki", "rocksdb", "sandboxes", "store"];
+
+/// The paths that a user, an editor or the file system may have put into a dedicated directory.
+pub(super) const PREPARED: &str = concat!(
+    r"[.#]*(?i-u:(config|registries)\.ya?ml).*|[^/]*\.kubeconfig|(addons|kubelet|manifests|pki)/.*",
+    r"|(images|backups)/.*\.(tar|tgz|tar\.\w+|oci|age|db)"
+);
+/// The names that any directory may hold.
+pub(super) const IGNORED: &str = r"lost\+found|\.(snapshots?|zfs|keep|gitkeep)";
+/// The names of files that flags and configuration files usually refer to.
+pub(super) const CONFIGURATION: &str = r"kubeconfig|[^/]*\.(ya?ml|json|conf|env|crt|key|pem|pub)";
+/// The names that this and upstream's kubelet use in their root directory.
+pub(super) const KUBELET: &str = concat!(
+    r"\w+_(manager|pods)_state|checkpoints|device-plugins|image-pulls|image_manager|owners|plugins(_registry)?",
+    r"|pod-resources|pods-api|(pod-cidrs|resource_managers)\.json"
+);
+pub(super) const STORE: &str = r"[0-9a-f]{8}\.log|kube-store\.(head|reserve)|lock|next|REMOVED";
+pub(super) const ROCKSDB: &str =
+    r"[0-9]{6,}\.(log|sst|blob|dbtmp)|CURRENT|IDENTITY|LOCK|LOG(\.old\.[0-9]+)?|(MANIFEST|OPTIONS)-[0-9]+";
+pub(super) const POD_UID: &str = "[0-9a-f-]{32,36}";
+
+const SOCKETS: [&str; 3] = ["cri.sock", "health.sock", "images.sock"];
+const KUBECONFIG: &str = ".*client-certificate.*";
+const SANDBOX_ID: &str = "[0-9a-f]{64}";
+const PKI: &str = concat!(
+    "(admin|apiserver(-etcd-client|-kubelet-client)?|ca|controller-manager|front-proxy-client",
+    r"|ingress|kube-proxy|kubelet(-client)?|sa|scheduler|server)\.(crt|key|pub)",
+    r"|(encryption-keys|recoveries|rotation)\.json|encryption\.yaml|\.[a-z-]+\.(crt|key)\.new"
+);
+
+/// The top-level files, each with a pattern for its content.
+const FILES: &[(&str, &str)] = &[
+    (LOCK_FILE, ""),
+    (RECORD_FILE, r#".*"dataDirId".*"#),
+    ("addons.json", r#"\{\}|.*"path":\s*"/api.*"#),
+    ("admin.kubeconfig", KUBECONFIG),
+    ("config.yaml.from-backup", ".*"),
+    ("control-plane.json", r#".*"address".*"sponsor".*"#),
+    ("control-plane.wish", ".*"),
+    ("controller-manager.kubeconfig", KUBECONFIG),
+    ("former-join.json", r#".*"securePort".*"#),
+    ("images.json", r#"\{\s*"images":\s*\[(\],\s*"sources"|\s*\{\s*"id":\s*"sha256:.*"layers").*"#),
+    ("joined.json", r#".*"nodeName".*"serviceCidr".*"#),
+    ("kube-proxy.disabled", ""),
+    ("kube-proxy.kubeconfig", KUBECONFIG),
+    ("kubelet.kubeconfig", KUBECONFIG),
+    ("maintenance.json", r#".*"tlsSan".*"#),
+    ("node.json", r#"\{\s*"name":\s*"[^"]*"\s*\}"#),
+    ("pod-cidrs", r"[0-9a-f.:/,\s]*"),
+    ("ranges.json", r#".*"loadBalancers".*"#),
+    ("scheduler.kubeconfig", KUBECONFIG),
+    ("settings.json", r#".*"clusterCidr".*"#),
+    ("state.json", r#".*"format".*"hasStore".*"#),
+    ("version", r"(stored )?1\.[0-9]{2}"),
+];
+
+/// The directories, each with a pattern for the names that the cluster generates in it.
+const DIRS: &[(&str, &str)] = &[
+    ("", r"\.(partial|restore)-[[:alnum:]]{6}|replaced-[0-9]{8}T[0-9]{6}Z-[[:alnum:]]{6}|\..+\.kept-until"),
+    ("addons", ""),
+    (
+        "backups",
+        r"(manual|scheduled|upgrade|recovery)-.+-[0-9]{8}T[0-9]{6}Z\.tar\.gz(\.age)?|\.partial-[[:alnum:]]{6}",
+    ),
+    ("damaged", r"[0-9a-f]{64}\.[a-z]+\.json"),
+    ("downloads", "sha[0-9]{3}-[0-9a-f]{64,128}(-[0-9]+)?"),
+    ("etcd", r"etcd\.sock"),
+    ("images", ""),
+    ("kubelet", KUBELET),
+    ("kubelet/pki", r"kubelet-(client|server)-.*"),
+    ("kubelet/pods", POD_UID),
+    ("layers", "[0-9a-f]{24}"),
+    ("logs", "[a-z0-9-]+_[a-z0-9.-]+_[0-9a-f-]{32,36}"),
+    ("manifests", r"(etcd(-alone)?|kube-(apiserver|controller-manager|scheduler))\.yaml(\.old)?"),
+    ("network", r"cni(\.sock)?|(cni|cni-plugin|host|wireguard)\.json"),
+    ("network/leases", "[0-9.]+|[0-9a-f]*:[0-9a-f:]+"),
+    ("pki", PKI),
+    ("pki/etcd", PKI),
+    ("pki/front-proxy", PKI),
+    ("records", r"[0-9a-f]{24}\.json"),
+    ("rocksdb", ROCKSDB),
+    ("rootless", r"holder\.json|resolv\.conf|netns"),
+    ("run", ""),
+    ("run/netns", SANDBOX_ID),
+    ("sandboxes", SANDBOX_ID),
+    ("store", STORE),
+    ("tmp", "(build|garbage|import|layer)-[0-9a-f]{32}"),
+    ("volumes", r"\.?pvc-[0-9a-f-]{36}|\.\.created"),
+];
+
+/// Compiles one of this module's patterns, to match a whole text.
+pub(super) fn compile(pattern: &str) -> Regex {
+    Regex::new(&format!("^(?s:{pattern})$")).expect("the layout's patterns are valid")
+}
+
+/// Returns the pattern for the generated names in the directory `relative`, if the cluster uses that.
+pub(super) fn dir_pattern(relative: &str) -> Option<&'static str> {
+    DIRS.iter().find(|(dir, _)| *dir == relative).map(|(_, pattern)| *pattern)
+}
+
+/// Whether the cluster writes a top-level file or socket of this name.
+pub(super) fn is_file_name(name: &str) -> bool {
+    SOCKETS.contains(&name) || FILES.iter().any(|(file, _)| *file == name)
+}
+
+/// Returns the name of the file of which `name` is a temporary or a quarantined version, or else `name`.
+pub(super) fn original_name(name: &str) -> &str {
+    let temporary = name.strip_prefix('.').and_then(|name| name.strip_suffix(".tmp"));
+    let quarantined = name.split_once(".damaged").map(|(original, _)| original);
+    temporary.or(quarantined).unwrap_or(name)
+}
+
+/// Whether the top-level entry `name` has the content that the cluster gives it.
+pub(super) fn has_own_format(dir: &Path, name: &str) -> bool {
+    let path = dir.join(name);
+    if let Some((_, pattern)) = FILES.iter().find(|(file, _)| *file == name) {
+        return read_start(&path).is_some_and(|text| compile(pattern).is_match(&text));
+    }
+    if SOCKETS.contains(&name) {
+        return path.symlink_metadata().is_ok_and(|file| file.file_type().is_socket());
+    }
+
+    // `cluster leave` sets the store and the keys aside in such a directory.
+    let is_set_aside = name.strip_prefix("left-").is_some_and(|random| random.len() == 6)
+        && ["pki/ca.crt", "store/lock"].iter().any(|file| path.join(file).exists());
+    is_set_aside || is_file_name(original_name(name))
+}
+
+/// Returns the start of a regular file.
+pub(super) fn read_start(path: &Path) -> Option<String> {
+    if !path.is_file() {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(MAX_READ_BYTES).read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_dir_layout_patterns_compile_and_spare_ordinary_names() {
+        for (name, pattern) in DIRS {
+            assert!(!compile(pattern).is_match("notes.txt"), "{name}");
+        }
+        for (_, pattern) in FILES {
+            compile(pattern);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Sorts the content of a directory into the cluster's files and foreign ones.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_store::engine::Format;
+
+use super::DataDir;
+use super::layout::{self, compile};
+
+/// The content of a directory, as paths relative to it.
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    /// The files and trees that have the cluster's format.
+    pub(super) generated: Vec<String>,
+    /// The directories that the cluster uses, children first. Their entries are listed one by one.
+    pub(super) dirs: Vec<String>,
+    pub(super) foreign: Vec<String>,
+}
+
+impl Listing {
+    pub(super) fn read(root: &Path) -> Self {
+        let mut listing = Self::default();
+        listing.add_dir(root, "");
+
+        let ignored = compile(layout::IGNORED);
+        listing.foreign.retain(|path| !ignored.is_match(path.rsplit('/').next().unwrap_or(path)));
+        listing
+    }
+
+    fn add_dir(&mut self, root: &Path, dir: &str) {
+        let generated = compile(layout::dir_pattern(dir).unwrap_or_default());
+        for name in names(&root.join(dir)) {
+            let path = if dir.is_empty() { name.clone() } else { format!("{dir}/{name}") };
+            let original = Some(layout::original_name(&name)).filter(|name| !name.is_empty());
+
+            if layout::dir_pattern(&path).is_some() && root.join(&path).is_dir() {
+                self.add_dir(root, &path);
+                self.dirs.push(path);
+            } else if original.is_some_and(|name| generated.is_match(name))
+                || (dir.is_empty() && layout::has_own_format(root, &name))
+            {
+                self.generated.push(path);
+            } else {
+                self.foreign.push(path);
+            }
+        }
+    }
+
+    /// Returns a path that the cluster has not written, in a place where it writes or deletes.
+    pub(super) fn collision(&self) -> Option<&String> {
+        let is_reserved = |path: &&String| match path.split_once('/') {
+            Some((dir, _)) => !layout::PREPARABLE_DIRS.contains(&dir),
+            None => layout::is_file_name(path) || layout::dir_pattern(path).is_some(),
+        };
+
+        // A small file can have the cluster's format by chance. Every start creates the lock before those.
+        let has_lock = self.generated.iter().any(|path| path == layout::LOCK_FILE);
+        let is_lookalike = |path: &&String| !has_lock && ["node.json", "version"].contains(&path.as_str());
+
+        self.foreign.iter().find(is_reserved).or_else(|| self.generated.iter().find(is_lookalike))
+    }
+
+    /// Returns the foreign paths that were not put there for the cluster.
+    pub(super) fn unrelated(&self, root: &Path) -> Vec<&str> {
+        let prepared = compile(layout::PREPARED);
+        let configuration = compile(layout::CONFIGURATION);
+        let configs = ["config.yaml", "registries.yaml"].map(|name| layout::read_start(&root.join(name)));
+
+        let is_related = |path: &str| {
+            let is_referenced = |text: &String| {
+                configuration.is_match(path) || text.contains(&*root.join(path).to_string_lossy())
+            };
+            prepared.is_match(path)
+                || configs.iter().flatten().any(is_referenced)
+                || (path.starts_with("images/") && root.join(path).join("oci-layout").exists())
+                || is_own_output(&root.join(path))
+        };
+        self.foreign.iter().map(String::as_str).filter(|path| !is_related(path)).collect()
+    }
+}
+
+/// Returns the names that the cluster has generated in the subdirectory `dir`, such as the IDs in `sandboxes`.
+pub fn generated_names(root: &Path, dir: &str) -> Vec<String> {
+    let generated = compile(layout::dir_pattern(dir).unwrap_or_default());
+    names(&root.join(dir)).into_iter().filter(|name| generated.is_match(name)).collect()
+}
+
+/// Fails unless the content of `dir` shows that it is dedicated to a cluster, a kubelet or a store.
+pub(crate) fn check_component_dir(dir: &Path) -> Result<(), Failure> {
+    let is_in_data_dir = dir.ancestors().take(3).any(|root| {
+        let relative = dir.strip_prefix(root).unwrap_or(dir).to_string_lossy();
+        layout::dir_pattern(&relative).is_some() && DataDir::inspect(root).is_ok_and(|root| root.is_ours())
+    });
+    let has_store = Format::found_in(dir).is_ok_and(|formats| formats.contains(&Format::Log));
+    if is_in_data_dir || has_store || is_kubelet_root(dir) {
+        return Ok(());
+    }
+
+    let others = r"pods|seccomp|volumeplugins|\.dockercfg|fixtures|member";
+    let expected = [layout::CONFIGURATION, layout::KUBELET, layout::STORE, layout::ROCKSDB, others];
+    let expected = compile(&expected.join("|"));
+    match Listing::read(dir).unrelated(dir).into_iter().find(|path| !expected.is_match(path)) {
+        Some(other) => Err(lockout_error(dir, other)),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn lockout_error(dir: &Path, other: &str) -> Failure {
+    format!(
+        "{} is accessible to other users and contains an unrelated file ({other}), so making it private could lock \
+         them out; nothing was changed: use a dedicated directory, such as a new one below it",
+        dir.display()
+    )
+    .into()
+}
+
+fn is_kubelet_root(dir: &Path) -> bool {
+    let contains = |name, text| layout::read_start(&dir.join(name)).is_some_and(|file| file.contains(text));
+    let uid = compile(layout::POD_UID);
+
+    contains("config.yaml", "KubeletConfiguration")
+        || contains("cpu_manager_state", "policyName")
+        || names(&dir.join("pods")).iter().any(|name| uid.is_match(name))
+}
+
+/// Whether this process's output is redirected to `path`.
+fn is_own_output(path: &Path) -> bool {
+    let inode = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    let outputs = ["/proc/self/fd/1", "/proc/self/fd/2"].map(|output| inode(output.as_ref()));
+    inode(path).is_some_and(|file| outputs.contains(&Some(file)))
+}
+
+/// Returns the sorted names in a directory, or none if it cannot be read.
+pub(super) fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut names = Vec::from_iter(entries.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+    names.sort();
+    names
+}
