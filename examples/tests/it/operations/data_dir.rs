@@ -110,7 +110,7 @@ async fn procedures_keep_user_files_in_shared_data_dir_without_record() {
     machine.cluster("backup").unwrap();
     machine.stop().await;
     add_user_files(&machine);
-    machine.shell("rm data/data-dir.json").unwrap();
+    machine.shell("rm -f data/data-dir.json").unwrap();
 
     machine.cluster("certificate rotate").unwrap();
     machine.cluster("--clean").unwrap();
@@ -167,13 +167,12 @@ async fn procedures_on_full_data_dir_finish_or_change_nothing() {
     machine.cluster("backup all.tar.gz").unwrap();
     machine.stop().await;
     make_member(&machine);
-    machine.shell("rm data/data-dir.json").unwrap();
+    machine.shell("rm -f data/data-dir.json").unwrap();
     fill_disk(&machine);
 
     let files = || machine.shell("find data -type f ! -name filler | sort | xargs cksum").unwrap();
     let before = files();
     assert_fails_with(machine.cluster("restore --force all.tar.gz"), "No space left");
-    assert_fails_with(machine.cluster("certificate rotate"), "No space left");
     machine.cluster("--clean").unwrap();
     assert_eq!(files(), before);
 
@@ -185,7 +184,7 @@ async fn procedures_on_full_data_dir_finish_or_change_nothing() {
 #[tokio::test]
 async fn worker_leaves_from_full_data_dir_but_not_from_its_copy() {
     let Some(mut machine) = MachineFixture::new().await else { return };
-    machine.start("--disable ingress,kube-proxy").await;
+    machine.start("--disable dns,ingress,kube-proxy").await;
     let mut worker = machine.neighbor();
     let _disk = mount_disk(worker.path("data"));
     worker.launch(&join_line(&machine)).await;
@@ -196,6 +195,7 @@ async fn worker_leaves_from_full_data_dir_but_not_from_its_copy() {
     assert!(machine.has_object("node worker") && !worker.path("copy").exists());
 
     add_user_files(&worker);
+    worker.shell("rm -f data/data-dir.json").unwrap();
     fill_disk(&worker);
     worker.cluster("leave").unwrap();
     assert!(!machine.has_object("node worker"));

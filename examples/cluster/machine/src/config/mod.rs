@@ -103,8 +103,10 @@ impl MachineConfig {
             machine.cluster = published.settings();
         }
         node_name::load_into(&mut machine);
+
+        let mut machine = ha::with_membership(machine)?;
         crate::data_dir::runtime::load_into(&mut machine);
-        ha::with_membership(machine)
+        Ok(machine)
     }
 
     /// Validates the settings that can be checked without access to the host or the cluster.

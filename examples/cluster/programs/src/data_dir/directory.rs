@@ -136,13 +136,18 @@ fn is_from_earlier_release(dir: &Path) -> bool {
         dir.join("pki/ca.crt").exists()
             && Format::found_in(&dir.join(name)).is_ok_and(|all| all.contains(&format))
     };
-    // `cluster leave` leaves little behind. Other files must be absent, because `/var/lib` may have both of these.
-    let has_left = || {
-        has(layout::LOCK_FILE) && dir.join("kubelet").is_dir() && Listing::read(dir).unrelated(dir).is_empty()
-    };
 
     layout::IDENTIFYING_FILES.into_iter().any(has)
         || has_store("store", Format::Log)
         || has_store("rocksdb", Format::RocksDb)
-        || has_left()
+        || (has(layout::LOCK_FILE) && has_left_cluster(dir))
+}
+
+/// Recognizes the little that `cluster leave` leaves behind.
+fn has_left_cluster(dir: &Path) -> bool {
+    let listing = Listing::read(dir);
+    let has_data_aside = listing.generated.iter().any(|path| path.starts_with("left-"));
+
+    // A lock and a kubelet's directory count only without other files, because `/var/lib` may have both.
+    has_data_aside || (dir.join("kubelet").is_dir() && listing.unrelated(dir).is_empty())
 }

@@ -1,6 +1,7 @@
 //! Sorts the content of a directory into the cluster's files and foreign ones.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -70,12 +71,10 @@ impl Listing {
         let configs = ["config.yaml", "registries.yaml"].map(|name| layout::read_start(&root.join(name)));
 
         let is_related = |path: &str| {
-            let is_referenced = |text: &String| {
-                configuration.is_match(path) || text.contains(&*root.join(path).to_string_lossy())
-            };
+            let is_referenced = |text: &String| configuration.is_match(path) || mentions(text, path);
             prepared.is_match(path)
                 || configs.iter().flatten().any(is_referenced)
-                || (path.starts_with("images/") && root.join(path).join("oci-layout").exists())
+                || (path.starts_with("images/") && is_image(&root.join(path)))
                 || is_own_output(&root.join(path))
         };
         self.foreign.iter().map(String::as_str).filter(|path| !is_related(path)).collect()
@@ -124,6 +123,23 @@ fn is_kubelet_root(dir: &Path) -> bool {
     contains("config.yaml", "KubeletConfiguration")
         || contains("cpu_manager_state", "policyName")
         || names(&dir.join("pods")).iter().any(|name| uid.is_match(name))
+}
+
+/// Whether `name` is a component of a path in a configuration file.
+fn mentions(config: &str, name: &str) -> bool {
+    config.split(|char: char| char.is_whitespace() || "/=,'\"[]{}".contains(char)).any(|word| word == name)
+}
+
+/// Whether `path` is an unpacked image, or a tar, gzip or zstd file.
+fn is_image(path: &Path) -> bool {
+    if !path.is_file() {
+        return ["oci-layout", "manifest.json"].iter().any(|file| path.join(file).exists());
+    }
+    let mut header = [0; 262];
+    File::open(path).and_then(|mut file| file.read_exact(&mut header)).is_ok()
+        && (header.ends_with(b"ustar")
+            || header.starts_with(b"\x1f\x8b")
+            || header.starts_with(b"\x28\xb5\x2f\xfd"))
 }
 
 /// Whether this process's output is redirected to `path`.

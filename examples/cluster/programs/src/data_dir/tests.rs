@@ -83,6 +83,8 @@ fn first_start_accepts_prepared_files_and_never_deletes_them() {
         (0o755, "pki/ca.crt pki/ca.key kubelet/seccomp/a.json store/lost+found/1"),
         (0o755, "volumes/pvc-00000000-0000-0000-0000-000000000000/table"),
         (0o755, BACKUP),
+        (0o755, "config.yaml=token-auth-file=data/tokens.csv tokens.csv"),
+        (0o755, &format!("images/app={:0>262}", "ustar")),
         (0o700, "photos/cat backups/shop.sql volumes/db/table containers/storage"),
     ] {
         let dir = dir_with(before, files);

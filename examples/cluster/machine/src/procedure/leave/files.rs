@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::{Removal, is_full};
+use kube_cluster_programs::data_dir::{DataDir, Removal, is_full};
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 
@@ -127,6 +127,12 @@ pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
 /// Removes the state file and the files that record the join. The file that holds the marker of an unfinished
 /// `cluster leave` is removed last.
 pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
+    // These files are all that identifies the directory of an earlier release.
+    let inspected = DataDir::inspect(dir)?;
+    if inspected.is_ours() {
+        inspected.claim()?;
+    }
+
     json_file::remove(&dir.join(state::FILE))?;
     JoinRecord::forget(dir)?;
     ControlPlaneMembership::forget(dir)

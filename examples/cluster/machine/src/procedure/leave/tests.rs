@@ -184,7 +184,9 @@ async fn interrupted_leave_resumes_and_never_starts_as_wrong_node_type() {
             let (aside, rest): (Vec<_>, Vec<_>) =
                 entries(dir).into_iter().partition(|name| name.starts_with("left-"));
             assert!(
-                rest.iter().all(|name| ["kubelet", "lock", "manifests", "node.json"].contains(&&**name)),
+                rest.iter()
+                    .all(|name| ["data-dir.json", "kubelet", "lock", "manifests", "node.json"]
+                        .contains(&&**name)),
                 "{rest:?}"
             );
             let kept = Vec::from_iter(aside.iter().flat_map(|name| entries(&dir.join(name))));
