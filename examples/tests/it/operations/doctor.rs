@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 
 use test_support::require_programs;
 
-use super::machine::MachineFixture;
+use super::machine::{MachineFixture, assert_fails_with};
 
 /// Returns the doctor's output, whether or not this host passes all checks.
 fn doctor(machine: &MachineFixture, flags: &str) -> String {
@@ -57,6 +57,22 @@ async fn doctor_finds_corrupt_store_and_incomplete_certificate_without_changes()
         assert_failed(&output, "certificates", "kubernetes.default.svc");
         assert!(!output.contains("not signed"), "{output}");
     }
+}
+
+#[tokio::test]
+async fn lost_newest_store_segment_fails_doctor_backup_and_start() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    machine.start("").await;
+    fs::write(machine.path("value"), "x".repeat(600_000)).unwrap();
+    for name in ["first", "newest"] {
+        machine.kubectl(&format!("create configmap {name} --from-file value")).unwrap();
+    }
+    machine.stop().await;
+    machine.shell("find data/store -name '*.log' ! -name 00000001.log -delete").unwrap();
+
+    assert_failed(&doctor(&machine, ""), "store", ".log is missing");
+    assert_fails_with(machine.cluster("backup"), ".log is missing");
+    assert_fails_with(machine.cluster("--runtime=fake"), "`cluster restore FILE`");
 }
 
 #[tokio::test]

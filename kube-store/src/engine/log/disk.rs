@@ -1,7 +1,7 @@
 //! File operations on log segments. They all go through this module so that tests can inject a failure at any step.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -61,8 +61,9 @@ impl SegmentDir {
         let mut numbers = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
             let name = entry?.file_name();
-            let number = name.to_str().and_then(|name| name.strip_suffix(".log"));
-            numbers.extend(number.and_then(|number| u32::from_str_radix(number, 16).ok()));
+            let digits = name.to_str().and_then(|name| name.strip_suffix(".log"));
+            let number = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok());
+            numbers.extend(number.filter(|number| self.path(*number).ends_with(&name)));
         }
         numbers.sort_unstable();
         Ok(numbers)
@@ -105,6 +106,25 @@ impl SegmentDir {
             let _ = std::fs::remove_file(temp_path);
         }
         result
+    }
+
+    /// Fails if another program's file has the temporary name that [`create`](Self::create) overwrites.
+    pub(super) fn check_temp_file(&self) -> io::Result<()> {
+        let file = match File::open(self.dir.join(TEMP_FILE_NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => file?,
+        };
+        let mut start = Vec::new();
+        file.take(MAGIC.len() as u64).read_to_end(&mut start)?;
+
+        // An interrupted creation leaves zeros, and possibly a part of the header.
+        if start.iter().zip(MAGIC).all(|(byte, magic)| byte == magic || *byte == 0) {
+            return Ok(());
+        }
+        let message = format!(
+            "the file `{TEMP_FILE_NAME}` is not this store's: move it away, or use another directory"
+        );
+        Err(io::Error::new(io::ErrorKind::AlreadyExists, message))
     }
 
     fn create_via_temp_file(
@@ -167,6 +187,15 @@ impl SegmentDir {
             None => bytes,
         };
         file.write_all_at(bytes, offset.into())
+    }
+
+    /// Durably overwrites the start of a file, which is created if it is missing.
+    pub(super) fn overwrite(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let file = open(&self.dir.join(name), SYNC_WRITE_FLAGS | OFlags::CREATE)?;
+        if file.metadata()?.len() == 0 {
+            self.sync_dir()?;
+        }
+        self.write(&file, bytes, 0)
     }
 
     /// Removes a segment without syncing the directory. If the file reappears after a crash, it is obsolete

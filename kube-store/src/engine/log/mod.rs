@@ -4,9 +4,10 @@
 //! value of each key, and is rebuilt from the log on open.
 //!
 //! ```text
-//! lock           held while the engine lives
-//! 00000007.log   a segment: a header, frames; its whole space is written with zeros before it gets its name
-//! 00000008.log   the next one
+//! lock              held while the engine lives
+//! kube-store.head   a frame that the log must contain, so that the loss of its newest segments is noticed
+//! 00000007.log      a segment: a header, frames; its whole space is written with zeros before it gets its name
+//! 00000008.log      the next one
 //! ```
 //!
 //! - **Segment size.** A segment is as large as the log before it, from 1 MiB to 64 MiB, or larger if a batch
@@ -27,7 +28,9 @@ mod disk;
 #[cfg(test)]
 mod faults;
 mod frame;
+mod head;
 mod index;
+mod read_only;
 mod recover;
 mod scan;
 mod segment_reader;
@@ -49,6 +52,7 @@ use self::clean::SegmentCleaner;
 pub(super) use self::disk::MAGIC;
 use self::disk::SegmentDir;
 use self::frame::FrameMeta;
+use self::head::LogHead;
 use self::index::KeyIndex;
 use self::recover::{RecoveredLog, RecoveryMode, SegmentExtent};
 use self::segment_reader::FIRST_FRAME_OFFSET;
@@ -72,6 +76,9 @@ pub struct LogEngine {
     file: File,
     /// The metadata of the last frame.
     last_frame: FrameMeta,
+    /// The content of the head file.
+    head: Option<LogHead>,
+    has_head_failed: bool,
     preallocation: Option<SegmentPreallocation>,
     /// An obsolete segment whose file can be recycled.
     retired: Option<u32>,
@@ -137,7 +144,10 @@ impl LogEngine {
         let file = disk.open_for_write(current)?;
         // The last frame may not have been synced, and everything served from now on must be durable.
         file.sync_all()?;
-        Ok(Self {
+
+        let mut engine = Self {
+            head: LogHead::read(&disk)?,
+            has_head_failed: false,
             disk,
             _lock: lock,
             sizes,
@@ -154,7 +164,9 @@ impl LogEngine {
             moved: Batch::default(),
             buffer: Vec::new(),
             state: LogWriteHealth::Untouched,
-        })
+        };
+        engine.record_active_segment();
+        Ok(engine)
     }
 
     /// Runs a write operation and records its outcome. Any failure other than a full disk is permanent.
@@ -185,6 +197,7 @@ impl LogEngine {
         self.collect_live_entries(bytes)?;
         frame::encode(&mut self.buffer, &[&self.moved, batch])?;
         self.append()?;
+        self.record_active_segment();
         self.retire_segments();
         self.preallocate_next()?;
         if self.buffer.capacity() > MAX_RETAINED_BUFFER {
@@ -204,6 +217,7 @@ impl LogEngine {
 
 /// Creates an empty log with one segment.
 fn create(disk: &SegmentDir, sizes: SegmentSizeLimits) -> io::Result<RecoveredLog> {
+    disk.check_temp_file()?;
     disk.create(1, sizes.min, None)?;
     let extent = SegmentExtent { capacity: sizes.min, end: FIRST_FRAME_OFFSET as u32 };
     let mark = FrameMeta { sequence: 0, synced: 0, oldest: 1 };
@@ -250,12 +264,13 @@ impl Engine for LogEngine {
 }
 
 impl Drop for LogEngine {
-    /// Appends an empty frame that marks all earlier frames as synced.
+    /// Records the last frame in the head file, and appends an empty frame that marks all earlier frames as synced.
     fn drop(&mut self) {
-        if self.state == LogWriteHealth::Healthy
-            && let Err(error) = self.commit(&Batch::default())
-        {
-            tracing::warn!(%error, "failed to close the log cleanly");
+        if self.state == LogWriteHealth::Healthy {
+            self.record_head();
+            if let Err(error) = self.commit(&Batch::default()) {
+                tracing::warn!(%error, "failed to close the log cleanly");
+            }
         }
         if let Some(preallocation) = self.preallocation.take() {
             // The preallocated segment is no longer needed, so its error is irrelevant.

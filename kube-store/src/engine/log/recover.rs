@@ -2,7 +2,8 @@
 //!
 //! A crash may leave in-flight frames in any state, but those were never acknowledged. The log therefore ends
 //! at the first invalid frame, unless a later frame records it as synced, which means that the disk has lost
-//! durable data. Recovery then fails, as it does for a missing or truncated segment.
+//! durable data. Recovery then fails, as it does for a missing or truncated segment, and for a log that ends
+//! before the frame in its head file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 
 use super::disk::{SegmentDir, corrupt};
 use super::frame::{self, ALIGN, FRAME_HEADER_LEN, FrameMeta};
+use super::head::LogHead;
 use super::index::{KeyIndex, KeyIndexBuilder, ValueLocation};
 use super::segment_reader::{FIRST_FRAME_OFFSET, READ_CHUNK_BYTES, SegmentReader};
 use super::value_cache::{HeapPreallocatingCopier, RecoveredValueCache};
@@ -57,14 +59,21 @@ const MAX_SEQUENCE_GAP: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RecoveryMode {
     Open,
+    /// Changes no file.
+    Read,
     /// Changes no file, and keeps no entries.
     Verify,
 }
 
 /// Recovers the log. Returns `None` if the directory has no segments.
 pub(super) fn recover(disk: &SegmentDir, mode: RecoveryMode) -> io::Result<Option<RecoveredLog>> {
+    // The head is read first, so that a concurrent writer cannot move it past the segments that are read.
+    let head = LogHead::read(disk)?;
     let run = newest_run(&disk.segments()?);
-    let Some(start) = run.first().copied() else { return Ok(None) };
+    let Some(start) = run.first().copied() else {
+        return head.map_or(Ok(()), |head| head.check(&run, 0)).map(|()| None);
+    };
+
     let mut log = LogRecoveryState {
         index: KeyIndexBuilder::new(),
         value_cache: RecoveredValueCache::default(),
@@ -79,7 +88,7 @@ pub(super) fn recover(disk: &SegmentDir, mode: RecoveryMode) -> io::Result<Optio
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         parse_all(disk, &run, processors.min(MAX_READERS), |parsed| log.add(parsed))?;
     }
-    log.finish(disk, &run).map(Some)
+    log.finish(disk, &run, head).map(Some)
 }
 
 /// Parses segments on `readers` threads and passes them to `take` in order.
@@ -189,7 +198,7 @@ impl LogRecoveryState {
         self.last = Some((parsed.segment, mark));
         self.extents.insert(parsed.segment, parsed.extent);
         let mut keys = parsed.keys.as_slice();
-        for (length, value) in parsed.entries.into_iter().filter(|_| self.mode == RecoveryMode::Open) {
+        for (length, value) in parsed.entries.into_iter().filter(|_| self.mode != RecoveryMode::Verify) {
             let Some((key, rest)) = keys.split_at_checked(length as usize) else { return };
             keys = rest;
             let old = self.index.set(key, value.as_ref().map(|(location, _)| *location));
@@ -202,11 +211,14 @@ impl LogRecoveryState {
     }
 
     /// Verifies that no synced data is missing, and removes the segments outside the live range.
-    fn finish(mut self, disk: &SegmentDir, run: &[u32]) -> io::Result<RecoveredLog> {
+    fn finish(mut self, disk: &SegmentDir, run: &[u32], head: Option<LogHead>) -> io::Result<RecoveredLog> {
         let (current, mark) = match self.last {
             Some(last) => last,
             None if self.start == 1 => (1, FrameMeta { sequence: 0, synced: 0, oldest: 1 }),
-            None => return Err(corrupt(format!("frames of {:08x}.log are missing", self.start))),
+            None => {
+                head.map_or(Ok(()), |head| head.check(run, 0))?;
+                return Err(corrupt(format!("frames of {:08x}.log are missing", self.start)));
+            }
         };
         let first = self.extents.iter().find(|(_, extent)| extent.end > FIRST_FRAME_OFFSET as u32);
         if let Some((first, _)) = first.filter(|(first, _)| **first > mark.oldest) {
@@ -215,14 +227,22 @@ impl LogRecoveryState {
                 "the log starts in {first:08x}.log, and {missing:08x}.log is missing"
             )));
         }
-        let repairs = self.mode == RecoveryMode::Open;
+
+        // A corrupt frame also makes the log end early, and `check_tail` names that cause more precisely.
+        let reaches_head = head.map_or(Ok(()), |head| head.check(run, mark.sequence));
+        let repairs = self.mode == RecoveryMode::Open && reaches_head.is_ok();
         for segment in run.iter().copied().filter(|segment| *segment >= current) {
             let from = self.extents.get(&segment).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
             check_tail(disk, segment, from, mark.sequence + 1, repairs && segment == current)?;
         }
+        reaches_head?;
+
         for segment in disk.segments()?.into_iter().filter(|n| repairs && (*n < mark.oldest || *n > current))
         {
-            disk.remove(segment)?;
+            // A file without a segment's header is another program's.
+            if disk.open(segment).is_ok() {
+                disk.remove(segment)?;
+            }
             self.extents.remove(&segment);
         }
         disk.sync_dir()?;

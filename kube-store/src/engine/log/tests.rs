@@ -1,3 +1,5 @@
+mod lost_files;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -218,6 +220,7 @@ fn recovery_rejects_truncated_file_and_drops_torn_write() {
         // Simulate a torn write: nothing after this offset reached the disk.
         let torn = [&whole[..at], &vec![0; whole.len() - at]].concat();
         fs::write(&path, torn).unwrap();
+        fs::remove_file(dir.path().join(head::HEAD_FILE_NAME)).unwrap();
         let count = ends.iter().filter(|end| **end <= at).count() - 1;
         let mut map = ModelKeyValues::new();
         batches.iter().take(count).for_each(|changes| apply(&mut map, changes));
