@@ -142,7 +142,14 @@ impl MvccState {
         self.staged_revision < self.head || self.outbox.as_ref().is_some_and(|outbox| !outbox.is_empty())
     }
 
-    pub(super) fn queue_change(&mut self, change: MvccChange) {
+    /// Returns the current revision plus `by`, unless that leaves too few revisions for later writes.
+    #[cfg(any(feature = "raft", feature = "server"))]
+    pub(crate) fn bumped_revision(&self, by: u64) -> Result<Revision> {
+        let bumped = self.head.checked_add_unsigned(by).filter(|to| *to < Revision::MAX / 2);
+        bumped.ok_or(Error::FutureRevision { requested: Revision::MAX, current: self.head })
+    }
+
+    pub(crate) fn queue_change(&mut self, change: MvccChange) {
         if let Some(outbox) = &mut self.outbox {
             outbox.push(change);
         }

@@ -8,7 +8,7 @@
 //! later batch, because the log can replay them until then. Each batch is thus a single sync for entries,
 //! votes and state.
 
-mod apply;
+pub(super) mod apply;
 mod inputs;
 mod install;
 mod leader_removal;

@@ -1,11 +1,16 @@
 //! Disaster recovery: turns one member into a single-member cluster, like etcd's `--force-new-cluster`.
 
 use raft::prelude::{ConfState, Entry, EntryType};
+use tokio::time::Instant;
 
 use super::command::RaftCommand;
+use super::core::apply::put_changes;
 use super::members::Membership;
+use super::record::{LogPosition, PersistedRaftState};
+use super::replay::replay;
 use super::{MemberChange, MemberInfo, record};
 use crate::engine::{Batch, Engine};
+use crate::mvcc::MvccChange;
 use crate::{Error, Result};
 
 /// Makes the stopped member stored in `engine` the only member of its group, and returns the removed members.
@@ -20,29 +25,62 @@ use crate::{Error, Result};
 /// # Errors
 /// [`Error::Unavailable`] if the disk holds no member with complete data, or any storage error.
 pub fn force_new_cluster(engine: &mut dyn Engine) -> Result<Vec<MemberInfo>> {
-    let loaded = record::load(engine)?;
-    let (mut applied, mut batch) = (loaded.applied, Batch::default());
+    let mut loaded = record::load(engine)?;
+    let mut batch = Batch::default();
+    let others = remove_other_members(&mut loaded, &mut batch)?;
+
+    record::put_applied(&mut batch, &loaded.applied);
+    engine.commit(&batch).map_err(Error::storage)?;
+    Ok(others)
+}
+
+/// Like [`force_new_cluster`], but in the same commit raises the revision by `by` and marks all history as
+/// compacted. Clients that have seen later revisions on the lost members must then relist, instead of resuming a
+/// watch in a diverged history. Blocks.
+///
+/// # Errors
+/// Those of [`force_new_cluster`], or [`Error::FutureRevision`] if the revision would overflow.
+pub fn force_new_cluster_and_bump_revision(engine: &mut dyn Engine, by: u64) -> Result<Vec<MemberInfo>> {
+    let mut loaded = record::load(engine)?;
+    let mut batch = Batch::default();
+    let others = remove_other_members(&mut loaded, &mut batch)?;
+
+    // The log is applied first, because its transactions compare revisions from before the bump.
+    let mut state = replay(engine, &loaded, Instant::now())?;
+    if let Some(last) = loaded.entries.last() {
+        loaded.applied.position = LogPosition { term: last.term, index: last.index };
+        loaded.hard_state.commit = last.index;
+    }
+    state.queue_change(MvccChange::Compact { revision: state.bumped_revision(by)? });
+
+    put_changes(&mut state, &mut batch);
+    record::put_hard_state(&mut batch, &loaded.hard_state);
+    record::put_applied(&mut batch, &loaded.applied);
+    engine.commit(&batch).map_err(Error::storage)?;
+    Ok(others)
+}
+
+/// Removes the other members from the applied state, and erases pending membership changes through `batch`.
+fn remove_other_members(loaded: &mut PersistedRaftState, batch: &mut Batch) -> Result<Vec<MemberInfo>> {
+    let applied = &mut loaded.applied;
     let own = loaded.identity.and_then(|(_, id)| applied.members.all.remove(&id));
     let reason = "the data directory holds no member with a complete copy of the data";
     let own = own.ok_or_else(|| Error::Unavailable { reason: reason.into() })?;
-    let Membership { all, mut removed } = applied.members;
+
+    let Membership { all, mut removed } = std::mem::take(&mut applied.members);
     let mut others: Vec<MemberInfo> = all.into_values().collect();
     let is_pending = |entry: &&Entry| entry.index > applied.position.index;
     for entry in loaded.entries.iter().filter(is_pending) {
         if entry.get_entry_type() != EntryType::EntryNormal {
             others.extend(members_added_by(entry)?);
-            record::put_entry(
-                &mut batch,
-                &Entry { index: entry.index, term: entry.term, ..Entry::default() },
-            );
+            record::put_entry(batch, &Entry { index: entry.index, term: entry.term, ..Entry::default() });
         }
     }
+
     removed.extend(others.iter().map(|member| member.id).filter(|id| *id != own.id));
     applied.conf = ConfState { voters: vec![own.id], ..ConfState::default() };
     applied.members = Membership { removed, ..Membership::new([MemberInfo { learner: false, ..own }]) };
-    record::put_applied(&mut batch, &applied);
-    record::delete_lost_position(&mut batch);
-    engine.commit(&batch).map_err(Error::storage)?;
+    record::delete_lost_position(batch);
     Ok(others)
 }
 

@@ -57,6 +57,7 @@ mod peer;
 mod read_lease;
 mod reads;
 mod record;
+mod replay;
 mod snapshot;
 mod status;
 mod store;
@@ -74,7 +75,7 @@ pub use self::config::{BootstrapMode, RaftConfig, ReadMode};
 #[deprecated(note = "renamed to `derive_cluster_ids`")]
 #[cfg(feature = "server")]
 pub use self::derive_cluster_ids as found;
-pub use self::force::force_new_cluster;
+pub use self::force::{force_new_cluster, force_new_cluster_and_bump_revision};
 pub use self::members::{MemberChange, MemberInfo};
 #[cfg(feature = "server")]
 pub use self::peer::{
@@ -84,6 +85,9 @@ pub use self::peer::{
 pub use self::status::{RaftStatus, Role};
 pub use self::store::RaftStore;
 pub use self::transport::{Inbox, LocalNetwork, Transport};
+
+#[cfg(feature = "server")]
+pub(crate) use self::replay::load_replayed;
 
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::command::{CommandResult, RaftCommand};

@@ -3,8 +3,11 @@
 use std::fs::File;
 
 use futures::StreamExt;
-use kube_store::engine::{LogEngine, MemoryEngine};
-use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, force_new_cluster};
+use kube_store::engine::{Batch, Engine, LogEngine, MemoryEngine};
+use kube_store::raft::{
+    LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, force_new_cluster,
+    force_new_cluster_and_bump_revision,
+};
 use kube_store::{
     Config, EmbeddedStore, Error, RangeRequest, SnapshotCheck, Store, StoreExt, WatchRequest, snapshot,
 };
@@ -46,6 +49,60 @@ async fn force_new_cluster_keeps_data_and_accepts_new_members() {
     survivor.change_members(vec![MemberChange::Add(MemberInfo::new(4))]).await.unwrap();
     survivor.put("color", "blue").await.unwrap();
     assert_eq!(fourth.get("color").await.unwrap().unwrap().value, "blue");
+}
+
+/// Copies a running member's disk to `image`, as a power cut right after an acknowledged put of `color` leaves it.
+/// Returns the put's revision.
+async fn crash_after_put(image: &mut dyn Engine) -> i64 {
+    let disk = MemoryEngine::default();
+    let member = open(&LocalNetwork::default(), &disk, RaftConfig::member(1, 1)).await;
+    member.put("color", "red").await.unwrap();
+    let revision = member.put("color", "green").await.unwrap();
+
+    let mut batch = Batch::default();
+    let mut copy = |key: &[u8], value: &[u8]| {
+        batch.put(key, |buffer| buffer.extend_from_slice(value));
+        Ok(())
+    };
+    disk.scan(b"", &mut copy).unwrap();
+    image.commit(&batch).unwrap();
+    revision
+}
+
+#[tokio::test(start_paused = true)]
+async fn offline_snapshot_has_writes_that_are_only_in_raft_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    let mut image = LogEngine::open(&path("member")).unwrap();
+    let acknowledged = crash_after_put(&mut image).await;
+
+    let read_only = LogEngine::open_read_only(&path("member")).unwrap();
+    snapshot::save(read_only, File::create_new(path("running")).unwrap()).await.unwrap();
+    snapshot::save(image, File::create_new(path("stopped")).unwrap()).await.unwrap();
+
+    for file in ["running", "stopped"].map(path) {
+        let restored = EmbeddedStore::restore(file.with_extension("d"), &file, SnapshotCheck::Required).await;
+        assert_eq!(restored.unwrap(), acknowledged);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn force_new_cluster_with_bump_keeps_log_and_forces_watchers_to_relist() {
+    let mut disk = MemoryEngine::default();
+    let acknowledged = crash_after_put(&mut disk).await;
+    force_new_cluster_and_bump_revision(&mut disk, 1000).unwrap();
+
+    let network = LocalNetwork::default();
+    let survivor = open(&network, &disk, RaftConfig::member(1, 1)).await;
+    let joined = open(&network, &MemoryEngine::default(), RaftConfig::joining(4)).await;
+    survivor.change_members(vec![MemberChange::Add(MemberInfo::new(4))]).await.unwrap();
+
+    for (member, written) in [(&survivor, 1), (&joined, 2)] {
+        assert_eq!(member.get("color").await.unwrap().unwrap().mod_revision, acknowledged);
+        let resumed = member.watch(WatchRequest::prefix("color").from_revision(acknowledged + 500)).await;
+        assert!(matches!(resumed, Err(Error::Compacted { .. })));
+        assert_eq!(member.put("more", "1").await.unwrap(), acknowledged + 1000 + written);
+    }
 }
 
 #[test]

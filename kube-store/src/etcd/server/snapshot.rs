@@ -17,12 +17,21 @@ use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
 
 /// Writes a snapshot of `engine`, which holds a standalone store or a Raft member's data, to an empty file
 /// that is open for reading and writing. Returns the revision, and does not modify the engine.
+///
+/// A member's snapshot includes every write in its Raft log, because any of them may have been acknowledged.
 pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
     let now = Instant::now();
     let load = move || match has_prefix(&engine, b"rs") {
         true => {
             Err(Error::Unavailable { reason: "the member was stopped while it received a snapshot".into() })
         }
+        #[cfg(feature = "raft")]
+        false => crate::raft::load_replayed(&engine, now),
+        #[cfg(not(feature = "raft"))]
+        false if has_prefix(&engine, b"re") => {
+            Err(Error::Unavailable { reason: "reading a member's Raft log needs the feature `raft`".into() })
+        }
+        #[cfg(not(feature = "raft"))]
         false => MvccState::load_prefixes(&engine, &MvccState::PREFIXES, now),
     };
     let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
@@ -59,9 +68,7 @@ pub fn verify(file: &Path) -> Result<()> {
 /// Blocks.
 #[doc(alias("bump-revision", "mark-compacted"))]
 pub fn bump_revision(engine: &mut dyn Engine, by: u64) -> Result<Revision> {
-    let head = MvccState::load(engine, Instant::now())?.head();
-    let too_far = || Error::FutureRevision { requested: Revision::MAX, current: head };
-    let revision = head.checked_add_unsigned(by).filter(|to| *to < Revision::MAX / 2).ok_or_else(too_far)?;
+    let revision = MvccState::load(engine, Instant::now())?.bumped_revision(by)?;
     let mut batch = Batch::default();
     MvccChange::Compact { revision }.encode(&mut batch);
     engine.commit(&batch).map_err(Error::storage)?;

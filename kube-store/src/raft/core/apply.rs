@@ -131,7 +131,7 @@ pub(super) fn conf_change(changes: &[MemberChange]) -> Option<ConfChangeV2> {
 /// Adds the store changes applied since the last batch to `batch`. Keeps only the last change per key: a
 /// lease or metadata record may have been created and deleted in between, and a batch must not contain a key
 /// twice.
-pub(super) fn put_changes(state: &mut MvccState, batch: &mut Batch) {
+pub(in crate::raft) fn put_changes(state: &mut MvccState, batch: &mut Batch) {
     let (_, changes) = state.take_changes();
     let mut last = BTreeMap::new();
     for (index, change) in changes.iter().enumerate() {

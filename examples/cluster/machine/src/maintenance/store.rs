@@ -9,7 +9,7 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcdctl::EndpointClient;
-use kube_store::engine::{Format, LogEngine};
+use kube_store::engine::{Engine, Format, LogEngine};
 use kube_store::{Store, snapshot};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -100,6 +100,9 @@ pub(super) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     if let Ok(socket) = StoreSocket::open(dir)
         && is_running(&socket).await
     {
+        if let Some(engine) = read_member_without_quorum(dir).await {
+            return Ok(snapshot::save(engine, file).await.map(drop)?);
+        }
         let saved = EndpointClient::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_TIMEOUT).await;
         return saved.map_err(|error| format!("failed to save the etcd snapshot: {error}").into());
     }
@@ -121,6 +124,22 @@ pub(super) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
         false => snapshot::save(open(dir).await?, file).await?,
     };
     Ok(())
+}
+
+/// Reads the files of a running member that has no quorum. Such a member cannot learn that its last log entries were
+/// acknowledged, so its own snapshot would lack them.
+async fn read_member_without_quorum(dir: &Path) -> Option<impl Engine + use<>> {
+    crate::ha::ControlPlaneMembership::read(dir).ok()??;
+    if has_quorum(dir).await {
+        return None;
+    }
+
+    let path = dir.join("store");
+    let read = tokio::task::spawn_blocking(move || LogEngine::open_read_only(&path)).await.ok()?;
+    read.inspect_err(
+        |error| tracing::warn!(%error, "failed to read the Raft log; the backup may lack the last writes"),
+    )
+    .ok()
 }
 
 /// Rejects a data directory whose cluster uses an external etcd, because any local store there is stale.

@@ -7,13 +7,16 @@ use jiff::Timestamp;
 use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
-use kube_store::raft::force_new_cluster;
+use kube_store::raft::force_new_cluster_and_bump_revision;
 
 use super::plan::RecoverStep;
 use crate::admin::status;
 use crate::ha::{ControlPlaneMembership, retry};
 use crate::maintenance::{backups, store};
 use crate::{MachineConfig, fence, pki, static_pods};
+
+/// Exceeds the number of writes that a member can have missed, even if its clock was reset.
+const MIN_REVISION_BUMP: i64 = 1_000_000_000;
 
 pub(super) struct RecoverExecutor {
     machine: MachineConfig,
@@ -74,7 +77,12 @@ impl RecoverExecutor {
         let dir = &self.machine.data_dir;
         let mut membership =
             ControlPlaneMembership::read(dir)?.ok_or("the machine has left the control plane")?;
-        let removed = force_new_cluster(&mut retry(|| store::open(dir)).await?)?;
+
+        // The revision rises by the time in milliseconds, as in a restore.
+        let increment = Timestamp::now().as_millisecond().max(MIN_REVISION_BUMP).unsigned_abs();
+        let mut engine = retry(|| store::open(dir)).await?;
+        let removed = force_new_cluster_and_bump_revision(&mut engine, increment)?;
+
         membership.sponsor = None;
         membership.write(dir)?;
         let names = Vec::from_iter(removed.into_iter().map(|member| member.name)).join(" ");

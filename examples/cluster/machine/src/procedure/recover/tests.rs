@@ -115,4 +115,10 @@ async fn assert_recovered(dir: &Path) {
     assert!(std::fs::read_to_string(dir.join("admin.kubeconfig")).unwrap().contains(&epoch.server_name()));
     assert_eq!(ControlPlaneMembership::read(dir).unwrap().unwrap().sponsor, None);
     assert!(dir.join("backups").exists() || dir.join("earlier").exists());
+
+    let saved = kube_store::snapshot::save(
+        crate::ha::retry(|| store::open(dir)).await.unwrap(),
+        tempfile::tempfile().unwrap(),
+    );
+    assert!(saved.await.unwrap() > 1_000_000_000, "the revision is bumped");
 }
