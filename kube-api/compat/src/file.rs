@@ -10,11 +10,27 @@ use std::io::{Result, Write};
 use std::path::Path;
 
 /// Replaces a file, with the Unix permissions `mode` less the umask. After a power loss it may have its old content.
+/// A file that [is current](is_current) is kept, which needs no free space.
 ///
 /// # Errors
 /// Returns the first I/O error, and leaves the file unchanged.
 pub fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<()> {
+    // Whoever wrote the file may not have synced it.
+    if is_current(path, mode, content) && File::open(path).and_then(|file| file.sync_all()).is_ok() {
+        return Ok(());
+    }
     replace_with(path, mode, |file| file.write_all(content))
+}
+
+/// Whether `path` is a regular file with this content, and with no Unix permissions beyond `mode`.
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has permission bits"))]
+pub fn is_current(path: &Path, mode: u32, content: &[u8]) -> bool {
+    let Ok(file) = fs::symlink_metadata(path) else { return false };
+    #[cfg(unix)]
+    if std::os::unix::fs::MetadataExt::mode(&file) & 0o7777 & !mode != 0 {
+        return false;
+    }
+    file.is_file() && file.len() == content.len() as u64 && fs::read(path).is_ok_and(|found| found == content)
 }
 
 /// Replaces a file like [`replace`], and syncs its directory so that the new content survives a power loss.
@@ -77,5 +93,19 @@ mod tests {
         replace_with(&path, 0o600, |_| Err(std::io::ErrorKind::StorageFull.into())).unwrap_err();
         assert_eq!(fs::read_to_string(&path).unwrap(), "old");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn replace_writes_only_if_content_or_mode_differs() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.json");
+        fs::write(&path, "old").unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        // A directory in the temporary file's place makes every write fail.
+        fs::create_dir(dir.path().join(".a.json.tmp")).unwrap();
+
+        replace_durably(&path, 0o644, b"old").unwrap();
+        replace(&path, 0o644, b"new").unwrap_err();
+        replace(&path, 0o600, b"old").unwrap_err();
     }
 }

@@ -1,6 +1,6 @@
 //! Reads and writes small JSON state files in the data directory.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
@@ -20,7 +20,8 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
 
 pub fn write(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value)?;
-    Ok(kubeconfig::replace(path, &text).map_err(|error| format!("{}: {error}", path.display()))?)
+    let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+    Ok(kubeconfig::replace(path, &text).map_err(with_path)?)
 }
 
 /// Removes a file, if it exists.

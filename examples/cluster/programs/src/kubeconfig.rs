@@ -65,16 +65,24 @@ fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
     // Resolves symlinks so that the target is replaced instead of the link.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let changed_text = || {
+        let existing = match kube_api_compat::text::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            text => text.map_err(|error| failed(&error))?,
+        };
+        let text = change(&existing)
+            .map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
+        Ok::<_, Failure>(text.filter(|text| *text != existing))
+    };
+    // Even the lock file needs free space.
+    if matches!(changed_text(), Ok(None)) {
+        return Ok(());
+    }
+
     let owner = FileOwner::for_new_file(&path);
     create_parents(&path, owner).map_err(|error| failed(&error))?;
     let _lock = KubeconfigLock::acquire(&path)?;
-    let existing = match kube_api_compat::text::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        text => text.map_err(|error| failed(&error))?,
-    };
-    let text =
-        change(&existing).map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
-    let Some(text) = text.filter(|text| *text != existing) else { return Ok(()) };
+    let Some(text) = changed_text()? else { return Ok(()) };
     replace_as(&path, &text, owner).map_err(|error| failed(&error))
 }
 
@@ -90,9 +98,12 @@ fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> 
 }
 
 /// Atomically replaces a file, readable only by its owner. Even a power loss leaves either the old or the new
-/// content.
+/// content. An unchanged file is not written.
 #[doc(hidden)]
 pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+    if kube_api_compat::file::is_current(path, 0o600, text.as_bytes()) {
+        return Ok(());
+    }
     replace_as(path, text, None)
 }
 

@@ -80,7 +80,8 @@ pub fn open(role: &str, path: &Path) -> io::Result<()> {
     let mut file = File::options().create(true).append(true).open(path)?;
     let mut logs = LOGS.lock();
     let log = logs.entry(role).or_default();
-    file.write_all(&std::mem::take(&mut log.buffered))?;
+    // A full disk loses these lines like any later ones, and does not fail the component.
+    drop(file.write_all(&std::mem::take(&mut log.buffered)));
     log.file = Some((path.to_owned(), file));
     Ok(())
 }

@@ -35,13 +35,23 @@ pub(super) fn remove(path: &Path) -> Result<(), PkiError> {
     })
 }
 
-/// Writes a certificate and its key. The old certificate is removed first, so a crash leaves a missing
-/// certificate, which is reissued, rather than a mismatched pair.
+/// Writes a certificate and its key. Both are complete before they replace the old pair, so a full disk leaves
+/// that intact. The old certificate is removed first, so a crash leaves a missing certificate, which is reissued,
+/// rather than a mismatched pair.
 pub(super) fn write_pair(dir: &Path, name: &str, identity: &Identity) -> Result<(), PkiError> {
     let certificate = dir.join(format!("{name}.crt"));
+    let key = dir.join(format!("{name}.key"));
+    let new_certificate = dir.join(format!(".{name}.crt.new"));
+    let new_key = dir.join(format!(".{name}.key.new"));
+
+    write_public(&new_certificate, &identity.cert_pem)?;
+    write_secret(&new_key, &identity.key_pem).inspect_err(|_| _ = remove(&new_certificate))?;
+
     remove(&certificate)?;
-    write_secret(&dir.join(format!("{name}.key")), &identity.key_pem)?;
-    write_public(&certificate, &identity.cert_pem)
+    for (new, path) in [(new_key, key), (new_certificate, certificate)] {
+        fs::rename(new, &path).and_then(|()| fs::File::open(dir)?.sync_all()).map_err(file_error(&path))?;
+    }
+    Ok(())
 }
 
 pub(super) fn write_public(path: &Path, text: &str) -> Result<(), PkiError> {

@@ -1,6 +1,7 @@
 //! Binds a listener for a URL.
 
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
@@ -46,9 +47,13 @@ pub async fn listen(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Resul
     Ok(BoundListener { listener, tls })
 }
 
-/// Binds a Unix socket. A stale socket left by a killed process is replaced, but any other kind of file is not.
+/// Binds a Unix socket. A stale socket left by a killed process is replaced, but a socket that is being
+/// served, or any other kind of file, is not.
 pub(crate) fn bind_unix(path: &Path) -> io::Result<UnixListener> {
-    if fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket()) {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket());
+    let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    // A datagram socket tells a bound stream socket from a stale one without waiting in its backlog.
+    if is_socket && UnixDatagram::unbound()?.connect(path).is_err_and(is_refused) {
         fs::remove_file(path)?;
     }
     UnixListener::bind(path)
@@ -65,6 +70,7 @@ mod tests {
         drop(listen(&url("left"), None).await.expect("a socket"));
         let bound = listen(&url("left"), None).await.expect("another socket");
         assert!(bound.tls.is_none());
+        assert!(listen(&url("left"), None).await.is_err(), "it is being served");
         let mode = fs::metadata(dir.path().join("left")).expect("a socket").permissions().mode();
         assert_eq!(mode & 0o077, 0, "nobody else opens it");
         fs::write(dir.path().join("other"), "precious").expect("written");

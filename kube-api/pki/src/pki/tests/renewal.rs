@@ -159,3 +159,14 @@ fn interrupted_rotation_is_detected_and_signs_with_matching_key() {
         assert_eq!(Rotation::interrupted(dir).unwrap(), None);
     }
 }
+
+#[test]
+fn failed_renewal_keeps_old_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = admin(dir.path(), 0);
+    // A directory in the place of the key's temporary file makes that write fail.
+    std::fs::create_dir(dir.path().join("..admin.key.new.tmp")).unwrap();
+
+    open_pki(dir.path(), now()).reissue("admin").unwrap_err();
+    assert_eq!(admin(dir.path(), 0).cert_pem, old.cert_pem);
+}
