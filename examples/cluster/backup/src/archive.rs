@@ -20,7 +20,10 @@ const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
 /// Returns whether a file starts with the gzip or age magic bytes of a backup.
-pub(super) fn is_backup(path: &Path) -> Result<bool> {
+///
+/// # Errors
+/// Returns [`Error::Io`] if the file cannot be read.
+pub fn is_backup(path: &Path) -> Result<bool> {
     let mut input = BufReader::new(File::open(path).map_err(Error::io_at(path))?);
     let head = input.fill_buf().map_err(Error::io_at(path))?;
     Ok(head.starts_with(GZIP_MAGIC) || head.starts_with(encryption::AGE_MAGIC))

@@ -31,6 +31,7 @@ mod restore;
 #[cfg(any(feature = "s3", test))]
 mod s3;
 mod schedule;
+mod staging_dir;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -41,6 +42,8 @@ pub use self::BackupFileName as Name;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `BackupReason`")]
 pub use self::BackupReason as Reason;
+#[doc(hidden)]
+pub use archive::is_backup;
 pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
@@ -48,4 +51,6 @@ pub use restore::{Restore, RestoreConfig};
 #[cfg(any(feature = "s3", test))]
 pub use s3::Bucket;
 pub use schedule::{BackupFileName, BackupReason, Schedule};
+#[doc(hidden)]
+pub use staging_dir::PartialFile;
 pub use write::Backup;

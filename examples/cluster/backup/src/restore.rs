@@ -1,19 +1,16 @@
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use jiff::Timestamp;
 use kube_store::engine::LogEngine;
 use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, StoreExt, snapshot};
-use tempfile::TempDir;
 
 use super::manifest::SNAPSHOT_FILE;
+use super::staging_dir::{StagingDir, StagingKind};
 use super::write::SETTINGS_FILES;
 use super::{Error, Manifest, Result, archive, encryption};
 
 const STORE_DIR: &str = "store";
-/// The name prefix of staging directories.
-const STAGING_PREFIX: &str = ".restore-";
 /// The key of the `default` namespace, in this API server's key layout and in upstream's, which it also
 /// reads. Every cluster's store has one of the two.
 const DEFAULT_NAMESPACE_KEYS: [&str; 2] =
@@ -41,9 +38,7 @@ impl RestoreConfig {
 /// replace. Dropping the value removes the staging directory.
 #[derive(Debug)]
 pub struct Restore {
-    staged: TempDir,
-    /// A lock on the staging directory, which distinguishes it from one abandoned by a killed restore.
-    _lock: File,
+    staged: StagingDir,
     data_dir: PathBuf,
     manifest: Option<Manifest>,
     revision: Revision,
@@ -60,7 +55,7 @@ impl Restore {
     /// Returns [`Error::Refused`] if the file is truncated, corrupt, not a backup or from a newer release,
     /// and [`Error::Key`] if no identity decrypts it.
     pub async fn stage(file: &Path, data_dir: &Path, config: &RestoreConfig) -> Result<Self> {
-        let (staged, _lock) = staging_dir(data_dir).map_err(Error::io_at(data_dir))?;
+        let staged = StagingDir::create(data_dir, StagingKind::RESTORE).map_err(Error::io_at(data_dir))?;
         let (source, dest_dir, identity) =
             (file.to_owned(), staged.path().to_owned(), config.identity.clone());
         let manifest = run_blocking(file, move || unpack(&source, identity.as_deref(), &dest_dir)).await?;
@@ -87,7 +82,6 @@ impl Restore {
         let revision = run_blocking(file, bump).await?;
         Ok(Self {
             staged,
-            _lock,
             data_dir: data_dir.to_owned(),
             manifest,
             revision,
@@ -100,9 +94,9 @@ impl Restore {
     /// does. Performs blocking I/O.
     ///
     /// # Errors
-    /// Returns [`Error::Io`] if `data_dir` cannot be locked or cleaned up.
+    /// Returns [`Error::Io`] if `data_dir` cannot be cleaned up.
     pub fn remove_abandoned(data_dir: &Path) -> Result<()> {
-        lock_and_sweep(data_dir).map(drop).map_err(Error::io_at(data_dir))
+        StagingDir::remove_abandoned(data_dir, StagingKind::RESTORE).map_err(Error::io_at(data_dir))
     }
 
     /// Returns the staging directory, which is laid out like a data directory. Settings written there are
@@ -164,29 +158,6 @@ impl Restore {
         new.iter().try_for_each(|name| move_durably(&self.dir().join(name), &self.data_dir.join(name)))?;
         Ok(self.replaced)
     }
-}
-
-fn staging_dir(data_dir: &Path) -> io::Result<(TempDir, File)> {
-    let _data_dir_lock = lock_and_sweep(data_dir)?;
-    let staged = tempfile::Builder::new().prefix(STAGING_PREFIX).tempdir_in(data_dir)?;
-    let lock = File::open(staged.path())?;
-    lock.lock().map(|()| (staged, lock))
-}
-
-/// Removes unlocked staging directories. The returned lock prevents concurrent restores from creating a new
-/// staging directory.
-fn lock_and_sweep(data_dir: &Path) -> io::Result<File> {
-    let lock = File::open(data_dir)?;
-    lock.lock()?;
-    for entry in data_dir.read_dir()? {
-        let entry = entry?;
-        let is_staging =
-            entry.file_name().to_string_lossy().starts_with(STAGING_PREFIX) && entry.path().is_dir();
-        if is_staging && File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
-            fs::remove_dir_all(entry.path())?;
-        }
-    }
-    Ok(lock)
 }
 
 fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Option<Manifest>> {

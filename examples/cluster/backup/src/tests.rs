@@ -139,6 +139,7 @@ async fn restore_removes_only_abandoned_staging_directories() {
     let snapshot = create_data_dir(&dir, DEFAULT_NAMESPACE_KEY, "first").await;
     let running = Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();
     fs::create_dir_all(dir.join(".restore-killed/store")).unwrap();
+    fs::copy(running.dir().join(".staging"), dir.join(".restore-killed/.staging")).unwrap();
     Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();
     assert!(running.dir().exists() && !dir.join(".restore-killed").exists());
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 
 use super::manifest::FORMAT_VERSION;
-use super::{Error, Manifest, Recipient, Result, archive, encryption};
+use super::{Error, Manifest, PartialFile, Recipient, Result, archive, encryption};
 
 /// The entries of a data directory that hold cluster settings. Machine-specific files are not backed up.
 pub(super) const SETTINGS_FILES: [&str; 5] =
@@ -45,8 +45,7 @@ impl Backup {
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
         let (files, mut manifest, io_error) = (self.read_files()?, self.manifest(), Error::io_at(to));
         let parent_dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let partial =
-            tempfile::Builder::new().prefix(".partial-").tempfile_in(parent_dir).map_err(io_error)?;
+        let partial = PartialFile::create(parent_dir).map_err(io_error)?;
         let mut identities = Vec::new();
         if self.recipients.is_empty() {
             archive::pack(partial.as_file(), &files, snapshot, &mut manifest).map_err(io_error)?;
@@ -59,7 +58,7 @@ impl Backup {
         }
         partial.as_file().sync_all().map_err(io_error)?;
         let manifest = archive::unpack(partial.path(), &identities, None)?;
-        partial.persist_noclobber(to).map_err(|error| io_error(error.error))?;
+        partial.file.persist_noclobber(to).map_err(|error| io_error(error.error))?;
         File::open(parent_dir).and_then(|parent_dir| parent_dir.sync_all()).map_err(io_error)?;
         Ok(manifest)
     }

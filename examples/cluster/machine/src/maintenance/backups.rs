@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube_cluster_backup::{Backup, BackupFileName, BackupReason};
+use kube_cluster_backup::{Backup, BackupFileName, BackupReason, PartialFile, is_backup};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{json_file, reach};
-use tempfile::NamedTempFile;
 use tokio::time::{sleep, timeout};
 
 use super::{s3, store};
@@ -24,8 +23,6 @@ pub(crate) use super::s3::{download, list as list_remote, upload};
 /// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-/// The file name prefix of incomplete files.
-const PARTIAL_PREFIX: &str = ".partial-";
 
 /// Writes a backup to `file` or, by default, to the backup directory, then deletes expired backups from that
 /// directory.
@@ -42,7 +39,7 @@ pub(crate) async fn take(
     [backup_dir.as_path()]
         .into_iter()
         .chain(file.as_deref().and_then(Path::parent))
-        .for_each(remove_abandoned);
+        .for_each(PartialFile::remove_abandoned);
     if file.is_none() && !backup_dir.exists() {
         make_private(&backup_dir)?;
     }
@@ -57,7 +54,7 @@ pub(crate) async fn take(
     if reason == BackupReason::Scheduled {
         tracing::info!(file = %file.display(), "took a scheduled backup");
     }
-    for expired in config.schedule().expired(&BackupFileName::in_folder(&backup_dir), &name) {
+    for expired in config.schedule().expired(&list_local(&backup_dir), &name) {
         let expired = backup_dir.join(expired.to_string());
         json_file::remove(&expired)?;
         tracing::info!(file = %expired.display(), "deleted an expired backup");
@@ -65,9 +62,9 @@ pub(crate) async fn take(
     Ok((name, file))
 }
 
-async fn save_snapshot(dir: &Path, snapshot: &NamedTempFile) -> Result<(), Failure> {
+async fn save_snapshot(dir: &Path, snapshot: &PartialFile) -> Result<(), Failure> {
     let activity = Activity::start("saving a snapshot of the store");
-    let mut saving = std::pin::pin!(store::save(dir, snapshot.reopen()?));
+    let mut saving = std::pin::pin!(store::save(dir, snapshot.as_file().try_clone()?));
     loop {
         match timeout(PROGRESS_INTERVAL, &mut saving).await {
             Ok(saved) => return saved,
@@ -77,29 +74,19 @@ async fn save_snapshot(dir: &Path, snapshot: &NamedTempFile) -> Result<(), Failu
 }
 
 /// Creates a temporary file in `dir`. If this process is killed, a later call removes the file.
-pub(crate) fn create_temp_file(dir: &Path) -> Result<NamedTempFile, Failure> {
-    remove_abandoned(dir);
-    let file = tempfile::Builder::new().prefix(PARTIAL_PREFIX).tempfile_in(dir);
-    Ok(file.map_err(|error| format!("{}: {error}", dir.display()))?)
+pub(crate) fn create_temp_file(dir: &Path) -> Result<PartialFile, Failure> {
+    let with_path = |error| format!("{}: {error}", dir.display()).into();
+    PartialFile::create(dir).map_err(|error| staging::with_remedy(with_path(error), dir))
 }
 
-/// Removes temporary files that a killed process left behind, once they are an hour old.
-fn remove_abandoned(dir: &Path) {
-    let is_old = |file: &std::fs::DirEntry| {
-        let modified = file
-            .metadata()
-            .and_then(|file| file.modified())
-            .ok()
-            .and_then(|time| Timestamp::try_from(time).ok());
-        modified.is_some_and(|time| Timestamp::now().duration_since(time).as_hours() > 0)
-    };
-    let files = dir.read_dir().into_iter().flatten().flatten();
-    for file in
-        files.filter(|file| file.file_name().to_string_lossy().starts_with(PARTIAL_PREFIX)).filter(is_old)
-    {
-        // Best effort: a leftover file only wastes space.
-        let _ = std::fs::remove_file(file.path());
-    }
+/// Lists the backups in `dir`, without other entries that are named like one.
+fn list_local(dir: &Path) -> Vec<BackupFileName> {
+    let mut names = BackupFileName::in_folder(dir);
+    names.retain(|name| {
+        let path = dir.join(name.to_string());
+        path.is_file() && is_backup(&path).unwrap_or(false)
+    });
+    names
 }
 
 pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
@@ -133,7 +120,7 @@ pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
 
 async fn take_if_due(machine: &MachineConfig) -> Result<Option<(BackupFileName, PathBuf)>, Failure> {
     let (dir, config) = (&machine.data_dir, &machine.maintenance);
-    let existing = BackupFileName::in_folder(&config.backup_dir(dir));
+    let existing = list_local(&config.backup_dir(dir));
     if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
         return Ok(None);
     }
