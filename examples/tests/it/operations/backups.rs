@@ -49,11 +49,16 @@ async fn kubeconfig_after_restore_rejects_pre_restore_api_server() {
     machine.stop().await;
     machine.data_dir = "new";
     machine.cluster("restore all.tar.gz").unwrap();
-    fs::create_dir(machine.path("new/.restore-killed")).unwrap();
+    machine.shell("cd new && mkdir .restore-killed .restore-mine00").unwrap();
+    fs::write(machine.path("new/.restore-killed/.staging"), "kube-cluster staging directory\n").unwrap();
     machine.start("").await;
-    assert!(!machine.path("new/.restore-killed").exists());
+    assert!(!machine.path("new/.restore-killed").exists() && machine.path("new/.restore-mine00").exists());
     machine.kubectl("get nodes").unwrap();
     machine.kubectl("get nodes --kubeconfig data/admin.kubeconfig").expect("earlier kubeconfigs stay valid");
+
+    // The fencing name outlives the loss of its record.
+    fs::remove_file(machine.path("new/pki/recoveries.json")).unwrap();
+    machine.start("").await;
 
     machine.data_dir = "data";
     machine.start("").await;
@@ -114,4 +119,17 @@ async fn backup_to_another_disk_succeeds_while_data_disk_is_full() {
             .unwrap()
             .contains("is written and verified")
     );
+}
+
+#[tokio::test]
+async fn backup_keeps_foreign_files_that_are_named_like_its_own() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    let names =
+        "scheduled-n-20200101T000000Z.tar.gz/notes scheduled-n-20200102T000000Z.tar.gz .partial-a1B2c3";
+    let create = "mkdir -p $(dirname $name) && echo notes >$name && touch -d 2020-01-01 $name";
+    machine.shell(&format!("mkdir shared && cd shared && for name in {names}; do {create}; done")).unwrap();
+
+    machine.start("--node-name n --backup-dir shared --backup-interval 1s --backup-retention 1").await;
+    wait_until(|| machine.log().contains("deleted an expired backup")).await;
+    assert_eq!(machine.shell(&format!("cd shared && cat {names}")).unwrap(), "notes\n".repeat(3));
 }

@@ -1,3 +1,6 @@
+use std::path::PathBuf;
+use std::process::Command;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -73,4 +76,70 @@ async fn encryption_enable_and_rotate_erase_old_revisions_from_disk() {
     machine.cluster("encryption rotate").unwrap();
     assert_eq!(count(&old_key), "0\n");
     assert!(machine.kubectl("get secret kept -o yaml").unwrap().contains(&stored));
+
+    machine.stop().await;
+    machine.shell("rm data/pki/encryption-keys.json").unwrap();
+    machine.start("").await;
+    assert!(machine.kubectl("get secret kept -o yaml").unwrap().contains(&stored));
+    wait_until(|| machine.path("data/pki/encryption-keys.json").exists()).await;
+}
+
+/// A small file system that holds the data directory, and is unmounted on drop.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    fn mount(machine: &mut MachineFixture) -> Self {
+        machine.shell("mkdir disk && mount -t tmpfs -o size=48m none disk").unwrap();
+        machine.data_dir = "disk/data";
+        Self(machine.path("disk"))
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+fn fill_disk(machine: &MachineFixture) {
+    machine.shell("cat /dev/zero >>disk/filler").unwrap_err();
+}
+
+#[tokio::test]
+async fn full_disk_allows_start_with_and_without_reserve() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    let _disk = SmallDisk::mount(&mut machine);
+    machine.start("").await;
+    wait_until(|| machine.path("disk/data/store/kube-store.reserve").exists()).await;
+    fill_disk(&machine);
+    wait_until(|| create_config_map(&machine, "default", 900_000).is_err()).await;
+    machine.stop().await;
+
+    fill_disk(&machine);
+    machine.start("").await;
+    create_config_map(&machine, "default", 900_000).expect("the reserve makes room for a segment");
+    machine.stop().await;
+
+    // A start would free the preallocated segment.
+    machine.shell("grep -L /registry disk/data/store/*.log | xargs -r rm").unwrap();
+    fill_disk(&machine);
+    machine.start("").await;
+    machine.kubectl("get nodes").unwrap();
+}
+
+#[tokio::test]
+async fn full_disk_postpones_changed_setting() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    let _disk = SmallDisk::mount(&mut machine);
+    machine.start("").await;
+    fill_disk(&machine);
+
+    let edit = "sed -E 's/(imageGCHighThresholdPercent[^0-9]+)85/\\190/'";
+    let get = "kubectl -n kube-system get configmap kubelet-config -o json";
+    machine.shell(&format!("{get} | {edit} | kubectl replace --validate=false -f -")).unwrap();
+    wait_until(|| machine.log().contains("apply the cluster's changed settings")).await;
+    machine.kubectl("get nodes").unwrap();
+
+    machine.shell("rm disk/filler").unwrap();
+    wait_until(|| machine.log().matches("Ctrl-C").count() == 2).await;
 }

@@ -96,7 +96,8 @@ impl PreflightCheckContext {
         let joined = join::has_joined(&machine.data_dir)
             .then(|| MachineConfig::stored(&machine.data_dir))
             .transpose()?;
-        let is_worker = joined.is_some() && !machine.data_dir.join("pki/ca.key").exists();
+        let is_member = matches!(crate::ha::ControlPlaneMembership::read(&machine.data_dir), Ok(Some(_)));
+        let is_worker = joined.is_some() && !is_member && !machine.data_dir.join("pki/ca.key").exists();
         let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
         let (is_new, is_running) = (
             !machine.data_dir.join("pki").exists() && stored.is_none(),

@@ -48,7 +48,10 @@ impl Keyring {
             json_file::write(&pki.join(FILE), self)?;
         }
         let path = pki.join(CONFIGURATION);
-        if std::fs::read_to_string(&path).is_ok_and(|text| text == self.configuration()) {
+        // If the keyring's file is lost, the configuration has the only usable copy of the keys until the API server
+        // runs, and the keyring is fetched from the cluster again.
+        if self.generation == 0 && std::fs::read_to_string(&path).is_ok_and(|text| text.contains("secretbox"))
+        {
             return Ok(());
         }
         Ok(kubeconfig::replace(&path, &self.configuration())

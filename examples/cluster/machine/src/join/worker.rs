@@ -11,6 +11,7 @@ use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 
 use super::failover::ApiServerFailover;
 use super::{JoinRecord, JoinRequest, discover};
+use crate::maintenance::disk_space::is_disk_full;
 use crate::node::{self, ControlPlaneHosting};
 use crate::{MachineConfig, host_setup, ingress, settings, virtual_ips};
 
@@ -34,7 +35,15 @@ pub(super) async fn start(
     let identity = discover::identity(&joined, &requested, request, &servers).await?;
     (joined.settings, joined.recovery) =
         (discover::settings(&joined, &identity.client()).await, servers.epoch());
-    joined.write(&dir)?;
+    match joined.write(&dir) {
+        // The saved settings are only a cache, and the kubelet must run to free the disk.
+        Err(error)
+            if is_disk_full(&error) && super::has_joined(&dir) && request.restart_arguments.is_none() =>
+        {
+            tracing::warn!(%error, "failed to save the cluster's settings");
+        }
+        written => written?,
+    }
     request.hide_token()?;
     if let Err(refusal) = settings::check_worker(&requested, &joined.settings) {
         tracing::warn!("{refusal}");

@@ -2,6 +2,7 @@
 //! and certificate renewal.
 
 pub(super) mod backups;
+pub(crate) mod disk_space;
 pub(super) mod keys;
 pub(crate) mod own_certificate;
 pub(super) mod quota;
@@ -20,7 +21,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::progress::Progress;
 
-use crate::{MachineConfig, join};
+use crate::{MachineConfig, fence, join};
 use state::DataDirState;
 
 /// The interval at which maintenance tasks poll the data directory's files and the wall clock.
@@ -39,6 +40,9 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
         state.check_no_data_loss(dir)?;
         refuse_removed(dir)?;
     }
+    disk_space::release_reserve_if_full(dir);
+    restore_lost_epoch(dir)?;
+
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
     if has_data && state.program != program && machine.maintenance.schedule().retention > 0 {
         let taken = backups::take(dir, &machine.maintenance, BackupReason::Upgrade, None).await;
@@ -57,7 +61,16 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     state.api_features = machine.roles.api_features();
     state.external_store = machine.has_external_store();
     machine.maintenance.store(dir)?;
-    state.write(dir)
+    state.write_at_start(dir)
+}
+
+/// Records the last recovery again if its record is lost, or the API server's next certificate would lack the name
+/// that workers and kubeconfigs require.
+fn restore_lost_epoch(dir: &Path) -> Result<(), Failure> {
+    if dir.join(fence::FILE).exists() {
+        return Ok(());
+    }
+    fence::add_epochs(dir, Vec::from_iter(fence::epoch_in_certificate(dir)))
 }
 
 /// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
@@ -67,8 +80,10 @@ pub(super) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && machine.has_store_on_disk();
     (state.is_ready, state.has_store) = (true, state.has_store || on_disk);
-    state.write(dir)?;
     tokio::select! {
+        biased;
+        Err(error) = state.write_once_disk_has_room(dir) => Err(error),
+        never = disk_space::keep_reserve(dir), if on_disk => match never {},
         reason = renewal::run(machine, state.keys.as_deref()) => Ok(reason),
         reason = join::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
         never = keys::publish(machine), if state.keys.is_some() => match never {},

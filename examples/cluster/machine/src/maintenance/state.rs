@@ -7,14 +7,15 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
-use super::store;
+use super::disk_space::is_disk_full;
+use super::{POLL_INTERVAL, store};
 use crate::ha::ControlPlaneMembership;
 
 pub(crate) const FILE: &str = "state.json";
 /// The format version of the data directory. Increment it for every change that earlier releases would misread.
 const FORMAT: u32 = 3;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct DataDirState {
     format: u32,
@@ -74,6 +75,24 @@ impl DataDirState {
         )
     }
 
+    /// Writes the state of a starting machine. A full disk is no error if only the readiness has changed.
+    pub(super) fn write_at_start(&self, dir: &Path) -> Result<(), Failure> {
+        let stored = Self { is_ready: self.is_ready, ..Self::read(dir)? };
+        match self.write(dir) {
+            Err(error) if is_disk_full(&error) && stored == *self && stored.format == FORMAT => Ok(()),
+            written => written,
+        }
+    }
+
+    pub(super) async fn write_once_disk_has_room(&self, dir: &Path) -> Result<(), Failure> {
+        loop {
+            match self.write(dir) {
+                Err(error) if is_disk_full(&error) => tokio::time::sleep(POLL_INTERVAL).await,
+                written => return written,
+            }
+        }
+    }
+
     pub(crate) fn has_format(&self) -> bool {
         self.format > 0
     }
@@ -82,7 +101,7 @@ impl DataDirState {
         self.had_external_store || (self.external_store && self.is_ready)
     }
 
-    /// Rejects a data directory that once had a store and a CA but has lost one of them.
+    /// Rejects a data directory that once had a store and keys but has lost one of them.
     pub(crate) fn check_no_data_loss(&self, dir: &Path) -> Result<(), Failure> {
         // With an empty or stale store, the kubelet would stop every pod.
         if self.has_external_objects() {
@@ -93,16 +112,13 @@ impl DataDirState {
             .into());
         }
         let is_member = ControlPlaneMembership::read(dir)?.is_some_and(|membership| membership.votes);
-        let has_ca = self.keys.is_none()
-            || ["ca.crt", "ca.key"].iter().any(|file| dir.join("pki").join(file).exists());
-        let lost = match (store::exists(dir), has_ca) {
-            _ if !self.has_store && !is_member => return Ok(()),
-            (true, true) => return Ok(()),
-            (false, _) => "store",
-            (true, false) => "pki",
+        let Some(lost) = self.lost_entry(dir, is_member).filter(|_| self.has_store || is_member) else {
+            return Ok(());
         };
+
         let remedy = match is_member {
             true => "if other control plane nodes run, `cluster leave --force` and join again; if none is left, `cluster restore FILE`".to_owned(),
+            false if lost == "store" => format!("`cluster restore FILE`, or delete {} and the store's remaining files to start with a new one", dir.join(FILE).display()),
             false => format!("`cluster restore FILE`, or delete {} to start with a new one", dir.join(FILE).display()),
         };
         Err(format!(
@@ -110,6 +126,19 @@ impl DataDirState {
             dir.join(lost).display()
         )
         .into())
+    }
+
+    /// Returns the lost entry that a start would silently create anew.
+    fn lost_entry(&self, dir: &Path, is_member: bool) -> Option<&'static str> {
+        let has_ca = |pki: &str| ["ca.crt", "ca.key"].iter().any(|file| dir.join(pki).join(file).exists());
+        let had_keys = self.keys.is_some();
+        let entries = [
+            ("store", !store::exists(dir)),
+            ("pki", had_keys && !has_ca("pki")),
+            ("pki/sa.key", had_keys && !dir.join("pki/sa.key").exists()),
+            ("pki/etcd", had_keys && is_member && !has_ca("pki/etcd")),
+        ];
+        entries.into_iter().find_map(|(name, is_lost)| is_lost.then_some(name))
     }
 }
 
@@ -137,6 +166,8 @@ mod tests {
         assert!(refusal().unwrap().contains("/pki is lost"));
         kube_api::pki::Pki::open(dir.join("pki"), jiff::Timestamp::now()).unwrap();
         assert_eq!(refusal(), None);
+        std::fs::remove_file(dir.join("pki/sa.key")).unwrap();
+        assert!(refusal().unwrap().contains("/pki/sa.key is lost"));
         DataDirState { external_store: true, is_ready: true, ..DataDirState::default() }.write(dir).unwrap();
         assert!(refusal().unwrap().contains("give --store etcd=URL again"));
         std::fs::write(dir.join(FILE), r#"{"format": 99, "version": "9.0.0", "keys": []}"#).unwrap();

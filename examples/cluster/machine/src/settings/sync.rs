@@ -9,12 +9,14 @@ use kube::Client;
 use kube::api::DynamicObject;
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
+use kube_ctrl_informer::outage::{self, Outage};
 use tokio::time::{sleep, timeout};
 
 use super::ownership::{LEGACY_OWNER_PREFIX, SettingChangeNotice, merge};
 use super::published::{CLUSTER, KUBELET};
 use super::{DeclaredSettings, PublishedSettings, domain, kubeadm};
 use crate::lifecycle::RestartRequest;
+use crate::maintenance::disk_space;
 use crate::maintenance::store::peek;
 use crate::{MachineConfig, Store};
 
@@ -184,10 +186,7 @@ fn log(note: &SettingChangeNotice) {
 }
 
 fn save(machine: &MachineConfig, settings: &PublishedSettings) -> Result<(), Failure> {
-    match cached(&machine.data_dir)?.as_ref() == Some(settings) {
-        true => Ok(()),
-        false => json_file::write(&machine.data_dir.join(CACHE_FILE), settings),
-    }
+    json_file::write(&machine.data_dir.join(CACHE_FILE), settings)
 }
 
 /// Returns the effective settings if they differ from those that the machine started with.
@@ -201,16 +200,27 @@ async fn fetch_changed(machine: &MachineConfig, assembly: &ComponentAssembler) -
     (!is_same && machine.control_plane.store != Store::Memory).then_some(current)
 }
 
-fn restart(machine: &MachineConfig, assembly: &ComponentAssembler, current: &PublishedSettings) -> Failure {
+/// Returns the [`RestartRequest`] that applies the `current` settings, or `None` while they cannot be written to
+/// disk: the machine would stop and not start again.
+fn restart(
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+    current: &PublishedSettings,
+    outage: &mut Outage,
+) -> Option<Failure> {
     let (before, after) = (machine.cluster.values(), current.settings().values());
     let names =
         after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
     let names =
         Vec::from_iter(names.chain((current.ranges() != machine.ranges).then_some("ranges"))).join(", ");
-    let saved = if assembly.is_control_plane() { save(machine, current) } else { Ok(()) };
-    saved
-        .err()
-        .unwrap_or_else(|| RestartRequest::because(format!("the cluster's settings have changed: {names}")))
+
+    let saved = disk_space::check_room_for_restart(&machine.data_dir)
+        .and_then(|()| if assembly.is_control_plane() { save(machine, current) } else { Ok(()) });
+    if let Err(error) = saved {
+        outage::record_failure(outage, "apply the cluster's changed settings", &*error);
+        return None;
+    }
+    Some(RestartRequest::because(format!("the cluster's settings have changed: {names}")))
 }
 
 /// Requests a restart if the settings have changed. A control plane node that started from its cache calls
@@ -219,7 +229,8 @@ pub(crate) async fn restart_if_changed(
     machine: &MachineConfig,
     assembly: &ComponentAssembler,
 ) -> Result<(), Failure> {
-    fetch_changed(machine, assembly).await.map_or(Ok(()), |current| Err(restart(machine, assembly, &current)))
+    let Some(current) = fetch_changed(machine, assembly).await else { return Ok(()) };
+    restart(machine, assembly, &current, &mut Outage::default()).map_or(Ok(()), Err)
 }
 
 /// Returns how long this machine delays a restart that all control plane nodes perform, so that they restart
@@ -235,13 +246,16 @@ fn delay(machine: &MachineConfig, settings: &PublishedSettings) -> Duration {
 
 /// Waits for the settings to change, then returns a [`RestartRequest`].
 pub(crate) async fn wait_for_change(machine: &MachineConfig, assembly: &ComponentAssembler) -> Failure {
+    let mut outage = Outage::default();
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(current) = fetch_changed(machine, assembly).await else { continue };
         // Always wait at least a second, because the two ConfigMaps are not written atomically.
         sleep(delay(machine, &current) + Duration::from_secs(1)).await;
-        if let Some(current) = fetch_changed(machine, assembly).await {
-            return restart(machine, assembly, &current);
+        if let Some(current) = fetch_changed(machine, assembly).await
+            && let Some(request) = restart(machine, assembly, &current, &mut outage)
+        {
+            return request;
         }
     }
 }

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 
+use crate::maintenance::disk_space::free_bytes;
+
 /// A snapshot can be several times larger than the store's files, whose values are compressed.
 const SNAPSHOT_FACTOR: u64 = 4;
 /// The space that a running store needs for its next log segments.
@@ -40,10 +42,6 @@ fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {
 fn store_bytes(data_dir: &Path) -> u64 {
     let files = ["store", "rocksdb"].into_iter().flat_map(|name| data_dir.join(name).read_dir()).flatten();
     files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
-}
-
-fn free_bytes(dir: &Path) -> u64 {
-    rustix::fs::statvfs(dir).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 #[cfg(test)]
