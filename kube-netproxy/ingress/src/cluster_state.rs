@@ -22,12 +22,15 @@ use crate::destinations::{BackendAddressAuthorizer, DestinationInformers};
 use crate::gateway::{
     BackendTlsPolicy, GatewayApiObject, GatewayApiSpec, GatewayClassSpec, GatewayDesiredState,
     GatewayReconcileInput, GatewayRoute, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ListenerSetSpec,
-    ReferenceGrantSpec, RegexCache, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
-    build_plan, ca_config_maps,
+    RegexCache, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec, build_plan,
+    ca_config_maps,
 };
 use crate::secrets::CertificateCache;
 use crate::watches::ConfigMapWatches;
 
+/// Maximum number of Gateway sockets, so that users who can create Gateways cannot exhaust the process's file
+/// descriptors.
+const MAX_GATEWAY_SOCKETS: usize = 512;
 /// How long the first route build waits for NetworkPolicies, which an older control plane may not permit the
 /// proxy to list.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +54,6 @@ struct GatewayInformers {
     gateways: Informer<GatewayApiObject<GatewaySpec>>,
     http_routes: Informer<GatewayApiObject<HttpRouteSpec>>,
     grpc_routes: Informer<GatewayApiObject<GrpcRouteSpec>>,
-    grants: Informer<GatewayApiObject<ReferenceGrantSpec>>,
     tls_routes: Informer<GatewayApiObject<TlsRouteSpec>>,
     tcp_routes: Informer<GatewayApiObject<TcpRouteSpec>>,
     udp_routes: Informer<GatewayApiObject<UdpRouteSpec>>,
@@ -85,6 +87,7 @@ impl IngressInformers {
                 changed
             ))),
             OptionFuture::from(config.gateways.then(|| self.gateways.run_informers(client, changed))),
+            OptionFuture::from(config.gateways.then(|| watch_kind(&self.caches.grants, client, changed))),
             OptionFuture::from((config.gateways || config.network_policies).then(namespaces)),
             OptionFuture::from(config.network_policies.then(|| self.watch_policies(client, changed))),
         );
@@ -115,6 +118,7 @@ impl IngressInformers {
         }
         if config.gateways {
             self.gateways.wait_for_sync(client).await;
+            self.caches.grants.settled().await;
         }
         if config.gateways || config.network_policies {
             self.caches.namespaces.settled().await;
@@ -151,13 +155,17 @@ impl IngressInformers {
             addresses,
             ports,
             dedicated_addresses: config.gateway_endpoint.is_some(),
+            dedicated_ports: config
+                .gateway_ports
+                .clone()
+                .map_or(MAX_GATEWAY_SOCKETS, |range| range.len().min(MAX_GATEWAY_SOCKETS)),
             now: Timestamp::now(),
             classes: gateways.classes.list(),
             gateways: gateways.gateways.list(),
             routes: gateways.routes(),
             tls_policies: gateways.tls_policies.list(),
             listener_sets: gateways.listener_sets.list(),
-            grants: gateways.grants.list(),
+            grants: self.caches.grants.list(),
             labels: &|namespace| {
                 let namespace = self.caches.namespaces.get(&Key::cluster(namespace));
                 namespace.and_then(|namespace| namespace.metadata.labels.clone()).unwrap_or_default()
@@ -186,7 +194,6 @@ impl GatewayInformers {
             watch_kind(&self.tls_routes, client, changed),
             watch_kind(&self.tcp_routes, client, changed),
             watch_kind(&self.udp_routes, client, changed),
-            watch_kind(&self.grants, client, changed),
             watch_kind(&self.tls_policies, client, changed),
             watch_kind(&self.listener_sets, client, changed),
         );
@@ -199,7 +206,6 @@ impl GatewayInformers {
             self.gateways.settled(),
             self.http_routes.settled(),
             self.grpc_routes.settled(),
-            self.grants.settled(),
             settled_or_forbidden(&self.tls_routes, client),
             settled_or_forbidden(&self.tcp_routes, client),
             settled_or_forbidden(&self.udp_routes, client),

@@ -18,9 +18,6 @@ use crate::listen::ProxyServer;
 use crate::upstream::BoxError;
 use crate::writer::ApiWriter;
 
-/// Maximum number of Gateway sockets, so that users who can create Gateways cannot exhaust the process's file
-/// descriptors.
-const MAX_SOCKETS: usize = 512;
 /// The EndpointSlice that lists all of the proxy's sockets, and the maximum number of ports in a slice.
 const PUBLISHED_SLICE: (&str, &str) = ("kube-system", "cluster-ingress");
 const MAX_PUBLISHED_PORTS: usize = 100;
@@ -54,8 +51,8 @@ impl GatewayListeners {
         self.close_unused(gateway_services);
         let assigned_ports = gateway_services.iter().flat_map(|gateway_service| {
             gateway_service
-                .listeners
-                .keys()
+                .granted
+                .iter()
                 .filter_map(|listener_key| gateway_service.target_port(listener_key))
         });
         let assigned_ports: BTreeSet<_> = assigned_ports.collect();
@@ -87,8 +84,13 @@ impl GatewayListeners {
         self.close_unused(gateway_services);
         let mut succeeded = true;
         for gateway_service in gateway_services {
-            for (listener_key, hosts) in &gateway_service.listeners {
-                let Some(port) = gateway_service.target_port(listener_key) else { continue };
+            for (listener_key, hosts) in gateway_service.granted_listeners() {
+                // The slice is in the Gateway's namespace, so its users may have written it.
+                let range = self.server.forwarder.config.gateway_ports.as_ref();
+                let is_in_range = |port: &u16| range.is_none_or(|range| range.contains(port));
+                let Some(port) = gateway_service.target_port(listener_key).filter(is_in_range) else {
+                    continue;
+                };
                 if let Err(error) = self.ensure_socket(listener_key, hosts, &[port]).await {
                     tracing::warn!(service = %gateway_service.key, port, %error, "failed to listen for Gateway");
                     succeeded = false;
@@ -100,7 +102,7 @@ impl GatewayListeners {
 
     fn close_unused(&mut self, gateway_services: &[GatewayService]) {
         let listener_keys: BTreeSet<_> =
-            gateway_services.iter().flat_map(|gateway_service| gateway_service.listeners.keys()).collect();
+            gateway_services.iter().flat_map(|gateway_service| &gateway_service.granted).collect();
         self.open.retain(|listener_key, _| listener_keys.contains(listener_key));
     }
 
@@ -146,7 +148,7 @@ impl GatewayListeners {
         (endpoints, writer): (&Value, &ApiWriter),
     ) -> Result<(), BoxError> {
         let mut sockets = Vec::new();
-        for (listener_key, hosts) in &gateway_service.listeners {
+        for (listener_key, hosts) in gateway_service.granted_listeners() {
             let ports: Vec<_> = match self.server.forwarder.config.gateway_ports.clone() {
                 Some(range) => {
                     let own = gateway_service.target_port(listener_key).filter(|port| range.contains(port));
@@ -156,13 +158,15 @@ impl GatewayListeners {
             };
             sockets.push(self.ensure_socket(listener_key, hosts, &ports).await?);
         }
+
+        // The slice comes first, so that the admitted ports stay right if a change of the Service is refused.
+        if let Some(slice) = gateway_service.slice_to_apply(self.ip, endpoints, &sockets) {
+            writer.apply::<EndpointSlice>(&gateway_service.key, slice).await?;
+        }
         if let Some(service) =
             gateway_service.service_to_apply(&self.server.forwarder.config.controller, self.ip)
         {
             writer.apply::<Service>(&gateway_service.key, service).await?;
-        }
-        if let Some(slice) = gateway_service.slice_to_apply(self.ip, endpoints, &sockets) {
-            writer.apply::<EndpointSlice>(&gateway_service.key, slice).await?;
         }
         Ok(())
     }
@@ -180,9 +184,6 @@ impl GatewayListeners {
         {
             socket.certificates.replace(CertificateSource::Gateway(hosts.clone()));
             return Ok(socket.port);
-        }
-        if self.open.len() >= MAX_SOCKETS {
-            return Err(format!("limit of {MAX_SOCKETS} Gateway ports reached").into());
         }
         let addresses: Vec<_> = ports.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
         let (shutdown, certificates) = (CancellationToken::new(), Arc::<CertificateResolver>::default());

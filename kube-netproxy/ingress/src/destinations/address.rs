@@ -19,6 +19,11 @@ pub(super) fn is_special(ip: IpAddr) -> bool {
     is_on_link || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()
 }
 
+/// Whether an EndpointSlice may not name an address. Loopback is left to the API server, which rejects it.
+pub(super) fn is_forbidden_endpoint(ip: IpAddr) -> bool {
+    is_special(ip) && !ip.is_loopback()
+}
+
 /// Whether the address is assigned to an interface of this host. No packet is sent.
 pub(super) fn is_local(ip: IpAddr) -> bool {
     let (any, unassigned): (IpAddr, IpAddr) = match ip {

@@ -1,20 +1,23 @@
 //! Decides whether a namespace may direct the proxy to an address.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{ObjectReference, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort};
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt};
 use kube_ctrl_informer::{Field, Key};
+use parking_lot::Mutex;
 
 use super::DestinationInformers;
-use super::address::{is_local, is_special};
-use super::index::{ServicesByIp, endpoint_ips, has_selector, is_manually_managed};
+use super::address::{is_forbidden_endpoint, is_local, is_special};
+use super::index::{ServicesByIp, endpoint_ips, follows_selector, has_selector, is_manually_managed};
+use super::pods::policy_target;
 use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
 use crate::gateway::SharedListenerPorts;
+use crate::problems::WarningEvent;
 use crate::{Config, ServiceWithSlices};
 
 /// The Services whose manually managed endpoints are node addresses.
@@ -31,7 +34,7 @@ const PROXY_LABELS: [(&str, &str); 3] = [
 /// The reason why the proxy may not connect to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BackendAddressDenied {
-    #[error("it is a loopback, link-local or multicast address")]
+    #[error("it is a loopback, link-local, multicast or metadata address")]
     Special,
     #[error("it is an address of a node")]
     Node,
@@ -39,21 +42,37 @@ pub(crate) enum BackendAddressDenied {
     Internal,
     #[error("its NetworkPolicies admit neither this namespace nor the ingress proxy")]
     Isolated,
+    #[error(
+        "it is a pod of another namespace, and neither its NetworkPolicies nor a ReferenceGrant admit this one"
+    )]
+    NotGranted,
+}
+
+/// The use of a destination, which decides the rule for pods of other namespaces.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Purpose {
+    #[default]
+    Authentication,
+    /// A backend or a mirror.
+    Backend,
 }
 
 /// Decides whether a namespace may make the proxy connect to a backend or `auth-url` address. One instance is
-/// created per route rebuild.
-#[derive(Debug, Default)]
+/// created per route rebuild, and has the rule for `auth-url`. Clones share their state.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct BackendAddressAuthorizer {
+    purpose: Purpose,
     caches: DestinationInformers,
     checks_policies: bool,
     cluster_networks: Vec<IpNet>,
     cluster_domain: String,
     own_addresses: Vec<IpAddr>,
     own_ports: SharedListenerPorts,
-    nodes: HashSet<IpAddr>,
+    nodes: Arc<HashSet<IpAddr>>,
     /// The index of Services by IP address. It is built on first use, since most clusters have no address to check.
-    index: OnceLock<ServicesByIp>,
+    index: Arc<OnceLock<ServicesByIp>>,
+    /// One refused endpoint of each Service.
+    refusals: Arc<Mutex<BTreeMap<Key, (ObjectReference, WarningEvent)>>>,
 }
 
 impl BackendAddressAuthorizer {
@@ -72,33 +91,55 @@ impl BackendAddressAuthorizer {
             cluster_domain: config.cluster_domain.trim_end_matches('.').to_ascii_lowercase(),
             own_addresses,
             own_ports,
-            nodes,
-            index: OnceLock::new(),
+            nodes: Arc::new(nodes),
+            ..Self::default()
         }
     }
 
-    /// Looks up a Service, omitting manually managed endpoints that point to isolated pods of other namespaces.
+    /// Returns an authorizer with the rule for backends and mirrors.
+    pub(crate) fn for_backends(&self) -> Self {
+        Self { purpose: Purpose::Backend, ..self.clone() }
+    }
+
+    /// Looks up a Service, omitting the manually managed endpoints that its namespace may not reach.
     pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
         let (service, mut slices) = self.caches.find(namespace, name);
-        for slice in slices.iter_mut().filter(|slice| self.may_isolate() && is_manually_managed(slice)) {
-            let number_and_protocol = |port: &EndpointPort| {
-                Some((
-                    u16::try_from(port.port?).ok()?,
-                    port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()),
-                ))
-            };
-            let ports: Vec<_> = slice.ports.iter().flatten().filter_map(number_and_protocol).collect();
-            let is_allowed = |endpoint: &Endpoint| {
-                let ip = endpoint.addresses.first().and_then(|address| address.parse::<IpAddr>().ok());
-                ip.filter(|ip| !self.nodes.contains(ip)).is_none_or(|ip| {
-                    ports.iter().all(|(port, protocol)| {
-                        self.check_pods(namespace, SocketAddr::new(ip, *port), protocol).is_ok()
-                    })
-                })
-            };
-            Arc::make_mut(slice).endpoints.given_mut().retain(is_allowed);
+        let Some(service) = service else { return (None, Vec::new()) };
+
+        for slice in &mut slices {
+            if follows_selector(&service, slice) && !endpoint_ips(slice).any(is_forbidden_endpoint) {
+                continue;
+            }
+            let slice = Arc::make_mut(slice);
+            let ports = slice.ports.as_deref().unwrap_or_default();
+            slice.endpoints.given_mut().retain(|endpoint| self.admit_endpoint(&service, endpoint, ports));
         }
-        (service, slices)
+        (Some(service), slices)
+    }
+
+    /// Returns an Event for each Service of which [`find`](Self::find) has omitted endpoints.
+    pub(crate) fn take_refusals(&self) -> impl Iterator<Item = (ObjectReference, WarningEvent)> + use<> {
+        std::mem::take(&mut *self.refusals.lock()).into_values()
+    }
+
+    /// Checks a manually managed endpoint on all ports of its slice, and records a refusal.
+    fn admit_endpoint(&self, service: &Service, endpoint: &Endpoint, ports: &[EndpointPort]) -> bool {
+        let Some(ip) = endpoint.addresses.first().and_then(|address| address.parse::<IpAddr>().ok()) else {
+            return true;
+        };
+        let key = Key::from(&service.metadata);
+        let refusal = |port: &EndpointPort| {
+            let address = SocketAddr::new(ip.to_canonical(), port.port?.try_into().ok()?);
+            self.check_destination(&key.namespace, address, port.protocol.as_deref().unwrap_or("TCP")).err()
+        };
+        let Some(cause) = ports.iter().find_map(refusal) else { return true };
+
+        let event = WarningEvent::new(
+            "DestinationRefused",
+            format!("the ingress proxy omits endpoint {ip}: {cause}"),
+        );
+        self.refusals.lock().entry(key).or_insert((service.object_ref(&()), event));
+        false
     }
 
     /// Checks an endpoint of a Service that an object in `namespace` refers to.
@@ -111,12 +152,16 @@ impl BackendAddressAuthorizer {
         match () {
             () if service.metadata.namespace.as_deref() == Some(namespace) => Ok(()),
             () if !has_selector(service) => self.check_address(namespace, endpoint),
-            () if !self.may_isolate()
-                || self.index().pods(endpoint, "TCP").any(|pods| self.policies_allow(namespace, &pods)) =>
-            {
-                Ok(())
+            () if !self.may_isolate() => Ok(()),
+            () => {
+                let views = self.index().pods(endpoint, "TCP");
+                let mut views =
+                    views.filter(|pods| service.metadata.namespace.as_deref() == Some(pods.namespace));
+                views
+                    .any(|pods| self.is_admitted(namespace, &pods))
+                    .then_some(())
+                    .ok_or(self.isolation_error())
             }
-            () => Err(BackendAddressDenied::Isolated),
         }
     }
 
@@ -129,16 +174,15 @@ impl BackendAddressAuthorizer {
     ) -> Result<(), BackendAddressDenied> {
         address.set_ip(address.ip().to_canonical());
         let (ip, SharedListenerPorts { http, https }) = (address.ip(), self.own_ports);
-        let is_internal = || self.cluster_networks.iter().any(|range| range.contains(&ip));
         match () {
             () if is_special(ip) => Err(BackendAddressDenied::Special),
             () if self.nodes.contains(&ip) || is_local(ip) => {
                 [http, https].contains(&Some(address.port())).then_some(()).ok_or(BackendAddressDenied::Node)
             }
-            () if is_internal() && self.index().pods(address, "TCP").next().is_none() => {
+            () if self.is_internal(ip) && self.index().pods(address, "TCP").next().is_none() => {
                 Err(BackendAddressDenied::Internal)
             }
-            () => self.check_pods(namespace, address, "TCP"),
+            () => self.check_destination(namespace, address, "TCP"),
         }
     }
 
@@ -156,35 +200,96 @@ impl BackendAddressAuthorizer {
         in_domain(&self.cluster_domain).or(in_domain("cluster.local")).or(host.strip_suffix(".svc"))
     }
 
-    /// Checks the NetworkPolicies of the pods behind an address. The evaluation per Service is conservative,
-    /// so one Service that admits the client is sufficient.
+    /// Checks an address, and the endpoints to which the node forwards it if it is a Service's or a node port.
+    fn check_destination(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
+        if is_forbidden_endpoint(address.ip()) {
+            return Err(BackendAddressDenied::Special);
+        }
+        let Some(address) = self.behind_node(address, protocol) else { return Ok(()) };
+
+        let forwarded = self.index().manual_endpoints(address, protocol);
+        if forwarded.is_empty() || self.index().pods(address, protocol).next().is_some() {
+            self.check_pods(namespace, address, protocol)?;
+        }
+        for endpoint in forwarded {
+            if is_forbidden_endpoint(endpoint.ip()) {
+                return Err(BackendAddressDenied::Special);
+            }
+            if let Some(endpoint) = self.behind_node(endpoint, protocol) {
+                self.check_pods(namespace, endpoint, protocol)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces a node port with its Service's address. Returns `None` for any other port of a node.
+    fn behind_node(&self, address: SocketAddr, protocol: &str) -> Option<SocketAddr> {
+        let service = self.index().resolve_node_port(address.port(), protocol);
+        let is_node = self.nodes.contains(&address.ip()) || (service.is_some() && is_local(address.ip()));
+        if is_node { service } else { Some(address) }
+    }
+
+    /// Checks the pods behind an address. The evaluation per Service is conservative, so one Service that admits
+    /// the client is sufficient. It speaks only for its own namespace, since any Service can claim an address.
     fn check_pods(
         &self,
         namespace: &str,
         address: SocketAddr,
         protocol: &str,
     ) -> Result<(), BackendAddressDenied> {
-        let mut views = self.index().pods(address, protocol).peekable();
-        let is_allowed = views.peek().is_none() || views.any(|pods| self.policies_allow(namespace, &pods));
-        is_allowed.then_some(()).ok_or(BackendAddressDenied::Isolated)
+        if !self.may_isolate() {
+            return Ok(());
+        }
+        let is_backend = self.purpose == Purpose::Backend;
+        let watched = if is_backend { self.caches.pods.get(address.ip()) } else { Vec::new() };
+        let watched = watched.iter().map(|pod| policy_target(pod, address, protocol));
+
+        let mut verdicts = HashMap::<&str, bool>::new();
+        for pods in self.index().pods(address, protocol).chain(watched) {
+            *verdicts.entry(pods.namespace).or_default() |= self.is_admitted(namespace, &pods);
+        }
+        if verdicts.is_empty() && is_backend && self.is_internal(address.ip()) {
+            return Err(BackendAddressDenied::Internal);
+        }
+        verdicts.values().all(|is_admitted| *is_admitted).then_some(()).ok_or(self.isolation_error())
     }
 
-    fn policies_allow(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
-        if pods.namespace == namespace || !self.may_isolate() {
+    fn is_admitted(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
+        let policies = self.caches.policies.in_namespace(pods.namespace);
+        let admits = |client| self.caches.policies.is_synced() && policies_admit(&policies, pods, &client);
+        if pods.namespace == namespace || admits(self.policy_client(namespace)) {
             return true;
         }
-        let labels =
-            PROXY_LABELS.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let proxy = NetworkPolicySource {
-            labels: Some(labels),
-            addresses: &self.own_addresses,
-            ..self.policy_client(PROXY_NAMESPACE)
-        };
-        let policies = self.caches.policies.in_namespace(pods.namespace);
-        self.caches.policies.is_synced()
-            && [self.policy_client(namespace), proxy]
-                .iter()
-                .any(|client| policies_admit(&policies, pods, client))
+
+        match self.purpose {
+            Purpose::Authentication => admits(NetworkPolicySource {
+                labels: Some(PROXY_LABELS.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+                addresses: &self.own_addresses,
+                ..self.policy_client(PROXY_NAMESPACE)
+            }),
+            Purpose::Backend => {
+                let grants = self.caches.grants.in_namespace(pods.namespace);
+                pods.service.is_some_and(|service| {
+                    grants.iter().any(|grant| grant.spec.permits_backend(namespace, service))
+                })
+            }
+        }
+    }
+
+    fn isolation_error(&self) -> BackendAddressDenied {
+        match self.purpose {
+            Purpose::Authentication => BackendAddressDenied::Isolated,
+            Purpose::Backend => BackendAddressDenied::NotGranted,
+        }
+    }
+
+    fn is_internal(&self, ip: IpAddr) -> bool {
+        self.cluster_networks.iter().any(|range| range.contains(&ip))
     }
 
     fn policy_client<'a>(&self, namespace: &'a str) -> NetworkPolicySource<'a> {

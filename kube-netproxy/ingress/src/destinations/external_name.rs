@@ -48,6 +48,9 @@ pub(crate) fn external_name_backend(
         None => reference.port.as_ref()?.number?,
     };
     let destination = NamedDestination { namespace: service.namespace()?, host, port: port.try_into().ok()? };
+
+    let destinations = Arc::new(lookups.destinations.for_backends());
+    let lookups = &IngressReferenceLookups { destinations: &destinations, ..*lookups };
     if let Some((backend, refused)) = destination.fixed_backend(lookups) {
         let (backend, looping) =
             retain_allowed(backend, |address| lookups.destinations.check_not_proxy(address));
@@ -56,7 +59,7 @@ pub(crate) fn external_name_backend(
     let mut backend = Backend::from_addresses(Vec::new());
     backend.external = Some(Box::new(ExternalHost {
         destination,
-        destinations: lookups.destinations.clone(),
+        destinations,
         resolved: Mutex::new((Arc::default(), Instant::now())),
         pending: Semaphore::new(MAX_PENDING_REQUESTS),
     }));

@@ -13,27 +13,37 @@ use kube_ctrl_informer::Field;
 use super::policy::NetworkPolicyTargetPods;
 use crate::ServiceWithSlices;
 
-/// Services with a selector, indexed by their own IPs and their pods' IPs.
+/// Services, indexed by their own IPs, their selected pods' IPs and their node ports.
 #[derive(Debug, Default)]
-pub(super) struct ServicesByIp(HashMap<IpAddr, Vec<Arc<IndexedService>>>);
+pub(super) struct ServicesByIp {
+    by_ip: HashMap<IpAddr, Vec<Arc<IndexedService>>>,
+    by_node_port: HashMap<i32, Vec<Arc<IndexedService>>>,
+}
 
 #[derive(Debug)]
 struct IndexedService {
     service: Arc<Service>,
+    /// The slices of the selected pods.
     slices: Vec<Arc<EndpointSlice>>,
+    manual_slices: Vec<Arc<EndpointSlice>>,
 }
 
 impl ServicesByIp {
     pub(super) fn new(services: impl Iterator<Item = ServiceWithSlices>) -> Self {
         let mut index = Self::default();
-        for (service, mut slices) in services {
-            let Some(service) = service.filter(|service| has_selector(service)) else { continue };
-            slices.retain(|slice| !is_manually_managed(slice));
-            let indexed = Arc::new(IndexedService { service, slices });
-            for ip in service_ips(&indexed.service)
-                .chain(indexed.slices.iter().flat_map(|slice| endpoint_ips(slice)))
-            {
-                index.0.entry(ip).or_default().push(indexed.clone());
+        for (service, slices) in services {
+            let Some(service) = service else { continue };
+            let (slices, manual_slices) =
+                slices.into_iter().partition(|slice| follows_selector(&service, slice));
+            let indexed = Arc::new(IndexedService { service, slices, manual_slices });
+
+            let pod_ips = indexed.slices.iter().flat_map(|slice| endpoint_ips(slice));
+            for ip in service_ips(&indexed.service).chain(pod_ips) {
+                index.by_ip.entry(ip).or_default().push(indexed.clone());
+            }
+            let ports = indexed.service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+            for node_port in ports.filter_map(|port| port.node_port) {
+                index.by_node_port.entry(node_port).or_default().push(indexed.clone());
             }
         }
         index
@@ -45,19 +55,42 @@ impl ServicesByIp {
         address: SocketAddr,
         protocol: &'a str,
     ) -> impl Iterator<Item = NetworkPolicyTargetPods<'a>> {
-        self.0
-            .get(&address.ip())
-            .into_iter()
-            .flatten()
-            .filter_map(move |indexed| indexed.pods(address, protocol))
+        let services = self.by_ip.get(&address.ip()).into_iter().flatten();
+        let with_selector = services.filter(|indexed| has_selector(&indexed.service));
+        with_selector.filter_map(move |indexed| indexed.pods(address, protocol))
+    }
+
+    /// Returns the manually managed endpoints to which a Service's own address forwards.
+    pub(super) fn manual_endpoints(&self, address: SocketAddr, protocol: &str) -> Vec<SocketAddr> {
+        let mut endpoints = Vec::new();
+        let services = self.by_ip.get(&address.ip()).into_iter().flatten();
+        for indexed in services.filter(|indexed| service_ips(&indexed.service).any(|ip| ip == address.ip())) {
+            for port in indexed.ports(protocol).filter(|port| port.port == i32::from(address.port())) {
+                endpoints.extend(indexed.manual_slices.iter().flat_map(|slice| endpoints_of(slice, port)));
+            }
+        }
+        endpoints
+    }
+
+    /// Returns the cluster IP and port that a node port stands for.
+    pub(super) fn resolve_node_port(&self, node_port: u16, protocol: &str) -> Option<SocketAddr> {
+        let node_port = i32::from(node_port);
+        self.by_node_port.get(&node_port)?.iter().find_map(|indexed| {
+            let port = indexed.ports(protocol).find(|port| port.node_port == Some(node_port))?;
+            Some(SocketAddr::new(service_ips(&indexed.service).next()?, port.port.try_into().ok()?))
+        })
     }
 }
 
 impl IndexedService {
+    fn ports<'a>(&'a self, protocol: &'a str) -> impl Iterator<Item = &'a ServicePort> {
+        let ports = self.service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+        ports.filter(move |port| port.protocol.as_deref().unwrap_or("TCP") == protocol)
+    }
+
     fn pods<'a>(&'a self, address: SocketAddr, protocol: &'a str) -> Option<NetworkPolicyTargetPods<'a>> {
         let (spec, requested_port) = (self.service.spec.as_ref()?, i32::from(address.port()));
-        let mut ports =
-            spec.ports.iter().flatten().filter(|port| port.protocol.as_deref().unwrap_or("TCP") == protocol);
+        let mut ports = self.ports(protocol);
         let (service_port, port) = match service_ips(&self.service).any(|ip| ip == address.ip()) {
             true => ports
                 .find(|port| port.port == requested_port)
@@ -73,6 +106,7 @@ impl IndexedService {
         let namespace = self.service.metadata.namespace.as_deref()?;
         Some(NetworkPolicyTargetPods {
             namespace,
+            service: service_port.and(self.service.metadata.name.as_deref()),
             labels: spec.selector.as_ref()?,
             protocol,
             port,
@@ -87,8 +121,25 @@ impl IndexedService {
     }
 }
 
+/// Whether a Service has a selector that the EndpointSlice controller acts on.
 pub(super) fn has_selector(service: &Service) -> bool {
-    service.spec.as_ref().and_then(|spec| spec.selector.as_ref()).is_some_and(|selector| !selector.is_empty())
+    let spec = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName"));
+    let selector = spec.and_then(|spec| spec.selector.as_ref());
+    selector.is_some_and(|selector| !selector.is_empty()) && service.metadata.deletion_timestamp.is_none()
+}
+
+/// Whether the EndpointSlice controller keeps a slice equal to the selected pods. Its label alone does not show
+/// that, because a slice's author can set it.
+pub(super) fn follows_selector(service: &Service, slice: &EndpointSlice) -> bool {
+    has_selector(service) && !is_manually_managed(slice)
+}
+
+fn endpoints_of(slice: &EndpointSlice, port: &ServicePort) -> Vec<SocketAddr> {
+    let name = port.name.as_deref().unwrap_or_default();
+    let named =
+        slice.ports.iter().flatten().filter(|other| other.name.as_deref().unwrap_or_default() == name);
+    let numbers = named.filter_map(|other| u16::try_from(other.port?).ok());
+    numbers.flat_map(|number| endpoint_ips(slice).map(move |ip| SocketAddr::new(ip, number))).collect()
 }
 
 /// Whether an EndpointSlice is managed by something other than the EndpointSlice controller.

@@ -3,6 +3,10 @@
 //! The proxy runs in the node's network, and a node can reach its pods regardless of NetworkPolicies. The
 //! proxy therefore evaluates the policies itself for tenant-chosen addresses, in `auth-url`, in `ExternalName`
 //! Services and in manually managed EndpointSlices.
+//!
+//! A backend or mirror reaches a pod of another namespace only if that pod's policies, or a ReferenceGrant,
+//! admit the namespace that configured it. For `auth-url` it is enough that the policies admit the proxy,
+//! because many namespaces share one authentication server.
 
 mod address;
 mod caches;
@@ -10,6 +14,7 @@ mod checker;
 mod external_name;
 mod index;
 mod named;
+mod pods;
 mod policy;
 #[cfg(test)]
 mod tests;
@@ -19,3 +24,4 @@ pub(crate) use checker::{BackendAddressAuthorizer, BackendAddressDenied};
 pub(crate) use external_name::{ExternalHost, external_name_backend};
 pub(crate) use index::{endpoint_ips, service_ips};
 pub(crate) use named::{CheckedBackend, NamedDestination};
+pub(crate) use pods::PodWatch;

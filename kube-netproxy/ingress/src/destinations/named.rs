@@ -39,7 +39,11 @@ impl NamedDestination {
         lookups: &IngressReferenceLookups<'_>,
     ) -> Option<CheckedBackend> {
         let (name, namespace) = name.split_once('.')?;
-        let (service, slices) = (lookups.find)(namespace, name);
+        let (service, slices) = match lookups.destinations.find(namespace, name) {
+            // Routes that are built without caches have only the caller's lookup.
+            (None, _) => (lookups.find)(namespace, name),
+            found => found,
+        };
         let port = Some(ServiceBackendPort { number: Some(self.port.into()), name: None });
         let (service, reference) = (service?, IngressServiceBackend { name: name.to_owned(), port });
         let backend = Backend::from_service(namespace, &reference, Some(&service), &slices);

@@ -1,6 +1,6 @@
 //! Evaluates the ingress rules of NetworkPolicies for the pods of a Service.
 //!
-//! The proxy does not watch pods, so it knows only the labels in the Service's selector. A policy counts as
+//! The proxy usually knows only the labels in the Service's selector. A policy counts as
 //! isolating the pods unless those labels rule that out, and admits a client only if those labels prove that
 //! the policy selects the pods.
 
@@ -22,6 +22,8 @@ pub(super) type Labels = BTreeMap<String, String>;
 #[derive(Debug)]
 pub(super) struct NetworkPolicyTargetPods<'a> {
     pub(super) namespace: &'a str,
+    /// The name of the Service, if it exposes the port.
+    pub(super) service: Option<&'a str>,
     pub(super) labels: &'a Labels,
     pub(super) protocol: &'a str,
     pub(super) port: Option<i32>,

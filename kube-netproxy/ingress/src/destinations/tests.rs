@@ -1,6 +1,8 @@
 //! Tests of which addresses a namespace may make the proxy connect to. No test connects to the addresses that
 //! it checks.
 
+mod backends;
+
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
@@ -31,6 +33,10 @@ fn slice(namespace: &str, service: &str, address: &str) -> Value {
 /// Builds a checker where `bank/web` selects one pod and `team/own` has the manually managed slice `own`.
 /// `policies` are the NetworkPolicies of `bank`, or `None` if they have not synced.
 fn checker(policies: Option<&[Value]>, own: Value) -> BackendAddressAuthorizer {
+    authorizer(caches(policies, own))
+}
+
+fn caches(policies: Option<&[Value]>, own: Value) -> DestinationInformers {
     let caches = DestinationInformers::default();
     let ports = json!([{"port": 80, "targetPort": "http"}]);
     let web = json!({"metadata": metadata("bank", "web"), "spec": {"selector": {"app": "web"}, "ports": ports, "clusterIPs": ["10.96.0.9"]},
@@ -52,6 +58,10 @@ fn checker(policies: Option<&[Value]>, own: Value) -> BackendAddressAuthorizer {
         };
         caches.policies.replace(policies.iter().enumerate().map(policy).collect(), 1);
     }
+    caches
+}
+
+fn authorizer(caches: DestinationInformers) -> BackendAddressAuthorizer {
     let config = Config {
         network_policies: true,
         cluster_networks: ["10.244.0.0/16", "10.96.0.0/12"].map(|range| range.parse().unwrap()).into(),

@@ -20,7 +20,7 @@ use crate::Peers;
 use crate::access::{IngressReferenceLookups, auth_secret};
 use crate::certificates::CertificateSource;
 use crate::cluster_state::{GatewayCertAndRegexCache, IngressInformers};
-use crate::destinations::BackendAddressAuthorizer;
+use crate::destinations::{BackendAddressAuthorizer, PodWatch};
 use crate::gateway::{GatewayDesiredState, SharedListenerPorts};
 use crate::gateway_listeners::GatewayListeners;
 use crate::listen::ProxyServer;
@@ -54,6 +54,7 @@ struct RouteReconciler<'r> {
     /// Whether some of those are not watched yet, so that their certificates come with the next rebuild.
     awaits_secrets: bool,
     gateway_listeners: Option<GatewayListeners>,
+    pod_watch: Option<PodWatch>,
 }
 
 impl IngressProxy {
@@ -82,6 +83,7 @@ impl IngressProxy {
             tls_secret_keys,
             awaits_secrets: false,
             gateway_listeners,
+            pod_watch: None,
         };
         let (mut peers_rx, mut pacer) = (self.peers.clone(), Pacer::new(MAX_PAUSE));
         loop {
@@ -131,15 +133,15 @@ impl RouteReconciler<'_> {
         let watched = used.iter().chain(self.tls_secret_keys.iter().filter(|_| by_name)).cloned().collect();
         self.secrets.watch(watched, &proxy.client, changed).await;
         self.watch_ca_bundles(changed).await;
+        let destinations = Arc::new(self.authorizer(changed).await);
         let (secrets, requested) = (&self.secrets, RefCell::new(BTreeSet::new()));
         let certificate = |key: &Key| {
             requested.borrow_mut().insert(key.clone());
             let found = if by_name { secrets.get(key) } else { state.secrets.get(key) };
             found.filter(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"))
         };
-        let destinations =
-            Arc::new(BackendAddressAuthorizer::new(state.caches.clone(), &proxy.config, self.ports));
-        let find = |namespace: &str, name: &str| destinations.find(namespace, name);
+        let backends = destinations.for_backends();
+        let find = |namespace: &str, name: &str| backends.find(namespace, name);
         let users = |key: &Key, layout| secrets.users(key, layout);
         let (routes, mut problems) = Routes::build_with(
             ingresses,
@@ -153,7 +155,7 @@ impl RouteReconciler<'_> {
         let mut plan = state.plan_gateways(
             &proxy.config,
             (self.ports, &addresses),
-            &destinations,
+            &backends,
             &certificate,
             &mut self.gateway_cache,
         );
@@ -170,7 +172,23 @@ impl RouteReconciler<'_> {
         if self.awaits_secrets {
             changed.notify_one();
         }
-        (plan, problems_by_object(ingresses, problems).chain(owners.conflicts()).collect())
+        let problems = problems_by_object(ingresses, problems).chain(owners.conflicts());
+        (plan, problems.chain(destinations.take_refusals()).collect())
+    }
+
+    /// Creates the authorizer of one rebuild, after starting or stopping the watch of pods.
+    async fn authorizer(&mut self, changed: &Arc<Notify>) -> BackendAddressAuthorizer {
+        let mut caches = self.state.caches.clone();
+        let running = self.pod_watch.take();
+        if caches.needs_pods(&self.proxy.config) {
+            let watch = match running {
+                Some(watch) => watch,
+                None => PodWatch::start(&self.proxy.client, changed.clone()).await,
+            };
+            caches.pods = watch.pods.clone();
+            self.pod_watch = Some(watch);
+        }
+        BackendAddressAuthorizer::new(caches, &self.proxy.config, self.ports)
     }
 
     async fn watch_ca_bundles(&mut self, changed: &Arc<Notify>) {

@@ -135,6 +135,9 @@ impl<'a> ManagedGateway<'a> {
                 "AddressNotUsable",
                 &format!("{} is not an address of this proxy", foreign.value),
             ),
+            (_, Some(service)) if service.granted.len() < service.listeners.len() => {
+                missing_port_condition(service)
+            }
             _ if !addresses.is_empty() => Condition::new_true("Programmed"),
             (_, Some(service)) => not_programmed(
                 "AddressNotAssigned",
@@ -143,6 +146,20 @@ impl<'a> ManagedGateway<'a> {
             (_, None) => not_programmed("AddressNotAssigned", "the proxy's external address is unknown"),
         }
     }
+}
+
+/// Explains why some of a Gateway's listeners have no socket.
+fn missing_port_condition(service: &GatewayService) -> Condition {
+    let missing = || service.listeners.keys().filter(|listener| !service.granted.contains(listener));
+    let ports = Vec::from_iter(missing().map(|listener| listener.port.to_string())).join(", ");
+
+    let (reason, cause) = match missing().all(|listener| service.is_admitted(listener)) {
+        true => ("NoResources", "the namespace has used up its share of the proxy's ports".to_owned()),
+        false => {
+            ("AddressNotAssigned", format!("waiting for the API server to admit Service {}", service.key))
+        }
+    };
+    Condition::new_false("Programmed", reason, format!("not listening on port {ports}: {cause}"))
 }
 
 fn add_to_table(listener: &ValidatedListener<'_>, table: &mut RulesByListenerHostname) {

@@ -16,7 +16,7 @@ use super::listener_set::{self, ListenerSet};
 use super::managed::ManagedGateway;
 use super::objects::{GatewayApiObject, GatewayClassSpec, GatewaySpec, ReferenceGrantSpec};
 use super::pattern::CompileRegexFn;
-use super::ports::SharedListenerPorts;
+use super::ports::{SharedListenerPorts, grant_ports};
 use super::route::GatewayRoute;
 use super::service::GatewayService;
 use super::status::{ConditionTimeAndGeneration, StatusUpdate};
@@ -33,6 +33,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) ports: SharedListenerPorts,
     /// Whether Gateways get dedicated addresses.
     pub(crate) dedicated_addresses: bool,
+    /// The number of ports on each node that those Gateways share.
+    pub(crate) dedicated_ports: usize,
     pub(crate) now: Timestamp,
     pub(crate) classes: Vec<Arc<GatewayApiObject<GatewayClassSpec>>>,
     pub(crate) gateways: Vec<Arc<GatewayApiObject<GatewaySpec>>>,
@@ -85,6 +87,9 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
     let mut managed: Vec<_> =
         input.gateways.iter().filter(is_served).map(|gateway| ManagedGateway::new(gateway, input)).collect();
     managed.iter_mut().for_each(|managed| managed.register_listeners(&mut plan));
+    let mut services = Vec::from_iter(managed.iter_mut().filter_map(|managed| managed.service.as_mut()));
+    grant_ports(&mut services, input.dedicated_ports);
+
     let mut routes: Vec<_> = input.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));
     let mut policies = BackendTlsPolicies::new(input);

@@ -1,11 +1,14 @@
 //! Determines the sockets on which a Gateway listener can be served.
 
+use std::collections::HashMap;
+
 use kube_ctrl_informer::Key;
 
 use super::objects::{
     GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener, TcpRouteSpec, TlsRouteSpec,
     UdpRouteSpec,
 };
+use super::service::GatewayService;
 use super::status::Condition;
 use super::table::{ListenerKey, SocketProtocol};
 
@@ -98,4 +101,30 @@ pub(super) fn conflict_condition(gateway: &GatewaySpec, listener: &Listener) -> 
     };
     let message = format!("another listener of this Gateway has the same port and {what}");
     Condition { kind: "Conflicted", is_true: true, reason, message }
+}
+
+/// Fills [`GatewayService::granted`], from `capacity` ports. Earlier Services take precedence.
+///
+/// A listener gets no port before the API server has admitted it as a port of a LoadBalancer Service, so quotas
+/// and admission policies apply. A namespace gets at most half of the ports that the others leave.
+pub(super) fn grant_ports(services: &mut [&mut GatewayService], capacity: usize) {
+    let mut held = HashMap::<String, usize>::new();
+    let mut free = capacity;
+
+    // Listeners that have a port come first, and keep it when other namespaces grow.
+    for has_port in [true, false] {
+        for service in services.iter_mut() {
+            let held = held.entry(service.key.namespace.clone()).or_default();
+            for listener in service.listeners.keys() {
+                let is_due =
+                    service.is_admitted(listener) && service.target_port(listener).is_some() == has_port;
+                let limit = if has_port { capacity.div_ceil(2) } else { free };
+                if is_due && *held < limit && free > 0 {
+                    service.granted.insert(listener.clone());
+                    *held += 1;
+                    free -= 1;
+                }
+            }
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The LoadBalancer Service that gives a Gateway its dedicated address, and the EndpointSlice that points it
 //! at this proxy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -34,6 +34,8 @@ pub(crate) struct GatewayService {
     pub(crate) key: Key,
     /// One listener per port, with its certificates.
     pub(crate) listeners: BTreeMap<ListenerKey, HostCertificates>,
+    /// The listeners that may have a socket.
+    pub(crate) granted: BTreeSet<ListenerKey>,
     pub(crate) current: ServiceWithSlices,
     owner_references: Value,
     /// The Service's labels and annotations.
@@ -64,6 +66,7 @@ impl GatewayService {
             current: find(&namespace, &name),
             key: Key::new(namespace, name),
             listeners: BTreeMap::new(),
+            granted: BTreeSet::new(),
             owner_references: owner,
             infrastructure,
         }
@@ -74,6 +77,19 @@ impl GatewayService {
         let named = service.metadata.annotations.as_ref().and_then(|all| all.get(CONTROLLER_ANNOTATION));
         let mut owners = service.metadata.owner_references.iter().flatten();
         named.is_some_and(|named| named == controller) && owners.any(|owner| owner.kind == "Gateway")
+    }
+
+    /// Whether the stored Service is a LoadBalancer with a listener's port.
+    pub(super) fn is_admitted(&self, listener_key: &ListenerKey) -> bool {
+        let spec = self.current.0.as_ref().and_then(|service| service.spec.as_ref());
+        let spec = spec.filter(|spec| spec.type_.as_deref() == Some("LoadBalancer"));
+        let name = Some(listener_key.port_name());
+        let mut ports = spec.into_iter().flat_map(|spec| spec.ports.iter().flatten());
+        ports.any(|port| port.name == name && port.port == i32::from(listener_key.port))
+    }
+
+    pub(crate) fn granted_listeners(&self) -> impl Iterator<Item = (&ListenerKey, &HostCertificates)> {
+        self.listeners.iter().filter(|(listener_key, _)| self.granted.contains(listener_key))
     }
 
     /// Returns the Service's load balancer IPs, once its EndpointSlice exists.
@@ -118,6 +134,7 @@ impl GatewayService {
         let is_current = |service: &Arc<Service>| {
             let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
             ports.map(|port| port.name.clone()).eq(self.listeners.keys().map(|key| Some(key.port_name())))
+                && self.listeners.keys().all(|key| self.is_admitted(key))
                 && labels.iter().all(|(key, value)| service.labels().get(key) == Some(value))
                 && annotations.iter().all(|(key, value)| service.annotations().get(key) == Some(value))
         };
@@ -131,19 +148,19 @@ impl GatewayService {
             "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ipFamilies": [family(ip)], "ports": ports}}))
     }
 
-    /// Returns the EndpointSlice to apply for `sockets`, one port per listener. Returns `None` if it is up to
-    /// date, or if the Service that must own it does not exist yet.
+    /// Returns the EndpointSlice to apply for `sockets`, one port per granted listener. Returns `None` if it is
+    /// up to date, or if the Service that must own it does not exist yet.
     pub(crate) fn slice_to_apply(&self, ip: IpAddr, endpoints: &Value, sockets: &[u16]) -> Option<Value> {
         let ports: Value = self
-            .listeners
-            .keys()
+            .granted
+            .iter()
             .zip(sockets)
             .map(|(listener_key, socket)| port_entry(listener_key, *socket))
             .collect();
-        if self
-            .slice()
-            .is_some_and(|existing| json!(existing.ports) == ports && json!(existing.endpoints) == *endpoints)
-        {
+        if self.slice().is_some_and(|existing| {
+            json!(existing.ports.as_deref().unwrap_or_default()) == ports
+                && json!(existing.endpoints) == *endpoints
+        }) {
             return None;
         }
         let labels = json!({"kubernetes.io/service-name": self.key.name, "endpointslice.kubernetes.io/managed-by": FIELD_MANAGER});

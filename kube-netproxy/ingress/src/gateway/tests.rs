@@ -86,6 +86,7 @@ impl GatewayFixture {
             addresses: &["192.0.2.1".parse().unwrap()],
             ports: SharedListenerPorts { http: Some(80), https: Some(443) },
             dedicated_addresses,
+            dedicated_ports: 512,
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
             gateways: self.all("Gateway"),

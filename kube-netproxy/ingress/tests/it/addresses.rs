@@ -69,3 +69,54 @@ async fn gateways_with_same_port_and_host_get_separate_addresses() {
     let deleted = wait_for_write(&cluster, |applied| applied["deleted"].is_string()).await;
     assert!(deleted.to_string().contains("/shop/services/gateway-b-"), "{deleted}");
 }
+
+/// Starts a proxy that has four ports, with a Gateway `a` that asks for all of them.
+fn start_with_four_listeners(ip: [u8; 4]) -> FakeApiServer {
+    let listeners =
+        [1, 2, 3, 4].map(|port| json!({"name": format!("p{port}"), "port": port, "protocol": "TCP"}));
+    let config = Config {
+        gateways: true,
+        announce: true,
+        gateway_endpoint: Some(ip.into()),
+        gateway_ports: Some(21396..=21399),
+        ..Config::default()
+    };
+    let cluster = FakeApiServer::new([
+        (
+            "/gatewayclasses",
+            vec![object("GatewayClass", "ours", json!({"controllerName": config.controller}))],
+        ),
+        (
+            "/gateways",
+            vec![object("Gateway", "a", json!({"gatewayClassName": "ours", "listeners": listeners}))],
+        ),
+        ("/services", vec![]),
+        ("/endpointslices", vec![]),
+    ]);
+    let proxy = IngressProxy::new(cluster.client(), config).unwrap();
+    tokio::spawn(proxy.run(None, None, CancellationToken::new()));
+    cluster
+}
+
+#[tokio::test]
+async fn gateway_has_sockets_only_while_its_load_balancer_service_is_admitted() {
+    let cluster = start_with_four_listeners([127, 0, 0, 11]);
+    let lists_sockets = |applied: &Value| applied["metadata"]["name"] == "cluster-ingress";
+    let mut service = store_applied(&cluster, "Service", "a", "192.0.2.5").await;
+    assert_eq!(wait_for_write(&cluster, lists_sockets).await["ports"], json!([]));
+    wait_for_write(&cluster, |applied| lists_sockets(applied) && applied["ports"] != json!([])).await;
+
+    service["spec"]["type"] = json!("ClusterIP");
+    service["metadata"]["resourceVersion"] = json!("3");
+    cluster.send("/services", json!({"type": "MODIFIED", "object": service}));
+    wait_for_write(&cluster, |applied| lists_sockets(applied) && applied["ports"] == json!([])).await;
+}
+
+#[tokio::test]
+async fn gateways_of_one_namespace_get_half_of_the_ports() {
+    let cluster = start_with_four_listeners([127, 0, 0, 12]);
+    store_applied(&cluster, "Service", "a", "192.0.2.5").await;
+    let slice = store_applied(&cluster, "EndpointSlice", "a", "192.0.2.5").await;
+    assert_eq!(slice["ports"].as_array().unwrap().len(), 2);
+    wait_for_write(&cluster, |applied| applied["status"]["conditions"][1]["reason"] == "NoResources").await;
+}

@@ -17,12 +17,12 @@ async fn leader_replica_publishes_gateway_endpoints_and_follower_binds_their_por
         (peer.addresses, peer.ready) = (vec![[127, 0, 0, last].into()], ready);
         peers.nodes.insert(node.to_owned(), peer);
     }
-    let start = |last: u8, peers: Peers, slices: Vec<Value>| {
+    let start = |last: u8, peers: Peers, services: Vec<Value>, slices: Vec<Value>| {
         let cluster = FakeApiServer::new([
             ("/gatewayclasses", vec![class.clone()]),
             ("/gateways", vec![gateway.clone()]),
             ("/httproutes", vec![route.clone()]),
-            ("/services", vec![]),
+            ("/services", services),
             ("/endpointslices", slices),
         ]);
         let gateway_endpoint = Some([127, 0, 0, last].into());
@@ -38,14 +38,14 @@ async fn leader_replica_publishes_gateway_endpoints_and_follower_binds_their_por
     };
     let mut leading = peers.clone();
     leading.leads = true;
-    let cluster = start(1, leading, vec![]);
-    store_applied(&cluster, "Service", "a", "192.0.2.5").await;
+    let cluster = start(1, leading, vec![], vec![]);
+    let service = store_applied(&cluster, "Service", "a", "192.0.2.5").await;
     let slice = store_applied(&cluster, "EndpointSlice", "a", "192.0.2.5").await;
     let second = json!({"addresses": ["127.0.0.2"], "conditions": {"ready": false}, "nodeName": "two", "hints": {"forNodes": [{"name": "two"}]}});
     assert_eq!(slice["endpoints"][1], second);
     let socket: SocketAddr = format!("127.0.0.2:{}", slice["ports"][0]["port"]).parse().unwrap();
     assert!((21400..=21900).contains(&socket.port()));
-    let _follower = start(2, peers, vec![slice]);
+    let _follower = start(2, peers, vec![service], vec![slice]);
     let listening = async {
         while TcpStream::connect(socket).await.is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
