@@ -5,15 +5,12 @@ use kube_api_http::request::DeleteOptions;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::status;
+use kube_api_storage::grpc::is_transient;
 use kube_api_storage::keys;
 use kube_api_storage::stored::StoredObject;
 use kube_store::{RangeRequest, Revision};
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, WriteResult};
-
-/// The gRPC codes with which a call to a KMS plugin fails without a verdict on the data.
-const TRANSIENT_KMS_CODES: [&str; 5] =
-    ["Aborted", "Cancelled", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
 
 impl Registry {
     /// Removes an unreadable object from the store, without admission, finalizers or a grace period. Refuses an
@@ -66,7 +63,6 @@ impl Registry {
     /// itself healthy while its calls time out or are throttled.
     async fn is_kms_outage(&self, reason: &str) -> bool {
         let Some(store) = &self.encrypted else { return false };
-        TRANSIENT_KMS_CODES.iter().any(|code| reason.contains(&format!("rpc error: code = {code} ")))
-            || store.encryption().probe_health().await == Some(false)
+        is_transient(reason) || store.encryption().probe_health().await == Some(false)
     }
 }

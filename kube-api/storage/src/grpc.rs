@@ -13,6 +13,10 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
+/// The codes with which a call fails without a verdict on its request.
+const TRANSIENT_CODES: [&str; 5] =
+    ["Aborted", "Cancelled", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
+
 /// A gRPC client that connects lazily, and reconnects when the connection is lost.
 #[derive(Debug)]
 pub struct UnixGrpcClient {
@@ -85,4 +89,9 @@ impl From<GrpcError> for String {
     fn from(error: GrpcError) -> Self {
         error.to_string()
     }
+}
+
+/// Returns whether an error message quotes a [`GrpcError`] after which the same call may succeed.
+pub fn is_transient(message: &str) -> bool {
+    TRANSIENT_CODES.iter().any(|code| message.contains(&format!("rpc error: code = {code} ")))
 }

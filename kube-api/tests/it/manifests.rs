@@ -59,9 +59,12 @@ async fn admission_manifests_reload_and_invalid_file_keeps_previous_set() {
     assert_eq!(try_create(&admin, MAPS, "a").await, 403);
     assert_eq!(try_create(&admin, HOOKS, "a").await, 403);
     assert_eq!(try_create(&admin, HOOKS, "b.static.k8s.io").await, 422);
-    for (text, codes) in
-        [(forbid("b"), [201, 403]), ("kind: [".to_owned(), [201, 403]), (String::new(), [201, 201])]
-    {
+    for (text, codes) in [
+        (forbid("b"), [201, 403]),
+        ("kind: [".to_owned(), [201, 403]),
+        (String::new(), [201, 403]),
+        ("# off".to_owned(), [201, 201]),
+    ] {
         write(&text);
         tokio::time::sleep(Duration::from_secs(20)).await;
         assert_eq!(
@@ -71,7 +74,7 @@ async fn admission_manifests_reload_and_invalid_file_keeps_previous_set() {
         );
     }
     let metrics = String::from_utf8(admin.get("/metrics").await.bytes.to_vec()).unwrap();
-    let failures = r#"automatic_reloads_total{status="failure",plugin="ValidatingAdmissionPolicy"} 1"#;
+    let failures = r#"automatic_reloads_total{status="failure",plugin="ValidatingAdmissionPolicy"} 2"#;
     assert!(metrics.contains(failures), "{metrics}");
 }
 

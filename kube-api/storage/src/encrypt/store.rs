@@ -14,6 +14,7 @@ use kube_store::{
 
 use super::Encryption;
 use super::chain::{DecryptedValue, read_unencrypted};
+use crate::grpc::is_transient;
 use crate::stock::StoreTranslation;
 
 /// Wraps another store, encrypting writes and decrypting reads. Values cannot be compared in transactions,
@@ -43,15 +44,22 @@ impl Encryption {
         }
     }
 
-    /// Checks that a stored value can be decrypted. An unreachable KMS plugin is assumed to have the
-    /// encryption key, since the plugin often runs in a pod of this cluster.
+    /// Checks that a stored value can be decrypted. A KMS plugin that is unreachable, slow or throttled is
+    /// assumed to have the encryption key, since the plugin often runs in a pod of this cluster.
     pub(crate) async fn check_decryptable(&self, found: &KeyValue) -> Result<(), String> {
         if self.rules().chain_for_key(&found.key).is_some_and(|chain| chain.needs_unhealthy_kms(&found.value))
         {
             return Ok(());
         }
+        let (plain, _) = match self.decrypt_value(&found.key, &found.value).await {
+            Err(error) if is_transient(&error) => {
+                tracing::warn!(error, "some objects are unreadable until the KMS plugin answers");
+                return Ok(());
+            }
+            decrypted => decrypted?,
+        };
+
         // With a wrong key, `aescbc` may return garbage instead of an error.
-        let (plain, _) = self.decrypt_value(&found.key, &found.value).await?;
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&plain).is_ok();
         if is_json || plain == found.value || (self.1.is_some() && plain.starts_with(b"k8s\0")) {
             Ok(())

@@ -1,6 +1,7 @@
 //! Service account tokens from a fake external signer on a Unix socket.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use base64::Engine;
@@ -62,7 +63,14 @@ impl FakeSigner {
 
 async fn start(socket: &Path, signer: &Arc<Mutex<FakeSigner>>) -> kube_api::Result<AdminFixture> {
     let signer = Arc::clone(signer);
-    crate::grpc::serve(socket, move |method, request| Ok(signer.lock().unwrap().respond(method, request)));
+    // The first fetch of the keys gets `Unavailable`, which must not fail the start.
+    let has_failed = Arc::new(AtomicBool::new(false));
+    crate::grpc::serve(socket, move |method, request| {
+        if method.ends_with("FetchKeys") && !has_failed.swap(true, Ordering::Relaxed) {
+            return Err(14);
+        }
+        Ok(signer.lock().unwrap().respond(method, request))
+    });
     let mut authentication = Authentication::default();
     authentication.service_accounts.signing_endpoint = Some(socket.display().to_string());
     let server =

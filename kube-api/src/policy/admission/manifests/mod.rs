@@ -1,6 +1,7 @@
 //! Webhooks and policies from manifest files (`staticManifestsDir`), which no API client can change.
 //!
 //! A directory is loaded as a whole. An invalid one fails the start, and later leaves the previous set in effect.
+//! So does a file that has become empty, as it is while a shell redirection rewrites it.
 
 mod parse;
 mod reserved;
@@ -72,10 +73,11 @@ impl ManifestDirectory {
         compiled: Weak<CompiledManifests<T>>,
         compile: impl Fn(&WatchedObjects) -> Vec<T>,
     ) {
+        let mut in_effect = paths_with_content(&last);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let Some(compiled) = compiled.upgrade() else { return };
-            let files = read_directory(&self.path).await;
+            let files = read_directory(&self.path).await.and_then(|files| refuse_emptied(files, &in_effect));
             if files == last {
                 continue;
             }
@@ -83,6 +85,7 @@ impl ManifestDirectory {
                 Ok(objects) => {
                     let reloaded = Arc::new(compile(&objects));
                     *compiled.write() = reloaded;
+                    in_effect = paths_with_content(&files);
                     tracing::info!(path = %self.path.display(), "reloaded admission manifests");
                 }
                 Err(error) => {
@@ -102,6 +105,18 @@ impl ManifestDirectory {
         let contents: String = files.iter().flatten().flat_map(|file| [file.text.as_str(), "\0"]).collect();
         self.reloads.record(parsed.is_ok().then_some(contents.as_bytes()));
         parsed
+    }
+}
+
+fn paths_with_content(files: &Result<Vec<ManifestFile>, String>) -> Vec<PathBuf> {
+    let with_content = files.iter().flatten().filter(|file| !file.text.trim().is_empty());
+    with_content.map(|file| file.path.clone()).collect()
+}
+
+fn refuse_emptied(files: Vec<ManifestFile>, in_effect: &[PathBuf]) -> Result<Vec<ManifestFile>, String> {
+    match files.iter().find(|file| file.text.trim().is_empty() && in_effect.contains(&file.path)) {
+        Some(file) => Err(format!("{} is empty: delete it to remove its objects", file.path.display())),
+        None => Ok(files),
     }
 }
 

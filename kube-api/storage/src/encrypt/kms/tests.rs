@@ -6,17 +6,22 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kube_store::{MemoryStore, PutRequest, StoreExt};
 use prost::Message;
 use tokio::net::UnixListener;
+use tonic::Code;
 
 use super::client::{DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse};
 use super::*;
+use crate::encrypt::{EncryptedStore, Encryption};
 
 /// A fake KMS plugin that encrypts by inverting bits, and whose key ID can be changed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct FakeKmsPlugin {
     key_id: Mutex<&'static str>,
     calls: Mutex<Vec<String>>,
+    /// The gRPC status code of `Decrypt` calls.
+    decrypt_status: Mutex<i32>,
 }
 
 impl FakeKmsPlugin {
@@ -48,7 +53,8 @@ async fn handle_request(
     service.calls.lock().push(method.clone());
     let message = service.respond(&method, &body[5..]);
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
-    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))]);
+    let status = if method == "Decrypt" { *service.decrypt_status.lock() } else { 0 };
+    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from(status))]);
     let body = Full::new(Bytes::from([&[0][..], &length, &message].concat()));
     let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
     Ok(Response::builder().header("content-type", "application/grpc").body(body).unwrap())
@@ -77,7 +83,7 @@ async fn start(socket: &Path) -> Arc<KmsProvider> {
 async fn kms_plugin_is_called_only_for_new_dek_seeds() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("kms");
-    let service = Arc::new(FakeKmsPlugin { key_id: Mutex::new("1"), calls: Mutex::default() });
+    let service = Arc::new(FakeKmsPlugin { key_id: Mutex::new("1"), ..FakeKmsPlugin::default() });
     serve(&socket, &service);
     let kms = start(&socket).await;
     let (storage_key, plain) = (b"/registry/a", b"secret");
@@ -109,4 +115,32 @@ async fn kms_write_fails_while_plugin_is_unreachable() {
     let kms = start(&dir.path().join("none")).await;
     assert!(!kms.is_healthy());
     assert!(kms.encrypt(b"x", b"y").unwrap_err().contains("is not healthy"));
+}
+
+#[tokio::test]
+async fn kms_outage_at_startup_is_not_a_lost_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("kms");
+    let service = Arc::new(FakeKmsPlugin { key_id: Mutex::new("1"), ..FakeKmsPlugin::default() });
+    serve(&socket, &service);
+
+    let file = dir.path().join("config");
+    let config = serde_json::json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": [{"kms": {
+            "apiVersion": "v2", "name": "a", "timeout": "60s", "endpoint": format!("unix://{}", socket.display())}}]}]});
+    std::fs::write(&file, config.to_string()).unwrap();
+
+    let key = "/registry/core/secrets/n/a";
+    let store = Arc::new(MemoryStore::new());
+    let encrypted = EncryptedStore::new(store.clone(), Encryption::open(&file).await.unwrap());
+    encrypted.put(PutRequest::new(key, "{}")).await.unwrap();
+    let stored = store.get(key).await.unwrap().unwrap();
+
+    let restarted = Encryption::open(&file).await.unwrap();
+    for (code, may_start) in
+        [(Code::Unavailable, true), (Code::ResourceExhausted, true), (Code::NotFound, false)]
+    {
+        *service.decrypt_status.lock() = code.into();
+        assert_eq!(restarted.check_decryptable(&stored).await.is_ok(), may_start, "{code:?}");
+    }
 }

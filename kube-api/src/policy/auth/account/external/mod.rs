@@ -13,6 +13,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kube_api_pki::token::{Claims, PublicKey, UnverifiedToken};
+use kube_api_storage::grpc::is_transient;
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
@@ -63,7 +64,7 @@ impl ExternalSigner {
             fetch_lock: tokio::sync::Mutex::default(),
             fetches_started: AtomicU64::default(),
         });
-        signer.fetch_keys().await?;
+        wait_for_keys(&signer).await?;
         tokio::spawn(refresh_loop(Arc::downgrade(&signer)));
         Ok(signer)
     }
@@ -143,6 +144,18 @@ async fn wait_for_max_lifetime(client: &SignerClient) -> Result<i64, String> {
         match client.max_lifetime_seconds().await {
             Err(_) if Instant::now() < deadline => tokio::time::sleep(STARTUP_RETRY_INTERVAL).await,
             result => return Ok(result?),
+        }
+    }
+}
+
+async fn wait_for_keys(signer: &ExternalSigner) -> Result<(), String> {
+    let deadline = Instant::now() + STARTUP_TIMEOUT;
+    loop {
+        match signer.fetch_keys().await {
+            Err(error) if is_transient(&error) && Instant::now() < deadline => {
+                tokio::time::sleep(STARTUP_RETRY_INTERVAL).await;
+            }
+            result => return result,
         }
     }
 }
