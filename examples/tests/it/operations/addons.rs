@@ -1,4 +1,5 @@
 use std::fs;
+use std::io::Write;
 
 use serde_json::json;
 
@@ -60,4 +61,26 @@ async fn restore_on_new_machine_keeps_addons_and_their_files() {
     assert!(machine.path("new/addons/mine.json").exists());
     machine.start("--addons-dir manifests").await;
     assert_not_pruned(&machine).await;
+}
+
+#[tokio::test]
+async fn empty_or_unfinished_addon_file_prunes_nothing() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    write_addon(&machine, "manifests", "mine");
+    machine.start("--addons-dir manifests").await;
+    wait_until_applied(&machine, "mine").await;
+
+    let mut file = fs::File::create(machine.path("manifests/mine.json")).unwrap();
+    for (text, cause) in [
+        ("", "the file is empty"),
+        ("---\n# generated\n", "no document left"),
+        ("{apiVersion: v1, kind: Secret, metadata: {name: first}}\n", "open for writing"),
+    ] {
+        file.write_all(text.as_bytes()).unwrap();
+        wait_until(|| machine.log().contains(cause) || machine.log().contains("deleted addon")).await;
+        assert!(machine.has_object("secret/mine"), "{cause}");
+    }
+
+    drop(file);
+    wait_until(|| machine.log().contains("deleted addon /api/v1/namespaces/default/secrets/mine")).await;
 }

@@ -58,7 +58,8 @@ fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileSizesAndMtimes) -
     Ok(())
 }
 
-pub(super) fn read_objects(path: &Path) -> Result<Vec<Value>, Failure> {
+/// Reads a file's objects. Returns `None` if it has only comments and empty documents.
+pub(super) fn read_objects(path: &Path) -> Result<Option<Vec<Value>>, Failure> {
     if !fs::metadata(path).map(|file| file.is_file() && file.len() <= MAX_FILE_BYTES)? {
         return Err(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20).into());
     }
@@ -67,15 +68,24 @@ pub(super) fn read_objects(path: &Path) -> Result<Vec<Value>, Failure> {
 
 /// Parses YAML or JSON documents into objects, flattening lists. Errors never quote the file, which may
 /// contain Secrets.
-fn parse(text: &str) -> Result<Vec<Value>, Failure> {
-    let documents = kube_api_compat::yaml::documents::<Value>(text)?;
-    let unpacked = documents.into_iter().filter(|document| !document.is_null()).flat_map(|mut document| {
+fn parse(text: &str) -> Result<Option<Vec<Value>>, Failure> {
+    // A shell redirection leaves the file empty while its command runs, and for good if that fails.
+    if text.trim().is_empty() {
+        return Err("the file is empty: no addon is pruned until it is filled or deleted".into());
+    }
+    let mut documents = kube_api_compat::yaml::documents::<Value>(text)?;
+    documents.retain(|document| !document.is_null());
+    if documents.is_empty() {
+        return Ok(None);
+    }
+
+    let unpacked = documents.into_iter().flat_map(|mut document| {
         let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
         let items =
             document.get_mut("items").and_then(Value::as_array_mut).filter(|_| is_list).map(std::mem::take);
         items.unwrap_or_else(|| vec![document])
     });
-    Ok(unpacked.collect())
+    Ok(Some(unpacked.collect()))
 }
 
 pub(super) fn describe(object: &Value) -> String {
@@ -89,7 +99,10 @@ mod tests {
     #[test]
     fn addon_documents_and_lists_parse_to_objects() {
         let text = "\u{feff}---\r\n# nothing\r\n---\r\nkind: A\r\nmetadata: {name: a}\r\n---\r\nkind: List\r\nitems: [{kind: B}, 7]\r\n";
-        assert_eq!(parse(text).unwrap().iter().map(describe).collect::<Vec<_>>(), ["A/a", "B/?", "?/?"]);
+        assert_eq!(
+            parse(text).unwrap().unwrap().iter().map(describe).collect::<Vec<_>>(),
+            ["A/a", "B/?", "?/?"]
+        );
         let error = parse("password: secret\nkind: [").unwrap_err().to_string();
         assert!(error.contains("line 2") && !error.contains("secret"), "{error}");
     }
