@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume
 use super::claim::{BoundClaim, claim_name, get_bound_claim};
 use super::filesystem::{self, with_option};
 use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
-use super::{PodDirs, blocking, dir_names, fs_group::FsGroup, host};
+use super::{PodDirs, blocking, blocking_io, dir_names, fs_group::FsGroup, host};
 use crate::{Error, Result};
 
 /// The context for setting up one volume for one pod: the pod, its directories, and the read-only and
@@ -132,7 +132,7 @@ impl VolumeManager {
     ) -> Result<VolumeSetupResult> {
         let path = PathBuf::from(&source.path);
         let is_device =
-            tokio::fs::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
+            blocking_io::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
         let setup = match (is_device, bound.is_block()) {
             (true, true) => pod_volume.setup_at(path.clone()),
             (true, false) => {

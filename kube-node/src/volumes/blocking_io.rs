@@ -1,6 +1,8 @@
 //! Runs filesystem calls that may block for a long time, or forever.
 
 use std::any::Any;
+use std::fs::Metadata;
+use std::path::Path;
 use std::sync::{
     LazyLock,
     mpsc::{Sender, channel},
@@ -31,6 +33,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let output = run(Box::new(move || Ok(Box::new(work()?) as AnyOutput))).await?;
     output.downcast().map(|output| *output).map_err(|_| thread_ended())
+}
+
+/// Reads the metadata of a path that may be on a hung disk, where `tokio::fs` would block the runtime's shutdown.
+pub(super) async fn metadata(path: &Path) -> Result<Metadata> {
+    let path = path.to_owned();
+    blocking(move || path.metadata().map_err(Error::io(format!("look at {}", path.display())))).await
 }
 
 /// Takes a trait object, so that the channel and the two tasks are compiled once instead of once per caller.

@@ -7,7 +7,7 @@ use std::{
 use kube_node_host::safe_dir::{DirEntryState, SafeDir};
 use tokio::process::Command;
 
-use super::{blocking, dirs, manager::io};
+use super::{blocking, blocking_io, dirs, manager::io};
 use crate::{Error, Result};
 
 /// The timeout for an external command, because an NFS server may be unreachable.
@@ -126,8 +126,8 @@ pub(super) async fn grow(device: &Path, mounted: &Path) -> Result<()> {
 /// Fails unless `mounted` is on `device`. A path such as `/dev/disk/by-label/data` can come to name another disk
 /// after it was mounted, and `resize2fs` would then resize that one.
 async fn ensure_mounted_from(device: &Path, mounted: &Path) -> Result<()> {
-    let number = tokio::fs::metadata(device).await.map_err(io("look at", device))?.rdev();
-    if tokio::fs::metadata(mounted).await.map_err(io("look at", mounted))?.dev() == number {
+    let number = blocking_io::metadata(device).await?.rdev();
+    if blocking_io::metadata(mounted).await?.dev() == number {
         return Ok(());
     }
     Err(Error::Conflict(format!("{} is not the device that the volume is mounted from", device.display())))

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use kube::Client;
 use kube_cluster_compose::Failure;
@@ -12,6 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::logging::{LogFlags, LogSetup};
 use crate::{allocator, host, reach, state_dir, stock_flags};
+
+/// How long the exit waits for blocked threads. A call on a share that does not answer may never return.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a component as a binary: logs to stderr, shuts down on SIGINT or SIGTERM, and prints any error.
 pub fn main<F, W>(role: F) -> ExitCode
@@ -69,6 +73,7 @@ where
             never = allocator::collect_periodically() => match never {},
         }
     });
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
     result.map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS)
 }
 

@@ -1,3 +1,5 @@
+use std::process::{Command, Stdio};
+
 use serde_json::{Value, json};
 
 use super::machine::{MachineFixture, wait_until};
@@ -72,4 +74,32 @@ async fn startup_ignores_unavailable_api_service_and_conversion_webhook() {
     machine.start("").await;
     machine.kubectl("create deployment web --image=localhost/demo").unwrap();
     wait_until(|| machine.kubectl("get deployment web").unwrap().contains("1/1")).await;
+}
+
+/// Runs itself as a program that leaves a thread blocked, as a call on a hung share does.
+#[tokio::test]
+async fn program_exits_despite_blocked_thread() {
+    const IS_PROGRAM: &str = "RUN_AS_PROGRAM";
+    if std::env::var_os(IS_PROGRAM).is_some() {
+        let role = |_| async {
+            let (started, has_started) = tokio::sync::oneshot::channel();
+            tokio::task::spawn_blocking(|| {
+                started.send(()).unwrap();
+                std::io::stdin().lines().count()
+            });
+            Ok(has_started.await?)
+        };
+        std::thread::spawn(move || examples::roles::main(role)).join().unwrap();
+        return;
+    }
+
+    let mut program = Command::new(std::env::current_exe().unwrap())
+        .arg("program_exits_despite_blocked_thread")
+        .env(IS_PROGRAM, "1")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    wait_until(|| program.try_wait().unwrap().is_some()).await;
+    assert!(program.wait().unwrap().success());
 }

@@ -186,14 +186,13 @@ impl CriService {
 /// the runtime for a `hostPath` volume without a type.
 async fn resolve_host_path(mount: &mut Mount) -> Result<()> {
     let path = mount.host_path.clone();
-    let resolve = async {
-        match tokio::fs::canonicalize(&path).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => tokio::fs::create_dir_all(&path).await?,
-            resolved => return resolved,
+    let context = format!("resolve the host path {}", path.display());
+    let resolve = move || match path.canonicalize() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            std::fs::create_dir_all(&path).and_then(|()| path.canonicalize())
         }
-        tokio::fs::canonicalize(&path).await
+        resolved => resolved,
     };
-    mount.host_path =
-        resolve.await.map_err(Error::io(format!("resolve the host path {}", path.display())))?;
+    mount.host_path = crate::volumes::blocking(move || resolve().map_err(Error::io(context))).await?;
     Ok(())
 }
