@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kube_node_host::{files::holds_only, safe_dir::SafeDir};
+
 use crate::{
     Error,
     config::{Config, PodFilesMode},
@@ -34,7 +36,7 @@ pub(crate) async fn remove_instance_files(
 /// Removes all logs of a pod. Failures are logged.
 pub(crate) async fn remove_logs(config: &Config, pod: &PodRef) {
     let dir = log_dir(&config.log_dir, pod);
-    run_removal(config, pod, move || ignore_missing(fs::remove_dir_all(dir))).await;
+    run_removal(config, pod, move || SafeDir::remove_path(&dir)).await;
 }
 
 async fn run_removal(
@@ -47,6 +49,11 @@ async fn run_removal(
     {
         tracing::warn!(%pod, %error, "failed to clean up after a container");
     }
+}
+
+/// Returns whether `dir` holds nothing but one directory per container with the files of its instances.
+pub(crate) fn holds_only_instance_files(dir: &Path) -> bool {
+    holds_only(dir, |container| holds_only(&dir.join(container), |file| parse_attempt(file).is_some()))
 }
 
 fn instance_files(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {

@@ -7,7 +7,7 @@
 //!
 //! Earlier versions kept no records, and removed everything in both directories that was not theirs. If the
 //! first orphan cleanup finds a pod in this kubelet's runtime that has a directory but no record, such a
-//! version ran here, and all unrecorded pods are adopted.
+//! version ran here, and all unrecorded pods are adopted. Only directories with a kubelet's layout count as pods.
 
 use std::{
     collections::BTreeSet,
@@ -16,9 +16,12 @@ use std::{
     sync::Arc,
 };
 
+use kube_node_host::files::holds_only;
+
 use crate::{
     Error, Result,
     config::{Config, PodFilesMode},
+    container_files::holds_only_instance_files,
     volumes::{blocking, make_private},
 };
 
@@ -136,9 +139,18 @@ impl PodOwnershipDirs {
             return PodUidSet::new();
         }
         let kubelets = subdirs(&self.owners).flat_map(|runtime| subdirs(&runtime));
-        let recorded: PodUidSet = kubelets.flat_map(|kubelet| file_names(&kubelet)).collect();
-        let existing = file_names(&self.pods).into_iter().chain(self.logs().into_iter().map(|(uid, _)| uid));
-        existing.filter(|uid| !recorded.contains(uid)).collect()
+        let mut excluded: PodUidSet = kubelets.flat_map(|kubelet| file_names(&kubelet)).collect();
+
+        let pods = file_names(&self.pods).into_iter().map(|uid| (is_pod_dir(&self.pods.join(&uid)), uid));
+        let logs = self.logs().into_iter().map(|(uid, dir)| (holds_only_instance_files(&dir), uid));
+        let mut unclaimed = PodUidSet::new();
+        for (has_kubelet_layout, uid) in pods.chain(logs) {
+            match has_kubelet_layout {
+                true => unclaimed.insert(uid),
+                false => excluded.insert(uid),
+            };
+        }
+        &unclaimed - &excluded
     }
 
     /// Lists the pod log directories. Names not of the form `<namespace>_<name>_<uid>` are skipped.
@@ -150,6 +162,17 @@ impl PodOwnershipDirs {
         };
         subdirs(&self.logs).filter_map(of_pod).collect()
     }
+}
+
+/// Returns whether a directory has the content that a kubelet gives a pod's.
+fn is_pod_dir(dir: &Path) -> bool {
+    let has_volume = file_names(&dir.join("volumes")).iter().any(|name| name.starts_with("kubernetes.io~"));
+    let is_bare = || {
+        holds_only(dir, |name| {
+            matches!(name, "containers" | "volumes" | "plugins") && holds_only_instance_files(&dir.join(name))
+        })
+    };
+    has_volume || dir.join("etc-hosts").is_file() || is_bare()
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {

@@ -63,6 +63,9 @@ pub(super) struct PodDispatcher {
     /// The UIDs of pods that get no worker until terminating pods release their resources.
     waiting: BTreeSet<String>,
     static_pods: StaticPods,
+    /// The UIDs of static pods from before the start whose manifests may be among the unreadable ones. They run
+    /// without a worker. `None` until the runtime has been asked.
+    retained: Option<PodUidSet>,
     mirrors: MirrorPodManager,
     allocations: PodResourceAllocations,
     /// The UIDs of pods that were on the node at startup without a record of which kubelet owns them. Kept
@@ -96,6 +99,7 @@ impl PodDispatcher {
             deleted: BTreeMap::new(),
             waiting: BTreeSet::new(),
             static_pods: statics,
+            retained: None,
             mirrors,
             allocations,
             unclaimed: Some(unclaimed),
@@ -104,7 +108,7 @@ impl PodDispatcher {
     }
 
     /// Replaces the set of static pods, stopping removed pods and starting new ones.
-    pub(super) fn set_static_pods(&mut self, pods: StaticPods) {
+    fn set_static_pods(&mut self, pods: StaticPods) {
         self.mirrors.set_static_pods(pods.clone());
         self.static_pods = pods;
         let desired: BTreeSet<String> = self.static_pods.values().map(|pod| uid_of(pod)).collect();

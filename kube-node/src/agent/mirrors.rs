@@ -34,6 +34,8 @@ type NamespacedName = (String, String);
 #[derive(Default)]
 struct MirrorPodState {
     static_pods: StaticPods,
+    /// The UIDs of static pods that run without a readable manifest, and keep their mirror pods.
+    retained: BTreeSet<String>,
     mirrors: BTreeMap<NamespacedName, Arc<Pod>>,
     /// The last reported error for each mirror pod that the API server rejects.
     rejections: BTreeMap<NamespacedName, String>,
@@ -56,6 +58,11 @@ impl MirrorPodManager {
         let mut state = self.state.lock();
         state.rejections.retain(|name, _| pods.contains_key(name));
         state.static_pods = pods;
+        self.changed.notify_one();
+    }
+
+    pub(super) fn set_retained(&self, uids: BTreeSet<String>) {
+        self.state.lock().retained = uids;
         self.changed.notify_one();
     }
 
@@ -109,6 +116,13 @@ impl MirrorPodManager {
                 let state = self.state.lock();
                 (state.static_pods.get(&name).cloned(), state.mirrors.get(&name).cloned())
             };
+            if mirror
+                .as_deref()
+                .and_then(static_uid)
+                .is_some_and(|uid| self.state.lock().retained.contains(uid))
+            {
+                continue;
+            }
             let result =
                 match (next_mirror_action(static_pod.as_deref(), mirror.as_deref()), static_pod, mirror) {
                     (MirrorAction::Create, Some(pod), _) => self.create(client, node, &pod).await,

@@ -19,7 +19,7 @@ use super::{
     graceful_shutdown::ShutdownManager,
     images::{ImageGcManager, ImageReclaimer},
     logs,
-    manifest::{self, StaticPodSource, StaticPods},
+    manifest::{self, DesiredStaticPods, StaticPodSource},
     mirrors::MirrorPodManager,
     sockets,
 };
@@ -451,12 +451,7 @@ impl Kubelet {
         // Start static pods before contacting the API server: one of them may be the API server, and a mirror
         // pod without its static pod would be deleted.
         let first = manifests.borrow_and_update().clone();
-        if let Some(Err(error)) =
-            shutdown.run_until_cancelled(dispatcher.stop_replaced_static_pods(&first)).await
-        {
-            tracing::warn!(%error, "failed to look for earlier versions of static pods");
-        }
-        dispatcher.set_static_pods(first);
+        shutdown.run_until_cancelled(dispatcher.update_static_pods(first)).await;
         let serving = async {
             together!(self.sync_loop(&mut dispatcher, manifests, evictions_rx), source.watch(statics))
         };
@@ -468,7 +463,7 @@ impl Kubelet {
     async fn sync_loop(
         &self,
         dispatcher: &mut PodDispatcher,
-        mut manifests: watch::Receiver<StaticPods>,
+        mut manifests: watch::Receiver<DesiredStaticPods>,
         mut evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
     ) {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
@@ -504,7 +499,10 @@ impl Kubelet {
                 Ok(()) = reconnected.changed() => pods = watch_pods(),
                 Ok(()) = devices.changed() => dispatcher.wake_all(),
                 Ok(()) = claims.changed() => dispatcher.wake_all(),
-                Ok(()) = manifests.changed() => dispatcher.set_static_pods(manifests.borrow_and_update().clone()),
+                Ok(()) = manifests.changed() => {
+                    let desired = manifests.borrow_and_update().clone();
+                    dispatcher.update_static_pods(desired).await;
+                }
                 Some((uid, ending)) = evictions_rx.recv() => dispatcher.terminate_pod(&uid, ending),
                 Some(event) = runtime_events.next() => dispatcher.handle_runtime_event(&event),
                 () = dispatcher.reap() => {}

@@ -1,6 +1,8 @@
 //! Stores and rotates one certificate.
 
+use std::fs::DirBuilder;
 use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,7 +10,6 @@ use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use kube_ctrl_informer::outage::{self, Outage};
 use kube_node_host::files;
-use kube_node_host::private::create_private_dir;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -88,8 +89,9 @@ impl<T> CertificateManager<T> {
     fn write(&self, certificate: &NodeCertificate) -> Result<()> {
         let path = self.path();
         let text = format!("{}\n{}", certificate.cert_pem().trim_end(), certificate.key_pem());
-        let written =
-            create_private_dir(&self.config.dir).and_then(|()| files::write(&path, text.as_bytes()));
+        // An existing directory keeps its mode, since it may hold certificates that others read.
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.config.dir);
+        let written = created.and_then(|()| files::write(&path, text.as_bytes()));
         written.map_err(Error::io(format!("write {}", path.display())))
     }
 

@@ -1,6 +1,6 @@
 //! gRPC servers on Unix sockets.
 
-use std::{convert::Infallible, io::ErrorKind, path::Path, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, os::unix::fs::FileTypeExt, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
@@ -25,9 +25,12 @@ const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Binds a Unix socket, replacing any stale socket file from an earlier kubelet.
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
     let context = || format!("listen on {}", socket.display());
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(Error::io(context())(error)),
-        _ => {}
+    match std::fs::symlink_metadata(socket).map(|meta| meta.file_type()) {
+        Ok(kind) if kind.is_socket() || kind.is_symlink() => {
+            std::fs::remove_file(socket).map_err(Error::io(context()))?;
+        }
+        Ok(_) => return Err(Error::io(context())(io::Error::other("the path exists and is not a socket"))),
+        Err(_) => {}
     }
     ShortSocketPath::new(socket)
         .and_then(|short| UnixListener::bind(short.as_path()))
@@ -140,5 +143,21 @@ impl<'a> UnaryService<Bytes> for UnaryHandler<'a> {
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         (self.0)(request.into_inner())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn listen_replaces_stale_socket_but_no_other_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("socket");
+        drop(super::listen(&socket).unwrap());
+        super::listen(&socket).unwrap();
+
+        let file = dir.path().join("file");
+        std::fs::write(&file, "mine").unwrap();
+        super::listen(&file).unwrap_err();
+        assert_eq!(std::fs::read(&file).unwrap(), b"mine");
     }
 }

@@ -8,11 +8,27 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kube_node_host::files::holds_only;
+
 use super::{blocking, manager::io as during};
 use crate::{
     Result,
     config::{Config, PodFilesMode},
 };
+
+/// The entries of a root directory that nothing but a kubelet uses.
+const ROOT_ENTRIES: [&str; 10] = [
+    "pods",
+    "plugins",
+    "plugins_registry",
+    "owners",
+    "device-plugins",
+    "pod-resources",
+    "pods-api",
+    "image-pulls",
+    "checkpoints",
+    "lost+found",
+];
 
 /// The paths in one pod's directory, `<root>/pods/<uid>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,19 +108,20 @@ pub(crate) async fn keep_private(config: &Config) {
 }
 
 /// Creates the kubelet's root directory and restricts it to its owner, even if it already exists, because it
-/// holds ServiceAccount tokens, environments and world-writable volumes. A shared directory such as `/` or
-/// `/tmp` keeps its mode, and only the kubelet's subdirectories are restricted.
+/// holds ServiceAccount tokens, environments and world-writable volumes. A directory that is sticky or holds
+/// other files keeps its mode, and only the kubelet's subdirectories are restricted.
 pub(super) fn restrict_root_dir(root: &Path) -> Result<()> {
     std::fs::create_dir_all(root).map_err(during("create", root))?;
-    let fs_root = std::fs::metadata("/").map_err(during("look at", Path::new("/")))?;
-    for path in [root.to_owned(), root.join("pods"), root.join("plugins")] {
+    let is_dedicated = holds_only(root, |name| ROOT_ENTRIES.contains(&name));
+    let subdirs = ["pods", "plugins/kubernetes.io"].map(|name| root.join(name));
+
+    for path in subdirs.into_iter().chain(is_dedicated.then(|| root.to_owned())) {
         let meta = match std::fs::metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             meta => meta.map_err(during("look at", &path))?,
         };
-        let is_shared =
-            meta.mode() & 0o1000 != 0 || (meta.dev(), meta.ino()) == (fs_root.dev(), fs_root.ino());
-        if !is_shared && meta.mode() & 0o077 != 0 {
+        let is_sticky = meta.mode() & 0o1000 != 0;
+        if !is_sticky && meta.mode() & 0o077 != 0 {
             std::fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(during("close", &path))?;
         }
     }

@@ -1,10 +1,6 @@
 //! Directories that serve as persistent volumes, all inside one directory owned by the kubelet.
 
-use std::{
-    ffi::OsStr,
-    io::ErrorKind,
-    path::{Component, Path, PathBuf},
-};
+use std::path::{Component, Path, PathBuf};
 
 use kube_node_host::safe_dir::SafeDir;
 
@@ -17,6 +13,9 @@ use crate::{Error, Result};
 /// Containers write to these directories, so their contents are untrusted: removal never follows symlinks,
 /// and a mount inside a volume is an error and is left intact. Both methods can be retried after a failure or
 /// cancellation.
+///
+/// The directory may hold other files too. An entry is removed only if it was created here, or if its name ends
+/// with a UUID, as the names that provisioners generate do.
 #[derive(Debug, Clone)]
 pub struct VolumeFolders {
     dir: PathBuf,
@@ -36,6 +35,7 @@ impl VolumeFolders {
     /// I/O failure.
     pub async fn make(&self, name: &str) -> Result<PathBuf> {
         let (dir, path) = (self.dir.clone(), self.path(name)?);
+        self.record(name).await?;
         blocking(move || {
             dirs::make(&dir).map_err(io("create", &dir))?;
             local::create_volume_dir(&path, None)?;
@@ -48,14 +48,49 @@ impl VolumeFolders {
     ///
     /// # Errors
     /// [`Error::Invalid`] if `name` is not a single path component or starts with a dot, and [`Error::Io`] on
-    /// I/O failure or if something is mounted inside the volume.
+    /// I/O failure or if something is mounted inside the volume. [`Error::Conflict`] if the entry is not a volume.
     pub async fn remove(&self, name: &str) -> Result<()> {
-        let (dir, path, name) = (self.dir.clone(), self.path(name)?, name.to_owned());
-        blocking(move || match SafeDir::open(&dir).and_then(|dir| dir.remove(OsStr::new(&name))) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(io("remove", &path)(error)),
-            _ => Ok(()),
+        let path = self.path(name)?;
+        let is_volume = self.is_volume(name).await?;
+        let record = self.record_path(name);
+        blocking(move || {
+            if !is_volume && path.symlink_metadata().is_ok() {
+                let path = path.display();
+                return Err(Error::Conflict(format!(
+                    "{path} was not created as a volume: delete it by hand"
+                )));
+            }
+            SafeDir::remove_path(&path).map_err(io("remove", &path))?;
+            SafeDir::remove_path(&record).map_err(io("remove", &record))
         })
         .await
+    }
+
+    /// Records a volume that is about to be created, with an empty file. An entry that exists already is not claimed.
+    pub(super) async fn record(&self, name: &str) -> Result<()> {
+        if is_generated(name) {
+            return Ok(());
+        }
+        let path = self.path(name)?;
+        let dir = self.dir.clone();
+        let record = self.record_path(name);
+        blocking(move || match path.symlink_metadata() {
+            Ok(_) => Ok(()),
+            Err(_) => {
+                dirs::make(&dir).and_then(|()| std::fs::write(&record, "")).map_err(io("create", &record))
+            }
+        })
+        .await
+    }
+
+    pub(super) async fn is_volume(&self, name: &str) -> Result<bool> {
+        let record = self.record_path(name);
+        Ok(is_generated(name) || blocking(move || Ok(record.exists())).await?)
+    }
+
+    fn record_path(&self, name: &str) -> PathBuf {
+        // Neither a volume nor its temporary file starts with two dots.
+        self.dir.join(format!("..{name}"))
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -72,6 +107,14 @@ impl VolumeFolders {
             false => Err(Error::Invalid(format!("{name:?} is not a valid volume name"))),
         }
     }
+}
+
+/// Returns whether a name has the form `PREFIX-UUID`.
+fn is_generated(name: &str) -> bool {
+    let mut groups = name.rsplit('-');
+    let is_hex = |group: &str| group.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let mut is_next = |digits| groups.next().is_some_and(|group| group.len() == digits && is_hex(group));
+    [12, 4, 4, 4, 8].into_iter().all(&mut is_next) && groups.next().is_some()
 }
 
 #[cfg(test)]
@@ -111,5 +154,17 @@ mod tests {
             volume_dirs.remove(name).await.unwrap_err();
         }
         volume_dirs.remove("a").await.expect("there is nothing");
+    }
+
+    #[tokio::test]
+    async fn volume_dir_removal_keeps_foreign_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let volume_dirs = VolumeFolders::new(root.path());
+        for (name, is_volume) in [("photos", false), ("pvc-0f8fad5b-d9cb-469f-a165-70867728950e", true)] {
+            fs::create_dir(root.path().join(name)).unwrap();
+            let path = volume_dirs.make(name).await.unwrap();
+            assert_eq!(volume_dirs.remove(name).await.is_ok(), is_volume, "{name}");
+            assert_eq!(path.exists(), !is_volume, "{name}");
+        }
     }
 }

@@ -23,11 +23,7 @@ pub(super) fn remove_pod_dir(dirs: &PodDirs) -> Result<()> {
 /// Unmounts everything below a directory, and removes it.
 pub(super) fn remove_tree(dir: &Path) -> Result<()> {
     unmount_below(dir)?;
-    let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else { return Ok(()) };
-    match SafeDir::open(parent).and_then(|parent| parent.remove(name)) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io("remove", dir)(error)),
-        _ => Ok(()),
-    }
+    SafeDir::remove_path(dir).map_err(io("remove", dir))
 }
 
 /// Unmounts everything under a directory, and nothing outside it. The mounts are made private first, because

@@ -50,7 +50,6 @@ impl EmbeddedRuntimeInner {
             storage: mount_inputs(record, &sandbox.record, &dir),
         };
         let (mut spec, hooks) = spec::build_with_edits(&inputs, cdi_edits).map_err(failed)?;
-        record.config.mounts.iter().try_for_each(check_propagation)?;
         if let Some(namespace) = UserNamespace::current() {
             unprivileged::adapt(&mut spec, namespace).map_err(failed)?;
         }
@@ -133,12 +132,16 @@ impl EmbeddedRuntimeInner {
 }
 
 /// Rejects a `Bidirectional` mount whose source cannot pass mounts on, in containerd's words.
-fn check_propagation(mount: &Mount) -> Result<()> {
+pub(super) async fn check_propagation(mount: &Mount) -> Result<()> {
     if mount.propagation != MountPropagation::Bidirectional {
         return Ok(());
     }
     let path = &mount.host_path;
-    let found = mount_table::containing(path).map_err(Error::io(format!("look at {}", path.display())))?;
+    // The path may be on a share that does not answer.
+    let owned = path.clone();
+    let found = tokio::task::spawn_blocking(move || mount_table::containing(&owned)).await;
+    let found = found.unwrap_or_else(|error| Err(error.into()));
+    let found = found.map_err(Error::io(format!("look at {}", path.display())))?;
     match found.is_shared {
         true => Ok(()),
         false => Err(Error::Failed(format!(

@@ -12,6 +12,8 @@ use kube_node_seam::{
 };
 use kube_node_seam::{Error, Result};
 
+use super::bundle::check_propagation;
+use super::data_dir::has_moved;
 use super::record::{ContainerRecord, ContainerTermination, SandboxRecord};
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner};
 use super::sandbox::{new_id, remove_dir_tree};
@@ -34,10 +36,22 @@ impl EmbeddedRuntime {
         config: &ContainerConfig,
         pod: &SandboxConfig,
     ) -> Result<ContainerId> {
+        for mount in &config.mounts {
+            check_propagation(mount).await?;
+        }
+
         let found = self.inner.sandbox(sandbox)?;
         if !found.record.ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
+        if has_moved(&self.inner.layout.sandbox(sandbox)) {
+            // The shim would not find the image's layers. Stop the sandbox so that the pod gets a new one.
+            self.shut_down_sandbox(sandbox).await?;
+            return Err(Error::Conflict(format!(
+                "the data directory has moved since sandbox {sandbox} started"
+            )));
+        }
+
         let stored = |name: &str| self.inner.images.get(name).ok_or_else(|| Error::not_found("image", name));
         let image = stored(&config.image)?;
         let cdi_edits = self.inner.cdi_edits(&found.record, config, &image)?;

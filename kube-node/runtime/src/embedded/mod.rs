@@ -13,6 +13,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `config` | [`EmbeddedConfig`] |
+//! | `data_dir` | the data directory's permissions, and the refusal of a copy |
 //! | `record` | on-disk state of sandboxes and containers |
 //! | `runtime` | startup, adoption of running pods, and the `Runtime` implementation |
 //! | `sandbox`, `container` | sandbox and container lifecycle |
@@ -45,6 +46,7 @@ mod bundle;
 mod capability;
 mod config;
 mod container;
+mod data_dir;
 mod handler;
 mod identity;
 mod image_file;

@@ -18,10 +18,16 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::image::Image;
+use crate::image::file_names::is_hex;
 use crate::shim::{Exit, ShimStatus};
 
 const SANDBOX_FILE: &str = "sandbox.json";
 const CONTAINER_FILE: &str = "container.json";
+
+/// Returns whether a file name is a generated sandbox or container ID.
+pub(super) fn is_id(name: &str) -> bool {
+    is_hex(name, 64)
+}
 
 /// The persisted state of a pod sandbox.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -259,8 +265,8 @@ impl DataDirLayout {
         let mut records = Vec::new();
         for entry in entries {
             let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                let id = entry.file_name().to_string_lossy().into_owned();
+            let id = entry.file_name().to_string_lossy().into_owned();
+            if is_id(&id) && entry.file_type()?.is_dir() {
                 let record = self.read(&id, &entry.path().join(file))?;
                 if record.is_none() {
                     tracing::error!(id, file, "state record is missing, stopping its processes");
@@ -310,21 +316,23 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let layout = DataDirLayout { data: dir.path().to_owned() };
         assert!(layout.load_sandboxes().unwrap().is_empty());
-        for id in ["cut", "missing", "whole"] {
+        let ids = ["a", "b", "c"].map(|digit| digit.repeat(64));
+        let [cut, missing, whole] = ids.each_ref().map(String::as_str);
+        for id in [cut, missing, whole, "foreign"] {
             create_private_dir(&layout.containers(id)).unwrap();
         }
-        fs::write(layout.sandbox("cut").join(SANDBOX_FILE), "{\"id\": \"cut\", \"conf").unwrap();
+        fs::write(layout.sandbox(cut).join(SANDBOX_FILE), "{\"id\": \"cut\", \"conf").unwrap();
         // A state file in the format of the first release.
         let old = r#"{"id": "whole", "config": CONFIG, "created_at": "2026-01-01T00:00:00Z", "ready": true, "cgroup": "/g", "network": null}"#;
         let config = serde_json::to_string(&SandboxConfig::default()).unwrap();
-        fs::write(layout.sandbox("whole").join(SANDBOX_FILE), old.replace("CONFIG", &config)).unwrap();
+        fs::write(layout.sandbox(whole).join(SANDBOX_FILE), old.replace("CONFIG", &config)).unwrap();
         let mut found = layout.load_sandboxes().unwrap();
         found.sort_by(|one, other| one.0.cmp(&other.0));
         let read: Vec<_> = found.iter().map(|(id, record)| (id.as_str(), record.is_some())).collect();
-        assert_eq!(read, [("cut", false), ("missing", false), ("whole", true)]);
+        assert_eq!(read, [(cut, false), (missing, false), (whole, true)]);
         assert!(
-            dir.path().join("damaged/cut.sandbox.json").exists()
-                && !layout.sandbox("cut").join(SANDBOX_FILE).exists()
+            dir.path().join(format!("damaged/{cut}.sandbox.json")).exists()
+                && !layout.sandbox(cut).join(SANDBOX_FILE).exists()
         );
     }
 }

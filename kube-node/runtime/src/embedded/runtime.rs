@@ -10,7 +10,6 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use kube_node_host::cgroup::CgroupHierarchies;
-use kube_node_host::private::create_private_dir;
 use kube_node_host::{kernel, user_namespace};
 use kube_node_seam::{
     CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
@@ -25,7 +24,7 @@ use tokio_stream::wrappers::BroadcastStream;
 
 use super::config::EmbeddedConfig;
 use super::record::{ContainerRecord, ContainerTermination, DataDirLayout, SandboxRecord};
-use super::{apparmor, capability, session};
+use super::{apparmor, capability, data_dir, session};
 use crate::image::ImageStore;
 use crate::shim::{Request, ShimClient, ShimLauncher, StartExec};
 
@@ -76,6 +75,8 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Returns [`Error::Unavailable`] if not running as root, and [`Error::Io`] if the data directory is unusable.
+    /// Returns [`Error::Conflict`] if it is a copy of a directory whose pods are running, or if other users
+    /// would lose access to their files in it.
     pub fn open(config: EmbeddedConfig) -> BoxFuture<'static, Result<Self>> {
         // An async function is compiled in the crate that polls it. Boxing the future compiles it once, in
         // this crate.
@@ -85,10 +86,9 @@ impl EmbeddedRuntime {
     async fn restore(config: EmbeddedConfig) -> Result<Self> {
         config.validate()?;
         let layout = DataDirLayout { data: config.data_dir.clone() };
-        // These directories are private because images contain setuid binaries and containers hold secrets.
-        for dir in [layout.data.clone(), layout.sandboxes(), layout.netns_dir()] {
-            create_private_dir(&dir).map_err(Error::io(format!("create {}", dir.display())))?;
-        }
+        data_dir::refuse_copy(&layout).await?;
+        data_dir::create(&layout)?;
+
         let images = ImageStore::open(&config.data_dir).await?;
         let hierarchies = CgroupHierarchies::detect().map_err(Error::io("detect cgroup hierarchies"))?;
         let inner = EmbeddedRuntimeInner {

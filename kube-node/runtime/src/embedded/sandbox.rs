@@ -144,10 +144,10 @@ impl EmbeddedRuntime {
                 .map(|container| container.id.clone())
                 .collect()
         };
-        for container in containers {
-            self.delete_container(&container).await?;
+        for container in &containers {
+            self.delete_container(container).await?;
         }
-        self.inner.remove_cgroups(&sandbox.record).await;
+        self.inner.remove_cgroups(&sandbox.record, &containers).await;
         let dir = self.inner.layout.sandbox(id);
         remove_dir_tree(dir).await?;
         self.inner.state.lock().sandboxes.remove(id);
@@ -222,27 +222,43 @@ impl EmbeddedRuntimeInner {
         }
     }
 
-    /// Removes the shim's cgroup, and the pod's cgroup if no other sandbox uses it. Retries, because a killed
-    /// process takes a moment to leave its cgroup.
-    async fn remove_cgroups(&self, record: &SandboxRecord) {
-        let shared = {
-            let state = self.state.lock();
-            state
-                .sandboxes
-                .values()
-                .any(|other| other.record.id != record.id && other.record.cgroup == record.cgroup)
-        };
-        let group = if shared { record.shim_cgroup() } else { record.cgroup.clone() };
-        if group.is_empty() {
+    /// Removes the cgroups of a sandbox's shim and containers, and the pod's cgroup if nothing else uses it.
+    ///
+    /// The pod's cgroup is never killed as a whole: it is named after the pod and not the sandbox, so a runtime
+    /// with another data directory may have processes in it.
+    async fn remove_cgroups(&self, record: &SandboxRecord, containers: &[String]) {
+        if record.cgroup.is_empty() {
             return;
         }
-        for attempt in 0..50 {
-            self.hierarchies.kill(&group);
-            match self.hierarchies.remove(&group) {
-                Ok(()) => return,
-                Err(error) if attempt == 49 => tracing::warn!(group, %error, "failed to remove a cgroup"),
-                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
+        let of_containers = containers.iter().map(|id| format!("{}/{id}", record.cgroup));
+        for group in of_containers.chain([record.shim_cgroup()]) {
+            retry_cgroup_removal(&group, || {
+                self.hierarchies.kill(&group);
+                self.hierarchies.remove(&group)
+            })
+            .await;
+        }
+
+        let is_sibling =
+            |other: &SandboxHandle| other.record.id != record.id && other.record.cgroup == record.cgroup;
+        if self.state.lock().sandboxes.values().any(is_sibling) {
+            return;
+        }
+        retry_cgroup_removal(&record.cgroup, || match self.hierarchies.procs(&record.cgroup).is_empty() {
+            true => self.hierarchies.remove(&record.cgroup),
+            false => Err(std::io::ErrorKind::ResourceBusy.into()),
+        })
+        .await;
+    }
+}
+
+/// Retries `remove`, because a killed process takes a moment to leave its cgroup.
+async fn retry_cgroup_removal(group: &str, remove: impl Fn() -> std::io::Result<()>) {
+    for attempt in 0..50 {
+        match remove() {
+            Ok(()) => return,
+            Err(error) if attempt == 49 => tracing::warn!(group, %error, "failed to remove a cgroup"),
+            Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
 }
@@ -250,14 +266,8 @@ impl EmbeddedRuntimeInner {
 pub(super) async fn remove_dir_tree(dir: std::path::PathBuf) -> Result<()> {
     let context = format!("remove {}", dir.display());
     // A container can nest directories deeply enough for `remove_dir_all` to run out of stack or file descriptors.
-    let remove = move || match dir.parent().zip(dir.file_name()) {
-        Some((parent, name)) => SafeDir::open(parent)?.remove(name),
-        None => Ok(()),
-    };
-    match tokio::task::spawn_blocking(remove).await.unwrap_or_else(|error| Err(error.into())) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io(context)(error)),
-        _ => Ok(()),
-    }
+    let removed = tokio::task::spawn_blocking(move || SafeDir::remove_path(&dir)).await;
+    removed.unwrap_or_else(|error| Err(error.into())).map_err(Error::io(context))
 }
 
 /// Rejects sandbox configs that this runtime does not support or that would modify the host.

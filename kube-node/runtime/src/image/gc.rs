@@ -5,8 +5,10 @@ use std::fs::{self, DirEntry};
 use std::path::Path;
 use std::time::Duration;
 
+use kube_node_host::safe_dir::SafeDir;
 use kube_node_seam::Result;
 
+use super::file_names::{is_download, is_layer, is_scratch_dir};
 use super::store::{ImageStore, blocking};
 
 /// The time an interrupted download is kept so that a retry can resume it.
@@ -22,7 +24,8 @@ impl ImageStore {
         let store = self.clone();
         blocking(move || {
             store.prune_downloads(Duration::ZERO);
-            let unused = entries(&store.layers_dir()).filter(|(name, _)| !in_use.contains(name));
+            let layers = subdirs(&store.layers_dir()).filter(|(name, _)| is_layer(name));
+            let unused = layers.filter(|(name, _)| !in_use.contains(name));
             unused.for_each(|(name, entry)| store.remove_layer(&name, &entry.path()));
             store.update_index(|index| index.layers.retain(|layer, _| store.layer_dir(layer).is_dir()))
         })
@@ -37,7 +40,7 @@ impl ImageStore {
         if self.leases().run_if_unused(name, moved) == Some(true) {
             // Ignore fsync errors: on a full disk, freeing space matters more than ordering after a power loss.
             let _unsynced = kube_node_host::files::sync_parent(dir);
-            let _busy = fs::remove_dir_all(&trash);
+            let _busy = SafeDir::remove_path(&trash);
         }
     }
 
@@ -47,10 +50,22 @@ impl ImageStore {
             let written = entry.metadata().and_then(|meta| meta.modified());
             written.ok().and_then(|written| written.elapsed().ok()).is_none_or(|since| since >= age)
         };
-        for (name, entry) in entries(&self.downloads_dir()).filter(|(_, entry)| is_old(entry)) {
+        let downloads = entries(&self.downloads_dir()).filter(|(name, _)| is_download(name));
+        for (name, entry) in downloads.filter(|(_, entry)| is_old(entry)) {
             self.blobs().run_if_unused(&name, || fs::remove_file(entry.path()));
         }
     }
+}
+
+/// Removes the leftovers of interrupted imports and pulls.
+pub(super) fn remove_scratch_dirs(tmp: &Path) {
+    for (_, entry) in subdirs(tmp).filter(|(name, _)| is_scratch_dir(name)) {
+        let _busy = SafeDir::remove_path(&entry.path());
+    }
+}
+
+fn subdirs(dir: &Path) -> impl Iterator<Item = (String, DirEntry)> + use<> {
+    entries(dir).filter(|(_, entry)| entry.file_type().is_ok_and(|kind| kind.is_dir()))
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = (String, DirEntry)> + use<> {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use kube_node_host::files;
 use serde::{Deserialize, Serialize};
 
+use super::file_names::is_record;
 use super::record::Image;
 use super::store::ImageStore;
 
@@ -79,7 +80,7 @@ impl ImageIndex {
         let mut found: Vec<((i64, i64), Self)> = Vec::new();
         for entry in std::fs::read_dir(records).into_iter().flatten().flatten() {
             let path = entry.path();
-            if path.extension().is_some_and(|end| end == "json")
+            if entry.file_name().to_str().is_some_and(is_record)
                 && let (Ok(Some(record)), Ok(meta)) = (files::read_json(&path), entry.metadata())
             {
                 found.push(((meta.mtime(), meta.mtime_nsec()), record));

@@ -18,7 +18,7 @@
 //! | `index` | the on-disk image index |
 //! | `stack`, `weak_map`, `scratch` | creating an image's missing layers, each only once |
 //! | `layer` | layer extraction, hardened against malicious archives |
-//! | `gc` | garbage collection of layers |
+//! | `gc`, `file_names` | garbage collection, of the store's own files only |
 //! | `document` | OCI manifests, image configs and platforms |
 //! | `import`, `layout`, `import_dir` | importing OCI layouts and archives |
 //! | `registry` | the registry client |
@@ -29,6 +29,7 @@
 mod build;
 mod document;
 mod elf;
+pub(crate) mod file_names;
 mod gc;
 mod import;
 mod import_dir;

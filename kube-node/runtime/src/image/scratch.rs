@@ -4,6 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use kube_node_host::safe_dir::SafeDir;
+
 /// A temporary directory that is removed on drop, even if a pull is cancelled. Leftovers are removed when the
 /// store is next opened.
 #[derive(Debug)]
@@ -23,7 +25,7 @@ impl ScratchDir {
 
     /// Removes the directory immediately. Blocks the thread.
     pub(super) fn remove(self) {
-        let _ignored = fs::remove_dir_all(&self.0);
+        let _ignored = SafeDir::remove_path(&self.0);
     }
 }
 
@@ -31,7 +33,7 @@ impl Drop for ScratchDir {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.0);
         if let (true, Ok(runtime)) = (path.exists(), tokio::runtime::Handle::try_current()) {
-            runtime.spawn_blocking(move || fs::remove_dir_all(path));
+            runtime.spawn_blocking(move || SafeDir::remove_path(&path));
         }
     }
 }

@@ -12,7 +12,7 @@ use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth}
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::gc::{DOWNLOAD_RETENTION, dir_size};
+use super::gc::{DOWNLOAD_RETENTION, dir_size, remove_scratch_dirs};
 use super::import_dir::ImportFolder;
 use super::index::ImageIndex;
 use super::pull::{BlobFile, InFlightPull};
@@ -79,11 +79,7 @@ impl ImageStore {
             let path = dir.join(subdir);
             std::fs::create_dir_all(&path).map_err(Error::io(format!("create {}", path.display())))?;
         }
-        // Remove the leftovers of interrupted imports and pulls.
-        for entry in std::fs::read_dir(dir.join("tmp")).into_iter().flatten().flatten() {
-            let _ignored =
-                std::fs::remove_dir_all(entry.path()).or_else(|_| std::fs::remove_file(entry.path()));
-        }
+        remove_scratch_dirs(&dir.join("tmp"));
         let index =
             ImageIndex::load(&dir).map_err(Error::io(format!("read the images in {}", dir.display())))?;
         let shared = ImageStoreInner {
@@ -165,7 +161,9 @@ impl ImageStore {
     }
 
     pub(super) fn temp_path(&self, name: &str) -> PathBuf {
-        self.shared.dir.join("tmp").join(format!("{name}-{}", uuid::Uuid::new_v4().simple()))
+        let name = format!("{name}-{}", uuid::Uuid::new_v4().simple());
+        debug_assert!(super::file_names::is_scratch_dir(&name), "{name} would never be cleaned up");
+        self.shared.dir.join("tmp").join(name)
     }
 
     pub(super) fn lease(&self, layer: &str) -> LayerLease {

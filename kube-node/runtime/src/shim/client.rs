@@ -38,6 +38,11 @@ impl ShimClient {
         UnixStream::connect(path).await.map_err(unavailable)
     }
 
+    /// Returns whether a shim accepts connections on the socket. Sends nothing.
+    pub(crate) async fn is_listening(&self) -> bool {
+        self.connect().await.is_ok()
+    }
+
     /// Sends a unary request and waits for its reply.
     ///
     /// # Errors

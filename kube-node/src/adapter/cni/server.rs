@@ -17,7 +17,6 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code};
-use crate::rpc::ShortSocketPath;
 use crate::seam::{NetworkPlugin, PodNetwork, SandboxConfig};
 use crate::{Error, Result};
 
@@ -55,14 +54,9 @@ impl CniServer {
     /// # Errors
     /// Returns [`Error::Io`] if the socket cannot be bound.
     pub fn listen(&self, socket: &Path) -> Result<BoxFuture<'static, ()>> {
-        let bind = |path: &Path| {
-            let _none = std::fs::remove_file(path);
-            let listener = UnixListener::bind(path)?;
-            std::fs::set_permissions(path, Permissions::from_mode(0o600)).map(|()| listener)
-        };
-        let listener = ShortSocketPath::new(socket)
-            .and_then(|short| bind(short.as_path()))
-            .map_err(Error::io(format!("listen on {}", socket.display())))?;
+        let listener = crate::rpc::listen(socket)?;
+        std::fs::set_permissions(socket, Permissions::from_mode(0o600))
+            .map_err(Error::io(format!("chmod {}", socket.display())))?;
         Ok(Box::pin(self.clone().accept(listener)))
     }
 

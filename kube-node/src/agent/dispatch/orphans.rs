@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use super::PodDispatcher;
 use crate::{
     PodFilesMode, Result,
-    agent::{logs, manifest::StaticPods, mirrors::name_of},
+    agent::{logs, manifest::DesiredStaticPods, mirrors::name_of},
     ownership::{PodDirInventory, PodUidSet},
     pod::{
-        mirror::{SOURCE_ANNOTATION, is_static},
+        mirror::{FILE_SOURCE, SOURCE_ANNOTATION, is_static},
         names,
     },
     seam::{ContainerFilter, PodRef, SandboxFilter, SandboxState, SandboxStatus},
@@ -35,7 +35,9 @@ impl PodDispatcher {
         }
         self.remove_leftovers(&survey, &orphans, started_at).await;
         for (uid, pod) in orphans {
-            if !uid.is_empty() && !self.workers.contains_key(&uid) && !self.unreadable.contains(&uid) {
+            let is_kept =
+                self.unreadable.contains(&uid) || self.retained.iter().any(|uids| uids.contains(&uid));
+            if !uid.is_empty() && !self.workers.contains_key(&uid) && !is_kept {
                 tracing::debug!(uid, "cleaning up an orphaned pod");
                 let gone = ApiPodState::Deleted(self.context.clock.now());
                 self.spawn(&uid, &Arc::new(orphan_pod(pod)), gone);
@@ -45,12 +47,29 @@ impl PodDispatcher {
         Ok(())
     }
 
+    /// Applies the manifests, also to the static pods that were running before the kubelet started.
+    pub(in crate::agent) async fn update_static_pods(&mut self, desired: DesiredStaticPods) {
+        if self.retained.as_ref().is_none_or(|uids| !uids.is_empty()) {
+            match self.stop_replaced_static_pods(&desired).await {
+                Ok(retained) => self.retained = Some(retained),
+                Err(error) => tracing::warn!(%error, "failed to look for earlier versions of static pods"),
+            }
+        }
+        if desired.is_complete {
+            self.retained = Some(PodUidSet::new());
+        }
+
+        self.set_static_pods(desired.pods);
+        self.mirrors.set_retained(self.retained.clone().unwrap_or_default());
+    }
+
     /// Stops static pods whose manifests changed while the kubelet was down. Their replacements wait for
     /// that, because they may need the same ports and files. Orphan cleanup would come too late, since it
-    /// needs the API server.
-    pub(in crate::agent) async fn stop_replaced_static_pods(&mut self, desired: &StaticPods) -> Result<()> {
-        if desired.is_empty() {
-            return Ok(());
+    /// needs the API server. Returns the pods that an unreadable manifest may define.
+    async fn stop_replaced_static_pods(&mut self, desired: &DesiredStaticPods) -> Result<PodUidSet> {
+        let mut retained = PodUidSet::new();
+        if desired.pods.is_empty() && desired.is_complete {
+            return Ok(retained);
         }
         let mut survey = self.context.ledger.inventory().await?;
         survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
@@ -62,14 +81,27 @@ impl PodDispatcher {
                 .get_key_value(SOURCE_ANNOTATION)
                 .map(|(key, value)| [(key.clone(), value.clone())].into());
             pod.metadata.deletion_grace_period_seconds = Some(REPLACED_STATIC_POD_GRACE_SECONDS);
-            let is_replaced = desired
-                .get(&name_of(&pod))
-                .is_some_and(|successor| successor.metadata.uid != pod.metadata.uid);
-            if is_replaced && is_static(&pod) && own.contains_key(&uid) && !self.workers.contains_key(&uid) {
-                self.spawn(&uid, &Arc::new(pod), ApiPodState::Deleted(self.context.clock.now()));
+            if !is_static(&pod) || !own.contains_key(&uid) || self.workers.contains_key(&uid) {
+                continue;
+            }
+
+            let is_from_file =
+                sandbox.annotations.get(SOURCE_ANNOTATION).is_some_and(|source| source == FILE_SOURCE);
+            match desired.pods.get(&name_of(&pod)) {
+                Some(successor) if successor.metadata.uid != pod.metadata.uid => {
+                    self.spawn(&uid, &Arc::new(pod), ApiPodState::Deleted(self.context.clock.now()));
+                }
+                None if !desired.is_complete && is_from_file && sandbox.state == SandboxState::Ready => {
+                    tracing::warn!(
+                        pod = pod.metadata.name,
+                        "keeping a static pod until all manifests are readable"
+                    );
+                    retained.insert(uid);
+                }
+                _ => {}
             }
         }
-        Ok(())
+        Ok(retained)
     }
 
     /// Returns this kubelet's pods that have a sandbox or container in the runtime, by UID.

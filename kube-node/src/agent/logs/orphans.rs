@@ -1,9 +1,8 @@
 //! Removes the logs of orphaned pods.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
+
+use kube_node_host::safe_dir::SafeDir;
 
 /// The maximum number of log directories removed per call. The rest wait for the next cleanup.
 const MAX_DIRS_PER_CLEANUP: usize = 500;
@@ -17,10 +16,32 @@ pub(in crate::agent) fn remove_orphans(dirs: impl Iterator<Item = PathBuf>) {
 }
 
 fn remove(path: &Path) {
-    match std::fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+    match SafeDir::remove_path(path) {
+        Err(error) => {
             tracing::warn!(path = %path.display(), %error, "failed to remove orphaned pod logs");
         }
-        _ => tracing::debug!(path = %path.display(), "removed orphaned pod logs"),
+        Ok(()) => tracing::debug!(path = %path.display(), "removed orphaned pod logs"),
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use kube_node_host::sys;
+
+    #[test]
+    fn as_root_log_removal_crosses_no_mount() {
+        if !test_support::require_root() {
+            return;
+        }
+        let [logs, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let mount_point = logs.path().join("c");
+        std::fs::create_dir(&mount_point).unwrap();
+        std::fs::write(disk.path().join("file"), "mine").unwrap();
+
+        rustix::mount::mount_bind(disk.path(), &mount_point).unwrap();
+        super::remove(logs.path());
+        sys::detach(&mount_point).unwrap();
+
+        assert!(disk.path().join("file").exists());
     }
 }

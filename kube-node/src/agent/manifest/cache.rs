@@ -2,14 +2,17 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{StaticPods, pod, reader::ManifestContents};
+use super::{
+    StaticPods, pod,
+    reader::{ManifestContents, has_manifest_extension},
+};
 use crate::{PodValidator, agent::mirrors::name_of, pod::mirror};
 
 /// The cached state of one manifest file.
@@ -17,6 +20,8 @@ use crate::{PodValidator, agent::mirrors::name_of, pod::mirror};
 struct CachedManifest {
     /// The pods from the last version of the file that was valid.
     pods: Vec<Arc<Pod>>,
+    /// Whether any version of the file was valid since the kubelet started.
+    was_valid: bool,
     /// The file's current error, if any.
     error: Option<String>,
 }
@@ -48,6 +53,7 @@ impl ManifestCache {
             };
             let mut problem = read.as_ref().err().cloned();
             if let Ok(Some(pods)) = read {
+                file.was_valid = true;
                 file.pods = pods.into_iter().map(|pod| reuse_or_mark_seen(pod, &file.pods, now)).collect();
             }
             for name in file.pods.iter().map(|pod| name_of(pod)) {
@@ -65,6 +71,15 @@ impl ManifestCache {
             file.error = problem;
         }
         new_errors
+    }
+
+    pub(super) fn contains(&self, path: &Path) -> bool {
+        self.0.contains_key(path)
+    }
+
+    /// Returns whether the pods of every manifest are known. A stray file such as a README does not count.
+    pub(super) fn is_complete(&self) -> bool {
+        self.0.iter().all(|(path, file)| file.was_valid || !has_manifest_extension(path))
     }
 
     /// Returns the pods of all manifests. If two pods have the same name, the first by path wins.

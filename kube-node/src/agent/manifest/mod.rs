@@ -2,7 +2,8 @@
 //! embedding application.
 //!
 //! Manifests are reloaded when they are saved. A manifest that cannot be read keeps its previous pods and
-//! does not affect other files, and its error is reported as a node event.
+//! does not affect other files, and its error is reported as a node event. An empty file or a missing
+//! directory stops no pod either.
 
 mod cache;
 mod pod;
@@ -11,7 +12,7 @@ mod reader;
 mod tests;
 mod validate;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io::ErrorKind, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::sys::InotifyEvents;
@@ -29,6 +30,14 @@ pub(super) use self::pod::embedded_static_pod;
 
 /// Static pods by namespace and name.
 pub(super) type StaticPods = BTreeMap<(String, String), Arc<Pod>>;
+
+/// The result of reading the manifests.
+#[derive(Clone, PartialEq)]
+pub(super) struct DesiredStaticPods {
+    pub(super) pods: StaticPods,
+    /// False if the directory or a manifest could not be read, so that `pods` may lack a pod that is running.
+    pub(super) is_complete: bool,
+}
 
 /// How long manifests must stay unchanged to count as completely written.
 const SETTLE_DELAY: Duration = Duration::from_millis(50);
@@ -51,13 +60,13 @@ pub(super) struct StaticPodSource {
 
 impl StaticPodSource {
     /// Reads the manifests and returns the current static pods.
-    pub(super) async fn load(&mut self) -> StaticPods {
+    pub(super) async fn load(&mut self) -> DesiredStaticPods {
         let texts = self.read_manifests().await;
         self.update(texts)
     }
 
     /// Publishes the static pods whenever they change, immediately if inotify reports a file change. Never returns.
-    pub(super) async fn watch(mut self, pods: watch::Sender<StaticPods>) {
+    pub(super) async fn watch(mut self, pods: watch::Sender<DesiredStaticPods>) {
         let Some(path) = self.config.static_pod_path.clone() else { return std::future::pending().await };
         loop {
             let dir = if path.is_file() { path.parent().unwrap_or(&path) } else { &path };
@@ -99,20 +108,27 @@ impl StaticPodSource {
         texts
     }
 
-    /// Reads the manifests. Returns `None` if the directory is unreadable, which must not stop any pod.
+    /// Reads the manifests. Returns `None` if the directory is missing or unreadable, which must not stop any pod.
     async fn read_manifests(&self) -> Option<ManifestContents> {
-        let path: PathBuf = self.config.static_pod_path.clone()?;
+        let Some(path) = self.config.static_pod_path.clone() else { return Some(ManifestContents::new()) };
+        let is_single_file = self.cache.contains(&path) || reader::has_manifest_extension(&path);
         match tokio::task::spawn_blocking(move || reader::read(&path)).await.ok()? {
             Ok(texts) => Some(texts),
+            Err(error) if error.kind() == ErrorKind::NotFound && is_single_file => {
+                Some(ManifestContents::new())
+            }
+            // Nodes without static pods often lack the directory.
+            Err(error) if error.kind() == ErrorKind::NotFound && self.cache.pods().is_empty() => None,
             Err(error) => {
-                tracing::warn!(%error, "failed to read the static pod directory");
+                tracing::warn!(%error, "failed to read the static pod directory, keeping its pods");
                 None
             }
         }
     }
 
-    fn update(&mut self, texts: Option<ManifestContents>) -> StaticPods {
+    fn update(&mut self, texts: Option<ManifestContents>) -> DesiredStaticPods {
         let (node, now) = (&self.config.node_name, self.clock.now());
+        let is_listed = texts.is_some();
         for problem in texts
             .map(|texts| self.cache.update(texts, node, now, self.config.static_pod_validator))
             .unwrap_or_default()
@@ -122,6 +138,6 @@ impl StaticPodSource {
         }
         let mut pods = self.cache.pods();
         pods.extend(self.embedded.iter().map(|pod| (name_of(pod), Arc::clone(pod))));
-        pods
+        DesiredStaticPods { pods, is_complete: is_listed && self.cache.is_complete() }
     }
 }

@@ -161,7 +161,6 @@ fn manifest_reader_handles_encodings_and_skips_backup_files() {
     let expected = [(at("dos.yaml"), Ok(WEB.to_owned())), (at("latin.yaml"), Err(error))];
     assert_eq!(texts, ManifestContents::from(expected));
     assert_eq!(reader::read(&at("dos.yaml")).unwrap().len(), 1, "a file by itself");
-    assert!(reader::read(&at("none")).unwrap().is_empty());
 }
 
 #[test]

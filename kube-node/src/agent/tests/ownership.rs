@@ -18,7 +18,7 @@ fn write_pod_files(dir: &Path, uid: &str) {
         [format!("root/pods/{uid}/volumes/kubernetes.io~empty-dir/d"), format!("logs/default_p_{uid}/c")]
     {
         fs::create_dir_all(dir.join(&subdir)).expect("a folder");
-        fs::write(dir.join(subdir).join("file"), "data").expect("a file");
+        fs::write(dir.join(subdir).join("0.log"), "data").expect("a file");
     }
 }
 
@@ -91,4 +91,29 @@ async fn orphan_cleanup_removes_leftover_static_pod_identified_by_mirror_pod() {
     cluster.start_with(config(dir.path()), Vec::new());
     tokio::time::sleep(CLEANUP_WAIT).await;
     assert_eq!(remaining_files(dir.path()), [vec!["other"], vec!["default_p_other"], vec![]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubelet_in_shared_directories_keeps_foreign_files_and_mode() {
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
+    let foreign =
+        ["root/pods/web.yaml", "root/pods/whales/1.jpg", "logs/my_shop_logs/access.log", "root/www/a"];
+    let foreign = foreign.map(|name| dir.path().join(name));
+    for path in &foreign {
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        fs::write(path, "mine").expect("a file");
+    }
+    let permissions = || fs::metadata(dir.path().join("root")).expect("the root").permissions();
+    let before = permissions();
+
+    // A pod without a record makes the kubelet adopt what an earlier version left.
+    write_pod_files(dir.path(), "running");
+    let pod = PodRef { uid: "running".into(), ..PodRef::default() };
+    cluster.runtime.run_sandbox(&SandboxConfig { pod, ..SandboxConfig::default() }).await.expect("a sandbox");
+    cluster.start_with(config(dir.path()), Vec::new());
+    tokio::time::sleep(CLEANUP_WAIT).await;
+
+    assert_eq!(remaining_files(dir.path()), [vec!["web.yaml", "whales"], vec!["my_shop_logs"], vec![]]);
+    assert_eq!(permissions(), before);
 }

@@ -269,3 +269,32 @@ async fn mirror_pod_becomes_ready_after_node_reconnects() {
     assert!(started.elapsed() < Duration::from_secs(15), "{:?}", started.elapsed());
     assert_ne!(condition(&after, "Ready")["lastTransitionTime"], before["lastTransitionTime"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn static_pod_survives_unreadable_manifests_across_restart() {
+    let faults: [fn(&std::path::Path) -> std::io::Result<()>; 4] = [
+        |file| std::fs::write(file, ""),
+        |file| std::fs::write(file, "spec: ["),
+        |file| std::fs::remove_file(file).and_then(|()| std::os::unix::fs::symlink("unmounted", file)),
+        |file| std::fs::remove_dir_all(file.with_file_name("")),
+    ];
+    for (index, fault) in faults.into_iter().enumerate() {
+        let (cluster, dir) = cluster();
+        let file = dir.path().join("etcd.yaml");
+        write_manifest(&dir, "etcd:1");
+        let (stop, task) = cluster.start_with(config(&dir), Vec::new());
+        let before = (Some(cluster.ready_mirror("etcd:1").await), cluster.containers().await);
+
+        fault(&file).expect("changed");
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        stop.cancel();
+        task.await.expect("the agent ends");
+        cluster.start_with(config(&dir), Vec::new());
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        assert!((cluster.mirror(), cluster.containers().await) == before, "fault {index}");
+
+        std::fs::remove_file(&file).or_else(|_| std::fs::create_dir(&dir)).expect("an empty directory");
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        assert_eq!((cluster.mirror(), cluster.images().await.len()), (None, 0), "fault {index}");
+    }
+}

@@ -81,7 +81,8 @@ impl LocalVolumes {
     pub async fn detach_all(&self) -> Result<()> {
         let Ok(mut entries) = tokio::fs::read_dir(self.folders.dir()).await else { return Ok(()) };
         while let Ok(Some(entry)) = entries.next_entry().await {
-            if entry.file_type().await.is_ok_and(|kind| kind.is_file()) {
+            let is_file = entry.file_type().await.is_ok_and(|kind| kind.is_file());
+            if is_file && self.folders.is_volume(&entry.file_name().to_string_lossy()).await? {
                 image::detach(&entry.path()).await?;
             }
         }
@@ -130,7 +131,12 @@ impl VolumeProvisioner for LocalVolumes {
             Err(error) if !error.is_not_found() => return Err(error),
             Err(_) if bytes == 0 => drop(self.folders.make(name).await?),
             Err(_) => {
-                image::create(self.path(name)?, bytes, (!volume.block).then_some(&volume.fs_type)).await?
+                self.folders.record(name).await?;
+                let fs_type = (!volume.block).then_some(&volume.fs_type);
+                if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
+                    let _harmless_if_left = self.folders.remove(name).await;
+                    return Err(error);
+                }
             }
         }
         Ok(bytes)

@@ -7,6 +7,7 @@ mod cni;
 mod confinement;
 mod container;
 mod cri;
+mod data_dir;
 mod devices;
 mod differential;
 mod disk;

@@ -54,7 +54,7 @@ fn image_with_missing_layer_is_dropped_from_index() {
 fn rebuilt_image_index_reflects_tag_changes() {
     let dir = tempfile::tempdir().unwrap();
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
-    let image = |id: &str, tags: &[&str]| Image { id: id.to_owned(), tags: names(tags), ..Image::default() };
+    let image = |id: &str, tags: &[&str]| Image { id: id.repeat(64), tags: names(tags), ..Image::default() };
     let mut index = ImageIndex::default();
     let change = |index: &mut ImageIndex, change: &dyn Fn(&mut ImageIndex)| {
         let before = index.clone();

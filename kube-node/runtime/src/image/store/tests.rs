@@ -279,3 +279,30 @@ async fn image_index_forgets_imported_oci_layouts_after_deletion() {
     }
     assert_eq!(store.shared.index.lock().sources.len(), 1);
 }
+
+#[tokio::test]
+async fn image_store_sweeps_keep_foreign_files() {
+    let data = tempfile::tempdir().unwrap();
+    let foreign = [
+        "tmp/thesis/draft.txt",
+        "tmp/build-1/log",
+        "downloads/invoice.pdf",
+        "layers/roads/map.svg",
+        "records/2020.json",
+    ];
+    let own = [
+        format!("tmp/layer-{}/file", "a".repeat(32)),
+        format!("downloads/sha256-{}-7", "a".repeat(64)),
+        format!("layers/{}/file", "a".repeat(24)),
+    ];
+    let all = || foreign.into_iter().chain(own.iter().map(String::as_str));
+    for path in all().map(|name| data.path().join(name)) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "[]").unwrap();
+    }
+
+    let store = ImageStore::open(data.path()).await.unwrap();
+    store.collect_garbage(BTreeSet::new()).await.unwrap();
+
+    assert_eq!(Vec::from_iter(all().filter(|name| data.path().join(name).exists())), foreign);
+}
