@@ -6,7 +6,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kube_store::{MemoryStore, PutRequest, StoreExt};
+use kube_store::{MemoryStore, StoreExt};
 use prost::Message;
 use tokio::net::UnixListener;
 use tonic::Code;
@@ -133,7 +133,7 @@ async fn kms_outage_at_startup_is_not_a_lost_key() {
     let key = "/registry/core/secrets/n/a";
     let store = Arc::new(MemoryStore::new());
     let encrypted = EncryptedStore::new(store.clone(), Encryption::open(&file).await.unwrap());
-    encrypted.put(PutRequest::new(key, "{}")).await.unwrap();
+    encrypted.put(key, "{}").await.unwrap();
     let stored = store.get(key).await.unwrap().unwrap();
 
     let restarted = Encryption::open(&file).await.unwrap();
