@@ -32,10 +32,11 @@ pub struct Config {
     /// Whether the proxy's sockets at [`Config::gateway_endpoint`] are published in the EndpointSlice
     /// `kube-system/cluster-ingress`, so that `kube-netproxy` treats them as a pod in network policies. Default: false.
     pub announce: bool,
-    /// Whether `auth-url` and hand-written EndpointSlices reach the pods of another namespace only if their
-    /// NetworkPolicies admit the requesting namespace or the proxy. Set it if the proxy runs in a node's network, which
-    /// policies do not restrict. The client then also needs permission to read NetworkPolicies and namespaces. Default:
-    /// false.
+    /// Whether `ExternalName` Services and hand-written EndpointSlices reach the pods of another namespace only if
+    /// their NetworkPolicies or a ReferenceGrant admit the requesting namespace, and `auth-url` only if the policies admit
+    /// that namespace or the proxy. Set it if the proxy runs in a node's network, which policies do not restrict. The
+    /// client then also needs permission to read NetworkPolicies and namespaces, and pods if a slice names one that no
+    /// Service selects. Default: false.
     pub network_policies: bool,
     /// The pod and Service CIDRs. Within these CIDRs, `auth-url` may reach only Services with a selector, and
     /// their pods. Default: none.

@@ -30,7 +30,7 @@
 //! - A default backend receives the requests for its Ingress's hosts that match no path. The default backend
 //!   of an Ingress without hosts receives all remaining requests, except for the hosts of other namespaces. If there
 //!   is none, the oldest one beside rules receives those for unknown hosts, unless its Ingress restricts access.
-//! - An `ExternalName` Service may name a Service or a host outside the cluster, with the same limits as `auth-url`.
+//! - An `ExternalName` Service may name a Service or a host outside the cluster, within the limits of [`Config::network_policies`].
 //! - A host belongs to the namespace of the oldest Ingress or Gateway that names it. The owner's rules come first, and a
 //!   newer object gets only the requests that they do not match. Other namespaces' wildcards, rules without a host,
 //!   annotations and certificates do not apply to it. The loser gets a `HostConflict` event. The owner's annotation

@@ -125,6 +125,7 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
     let rules = [
         rule(&LIST_WATCH, "", &["services", "secrets", "namespaces"]),
         rule(&LIST_WATCH, "", &["configmaps"]),
+        rule(&LIST_WATCH, "", &["pods"]),
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
         rule(&LIST_WATCH, ingresses, &["ingresses", "ingressclasses", "networkpolicies"]),
         rule(&["patch"], ingresses, &["ingresses/status"]),
