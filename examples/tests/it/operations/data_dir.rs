@@ -226,7 +226,7 @@ async fn as_root_copied_or_second_data_dir_spares_running_pods() {
     let before = host().unwrap();
     for left_out in ["nothing", "data-dir.json"] {
         machine.shell(&format!("mkdir copy && tar -cC data --one-file-system --exclude layers --exclude run --exclude {left_out} . | tar -xC copy")).unwrap();
-        for line in ["", "join", "runtime", "restore a.tar.gz", "leave --force"] {
+        for line in ["", "join", "runtime", "restore a.tar.gz", "leave --force", "recover --force"] {
             assert_fails_with(cluster_in(&machine, "copy", line), "is a copy of");
         }
         cluster_in(&machine, "copy", "--clean").unwrap();

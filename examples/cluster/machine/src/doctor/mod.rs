@@ -105,6 +105,7 @@ impl PreflightCheckContext {
         );
         let mut machine = stored.unwrap_or(machine);
         crate::node_name::load_into(&mut machine);
+        crate::data_dir::runtime::load_into(&mut machine);
         Ok(Self { machine, is_new, is_worker, is_running })
     }
 }

@@ -93,10 +93,6 @@ impl DataDirState {
         }
     }
 
-    pub(crate) fn has_format(&self) -> bool {
-        self.format > 0
-    }
-
     pub(super) fn has_external_objects(&self) -> bool {
         self.had_external_store || (self.external_store && self.is_ready)
     }

@@ -109,21 +109,20 @@ async fn rotation_resumes_after_interruption_at_any_file() {
         let [right, wrong] = ["right", "wrong"]
             .map(|name| RotationPhase::Trust(json_file::read(&dir.join(name)).unwrap().unwrap()));
         let old = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
-        for phase in [
-            wrong,
-            RotationPhase::Abort,
-            right.clone(),
-            RotationPhase::Switch,
-            RotationPhase::Finish,
-            right,
-            RotationPhase::Abort,
-        ] {
+        for phase in
+            [wrong, RotationPhase::Abort, right.clone(), RotationPhase::Switch, RotationPhase::Finish]
+        {
             // A directory at the temporary file's path makes the write fail.
             let obstacle = dir.join(format!("pki/{file}.tmp"));
             std::fs::create_dir(&obstacle).unwrap();
             rotate.run(phase.clone()).await.unwrap_err();
             std::fs::remove_dir(obstacle).unwrap();
             pki::write_all(&MachineConfig::new(dir)).expect("the machine can start");
+            rotate.run(phase).await.unwrap();
+        }
+
+        // Trusting the current keys again and aborting that rewrites none of these files.
+        for phase in [right, RotationPhase::Abort] {
             rotate.run(phase).await.unwrap();
         }
         let new = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
