@@ -92,7 +92,7 @@ fn raft_simulation_is_deterministic_per_seed() {
 /// Each injected bug is detected by an expected invariant, and the same seed passes without the bug.
 #[test]
 fn injected_bugs_are_detected_by_expected_invariants() {
-    for scenario in Scenario::ALL {
+    for scenario in Scenario::ALL.iter().step_by(sweep_size(4, 1)) {
         let Some((seed, broken)) = scenario.first_seen(0..MAX_SEEDS) else {
             panic!("{scenario:?} was not seen within {MAX_SEEDS} seeds");
         };
