@@ -4,15 +4,20 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
+use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
 use kube_node::seam::{ContainerFilter, ContainerId, ContainerState, Runtime};
 
 use super::node::{NodeFixture, shell_container, skip};
 
 async fn open(node: &NodeFixture, dir: &Path) -> kube_node::Result<EmbeddedRuntime> {
-    EmbeddedRuntime::open(EmbeddedConfig::new(dir.to_owned(), node.network.clone())).await
+    let mut network = NetworkConfig::new(dir.join("network"));
+    network.host_netns = Some(node.host.path.clone());
+    let network = Arc::new(RoutedNetwork::open(network)?);
+    EmbeddedRuntime::open(EmbeddedConfig::new(dir.to_owned(), network)).await
 }
 
 fn copy_sandboxes(node: &NodeFixture) -> tempfile::TempDir {
