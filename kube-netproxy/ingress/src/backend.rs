@@ -11,7 +11,7 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::api::networking::v1::IngressServiceBackend;
 
 use crate::destinations::ExternalHost;
-use crate::upstream::ServerValidation;
+use crate::upstream::{RetryPolicy, ServerValidation};
 
 /// The endpoints behind one port of a Service.
 #[derive(Debug, Default)]
@@ -31,6 +31,7 @@ pub struct Backend {
     pub(crate) validation: Option<Arc<ServerValidation>>,
     /// Overrides the proxy's default connect timeout.
     pub(crate) connect_timeout: Option<Duration>,
+    pub(crate) retries: RetryPolicy,
     /// The host that provides the endpoints of an `ExternalName` Service.
     pub(crate) external: Option<Box<ExternalHost>>,
     next_index: AtomicUsize,

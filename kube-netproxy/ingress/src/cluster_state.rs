@@ -21,9 +21,9 @@ use crate::Config;
 use crate::destinations::{BackendAddressAuthorizer, DestinationInformers};
 use crate::gateway::{
     BackendTlsPolicy, GatewayApiObject, GatewayApiSpec, GatewayClassSpec, GatewayDesiredState,
-    GatewayReconcileInput, GatewayRoute, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ListenerSetSpec,
-    RegexCache, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec, build_plan,
-    ca_config_maps,
+    GatewayReconcileInput, GatewayRoute, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ListenerKey,
+    ListenerSetSpec, RegexCache, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
+    build_plan, ca_config_maps,
 };
 use crate::secrets::CertificateCache;
 use crate::watches::ConfigMapWatches;
@@ -138,6 +138,7 @@ impl IngressInformers {
         &self,
         config: &Config,
         (ports, addresses): (SharedListenerPorts, &[IpAddr]),
+        is_open: &dyn Fn(&ListenerKey) -> bool,
         destinations: &BackendAddressAuthorizer,
         secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
         cache: &mut GatewayCertAndRegexCache,
@@ -159,6 +160,7 @@ impl IngressInformers {
                 .gateway_ports
                 .clone()
                 .map_or(MAX_GATEWAY_SOCKETS, |range| range.len().min(MAX_GATEWAY_SOCKETS)),
+            is_open,
             now: Timestamp::now(),
             classes: gateways.classes.list(),
             gateways: gateways.gateways.list(),

@@ -35,8 +35,8 @@ pub struct Config {
     /// Whether `ExternalName` Services and hand-written EndpointSlices reach the pods of another namespace only if
     /// their NetworkPolicies or a ReferenceGrant admit the requesting namespace, and `auth-url` only if the policies admit
     /// that namespace or the proxy. Set it if the proxy runs in a node's network, which policies do not restrict. The
-    /// client then also needs permission to read NetworkPolicies and namespaces, and pods if a slice names one that no
-    /// Service selects. Default: false.
+    /// client then also needs permission to read NetworkPolicies and namespaces, and pods if a hand-written slice
+    /// names one. Default: false.
     pub network_policies: bool,
     /// The pod and Service CIDRs. Within these CIDRs, `auth-url` may reach only Services with a selector, and
     /// their pods. Default: none.
@@ -58,7 +58,8 @@ pub struct Config {
     /// Maximum concurrent connections, including WebSockets. At the limit the oldest ones are closed as soon as
     /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Half of them may belong to
     /// TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows; one port gets half of what the
-    /// others leave of either. Default: 16,384.
+    /// others leave of either. HTTP connections to endpoints have the same limit, but at least 256; one endpoint gets
+    /// half of what the others leave, and further requests get 503. Default: 16,384.
     pub connections: usize,
     /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,

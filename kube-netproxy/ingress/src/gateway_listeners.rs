@@ -40,6 +40,10 @@ impl GatewayListeners {
         Self { server, ip, open: BTreeMap::new() }
     }
 
+    pub(crate) fn is_open(&self, listener_key: &ListenerKey) -> bool {
+        self.open.contains_key(listener_key)
+    }
+
     /// Reconciles the sockets, Services and EndpointSlices of the given Gateways, and deletes those of other
     /// Gateways. Returns whether everything succeeded.
     pub(crate) async fn reconcile(

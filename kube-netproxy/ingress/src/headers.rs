@@ -42,13 +42,17 @@ fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }
 
+/// Whether the `Connection` header lists `upgrade`.
+pub(crate) fn has_upgrade_option(headers: &HeaderMap) -> bool {
+    connection_options(headers).any(|option| option.eq_ignore_ascii_case("upgrade"))
+}
+
 /// Returns the protocol that the client asks to upgrade to, such as WebSocket. Never `h2c`, since its
 /// requests would bypass all routing and access rules.
 pub(crate) fn requested_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
     let protocol = request.headers().get(UPGRADE)?;
     let is_http2 = protocol.to_str().ok()?.split(',').any(|token| token.trim().eq_ignore_ascii_case("h2c"));
-    let is_requested =
-        connection_options(request.headers()).any(|option| option.eq_ignore_ascii_case("upgrade"));
+    let is_requested = has_upgrade_option(request.headers());
     (is_requested && !is_http2 && request.version() == Version::HTTP_11).then(|| protocol.clone())
 }
 

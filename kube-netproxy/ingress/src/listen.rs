@@ -38,6 +38,7 @@ pub(crate) struct ProxyServer {
 impl ProxyServer {
     /// Creates a server. If `runtimes` is empty, connections run on the caller's runtime.
     pub(crate) fn new(config: &Config, metrics: Metrics, runtimes: &[Handle]) -> Self {
+        let pools = ConnectionPool::with_shared_limit(config, runtimes.len().max(1));
         let runtimes = runtimes.iter().cloned().chain(runtimes.is_empty().then(Handle::current));
         Self {
             forwarder: Arc::new(RequestForwarder::new(config.clone())),
@@ -46,7 +47,7 @@ impl ProxyServer {
             limiter: ConnectionLimiter::new(config.connections),
             relayed_connections: RelayLimits::new(config.connections / 2),
             udp_flows: RelayLimits::new(config.connections / 4),
-            workers: runtimes.map(|runtime| (runtime, Arc::new(ConnectionPool::new(config)))).collect(),
+            workers: runtimes.zip(pools).collect(),
             accepted: AtomicUsize::new(0),
         }
     }

@@ -98,6 +98,9 @@ impl UpstreamRequest<'_> {
 pub(crate) fn error_response(error: UpstreamError) -> ProxyResponse {
     let (status, message) = match error {
         UpstreamError::Unreachable => (StatusCode::BAD_GATEWAY, "the service is unreachable"),
+        UpstreamError::Overloaded => {
+            (StatusCode::SERVICE_UNAVAILABLE, "the service has too many connections")
+        }
         UpstreamError::ResponseTimeout => (StatusCode::GATEWAY_TIMEOUT, "the service timed out"),
         UpstreamError::InvalidResponse => (StatusCode::BAD_GATEWAY, "the service's response is malformed"),
         UpstreamError::InvalidBody => (StatusCode::BAD_REQUEST, "the request body is malformed"),

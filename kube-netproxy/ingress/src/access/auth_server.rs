@@ -28,13 +28,13 @@ impl ExternalAuthServer {
         lookups: &IngressReferenceLookups<'_>,
         problems: &mut Vec<WarningEvent>,
     ) -> Self {
+        let destinations = Arc::new(lookups.destinations.for_authentication());
+        let lookups = &IngressReferenceLookups { destinations: &destinations, ..*lookups };
+
         let (server, tls) = parse_server(url, ingress.namespace().unwrap_or_default());
         let fixed = server.fixed_backend(lookups).or_else(|| server.service_backend(&server.host, lookups));
         let Some((mut backend, refused)) = fixed else {
-            return Self::Resolved {
-                namespace: server.namespace,
-                destinations: lookups.destinations.clone(),
-            };
+            return Self::Resolved { namespace: server.namespace, destinations };
         };
         problems.extend(refused.map(|cause| {
             WarningEvent::new(

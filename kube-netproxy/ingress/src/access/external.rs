@@ -12,12 +12,15 @@ use super::read::{IngressReferenceLookups, invalid_annotation, nginx_annotation}
 use crate::Backend;
 use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
-use crate::headers::{convert_http_version, remove_spellings, set_forwarding_headers, strip_hop_by_hop};
+use crate::headers::{
+    convert_http_version, has_upgrade_option, remove_spellings, set_forwarding_headers, strip_hop_by_hop,
+};
 use crate::problems::WarningEvent;
-use crate::request_target::{RequestAuthority, RequestTarget};
+use crate::request_target::RequestTarget;
 use crate::tuning::{NginxTemplate, TemplateVariables, redirect_response};
 use crate::upstream::{UpstreamBody, UpstreamResponse};
 
+/// The timeout for resolving the server's name, and for each attempt.
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The headers from which authentication servers learn about the original request. The last two are set by other
 /// proxies, but a server that supports those may prefer them.
@@ -80,10 +83,7 @@ impl ExternalAuth {
     /// the client cannot have those headers dropped as hop-by-hop.
     pub(crate) fn strip_reserved_headers(&self, headers: &mut HeaderMap) {
         self.headers.iter().for_each(|name| remove_spellings(headers, name.as_str()));
-        let options = headers.get_all("connection").iter().filter_map(|line| line.to_str().ok());
-        let is_upgrade = options
-            .flat_map(|line| line.split(','))
-            .any(|option| option.trim().eq_ignore_ascii_case("upgrade"));
+        let is_upgrade = has_upgrade_option(headers);
         headers.remove("connection");
         headers.extend(is_upgrade.then(|| (http::header::CONNECTION, HeaderValue::from_static("upgrade"))));
     }
@@ -105,15 +105,10 @@ impl ExternalAuth {
         }
 
         self.strip_reserved_headers(request.headers_mut());
-        let variables =
-            TemplateVariables::new(&visitor.origin, requested.authority.header(), request, backend);
-        let auth_response = tokio::time::timeout(
-            AUTH_TIMEOUT,
-            self.send_subrequest(visitor, &requested.authority, &variables),
-        )
-        .await;
+        let variables = TemplateVariables::new(&visitor.origin, &requested.authority, request, backend);
+        let auth_response = self.send_subrequest(visitor, &variables).await;
         let failed = || text_response(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed");
-        let (auth_response, _) = auth_response.ok().flatten().ok_or_else(failed)?.into_parts();
+        let (auth_response, _) = auth_response.ok_or_else(failed)?.into_parts();
         let select_headers = |names: &[HeaderName]| -> HeaderMap {
             let named = auth_response.headers.iter().filter(|(name, _)| names.contains(name));
             named.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -139,13 +134,12 @@ impl ExternalAuth {
     async fn send_subrequest(
         &self,
         visitor: &ClientConnectionState,
-        authority: &RequestAuthority,
         variables: &TemplateVariables<'_>,
     ) -> Option<UpstreamResponse> {
         let url: Uri = self.url.expand(variables).parse().ok()?;
         let (mut head, ()) = Request::new(()).into_parts();
         (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), variables.headers.clone());
-        set_forwarding_headers(&mut head.headers, visitor, authority);
+        set_forwarding_headers(&mut head.headers, visitor, variables.authority);
         [CONTENT_LENGTH, EXPECT].iter().for_each(|name| _ = head.headers.remove(name));
         ORIGINAL_REQUEST_HEADERS.iter().for_each(|name| remove_spellings(&mut head.headers, name));
         head.headers.insert(HOST, url.authority()?.as_str().parse().ok()?);
@@ -153,7 +147,7 @@ impl ExternalAuth {
         head.headers.insert("x-original-method", variables.method.as_str().parse().ok()?);
         head.headers.insert("x-original-uri", variables.request_uri().parse().ok()?);
         head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse().ok()?);
-        let backend = self.server.backend(&url).await?;
+        let backend = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await.ok()??;
         convert_http_version(&mut head, backend.http2)?;
         let request = Request::from_parts(head, UpstreamBody::default());
         let (mut auth_response, _) = visitor.pool.send(&backend, None, request, AUTH_TIMEOUT).await.ok()?;

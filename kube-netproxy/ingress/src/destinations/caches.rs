@@ -1,10 +1,13 @@
 //! The informer caches used to decide whether a namespace may make the proxy connect to an address.
 
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
-use kube_ctrl_informer::{Informer, Key};
+use kube_ctrl_informer::{Field, Informer, Key};
 
 use super::index::{endpoint_ips, follows_selector};
 use super::pods::PodsByIp;
@@ -51,16 +54,34 @@ impl DestinationInformers {
         (self.services.get(&Key::new(namespace, name)), slices)
     }
 
-    /// Whether a manually managed endpoint may be an isolated pod.
-    pub(crate) fn needs_pods(&self, config: &Config) -> bool {
-        let is_internal =
-            |ip: std::net::IpAddr| config.cluster_networks.iter().any(|range| range.contains(&ip));
-        let names_pod = |service: &Service| {
-            let (_, slices) = self.find(&service.namespace().unwrap_or_default(), &service.name_any());
-            slices
-                .iter()
-                .any(|slice| !follows_selector(service, slice) && endpoint_ips(slice).any(is_internal))
-        };
-        self.policies.count() > 0 && self.services.list().iter().any(|service| names_pod(service))
+    /// Returns the endpoints in the cluster's network whose owner only the pods can tell: those of slices that look
+    /// hand-written, and those that several namespaces claim. Most clusters have none.
+    pub(crate) fn unverified_ips(&self, config: &Config) -> HashSet<IpAddr> {
+        let mut unverified = HashSet::new();
+        if self.policies.count() == 0 {
+            return unverified;
+        }
+
+        let is_internal = |ip: &IpAddr| config.cluster_networks.iter().any(|range| range.contains(ip));
+        let services = self.services.list();
+        let mut claimants = HashMap::new();
+        for service in &services {
+            let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
+            for slice in self.find(namespace, &service.name_any()).1 {
+                let is_generated = follows_selector(service, &slice) && has_local_targets(&slice);
+                for ip in endpoint_ips(&slice).filter(is_internal) {
+                    if !is_generated || *claimants.entry(ip).or_insert(namespace) != namespace {
+                        unverified.insert(ip);
+                    }
+                }
+            }
+        }
+        unverified
     }
+}
+
+/// Whether each endpoint refers to an object of the slice's namespace, as those of the controller do.
+fn has_local_targets(slice: &EndpointSlice) -> bool {
+    let mut targets = slice.endpoints.items().iter().map(|endpoint| endpoint.target_ref.as_ref());
+    targets.all(|target| target.is_some_and(|target| target.namespace == slice.metadata.namespace))
 }

@@ -6,14 +6,16 @@ use std::sync::{Arc, OnceLock};
 
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{ObjectReference, Service};
-use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort};
+use k8s_openapi::api::discovery::v1::EndpointPort;
 use kube::{Resource, ResourceExt};
 use kube_ctrl_informer::{Field, Key};
 use parking_lot::Mutex;
 
 use super::DestinationInformers;
 use super::address::{is_forbidden_endpoint, is_local, is_special};
-use super::index::{ServicesByIp, endpoint_ips, follows_selector, has_selector, is_manually_managed};
+use super::index::{
+    ServicesByIp, cluster_ips, endpoint_ip, endpoint_ips, follows_selector, has_selector, is_manually_managed,
+};
 use super::pods::policy_target;
 use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
 use crate::gateway::SharedListenerPorts;
@@ -46,19 +48,21 @@ pub(crate) enum BackendAddressDenied {
         "it is a pod of another namespace, and neither its NetworkPolicies nor a ReferenceGrant admit this one"
     )]
     NotGranted,
+    #[error("its pod is unknown, since the ingress proxy could not list pods; check its RBAC permissions")]
+    PodsUnavailable,
 }
 
 /// The use of a destination, which decides the rule for pods of other namespaces.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Purpose {
-    #[default]
     Authentication,
     /// A backend or a mirror.
+    #[default]
     Backend,
 }
 
 /// Decides whether a namespace may make the proxy connect to a backend or `auth-url` address. One instance is
-/// created per route rebuild, and has the rule for `auth-url`. Clones share their state.
+/// created per route rebuild, and has the rule for backends. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct BackendAddressAuthorizer {
     purpose: Purpose,
@@ -69,6 +73,7 @@ pub(crate) struct BackendAddressAuthorizer {
     own_addresses: Vec<IpAddr>,
     own_ports: SharedListenerPorts,
     nodes: Arc<HashSet<IpAddr>>,
+    cluster_ips: Arc<HashSet<IpAddr>>,
     /// The index of Services by IP address. It is built on first use, since most clusters have no address to check.
     index: Arc<OnceLock<ServicesByIp>>,
     /// One refused endpoint of each Service.
@@ -85,6 +90,9 @@ impl BackendAddressAuthorizer {
         }
         let (checks_policies, cluster_networks) = (config.network_policies, config.cluster_networks.clone());
         Self {
+            cluster_ips: Arc::new(
+                caches.services.list().iter().flat_map(|service| cluster_ips(service)).collect(),
+            ),
             caches,
             checks_policies,
             cluster_networks,
@@ -96,9 +104,9 @@ impl BackendAddressAuthorizer {
         }
     }
 
-    /// Returns an authorizer with the rule for backends and mirrors.
-    pub(crate) fn for_backends(&self) -> Self {
-        Self { purpose: Purpose::Backend, ..self.clone() }
+    /// Returns an authorizer with the more permissive rule for `auth-url`.
+    pub(crate) fn for_authentication(&self) -> Self {
+        Self { purpose: Purpose::Authentication, ..self.clone() }
     }
 
     /// Looks up a Service, omitting the manually managed endpoints that its namespace may not reach.
@@ -107,12 +115,15 @@ impl BackendAddressAuthorizer {
         let Some(service) = service else { return (None, Vec::new()) };
 
         for slice in &mut slices {
-            if follows_selector(&service, slice) && !endpoint_ips(slice).any(is_forbidden_endpoint) {
+            let is_generated = follows_selector(&service, slice);
+            let is_trusted = |ip| is_generated && !self.is_forged(namespace, ip);
+            if endpoint_ips(slice).all(is_trusted) {
                 continue;
             }
             let slice = Arc::make_mut(slice);
             let ports = slice.ports.as_deref().unwrap_or_default();
-            slice.endpoints.given_mut().retain(|endpoint| self.admit_endpoint(&service, endpoint, ports));
+            let is_allowed = |ip| is_trusted(ip) || self.admit_endpoint(&service, ip, ports);
+            slice.endpoints.given_mut().retain(|endpoint| endpoint_ip(endpoint).is_none_or(is_allowed));
         }
         (Some(service), slices)
     }
@@ -122,11 +133,16 @@ impl BackendAddressAuthorizer {
         std::mem::take(&mut *self.refusals.lock()).into_values()
     }
 
+    /// Whether an address cannot be a pod of `namespace`. Other slices and external IPs are no evidence, since a
+    /// tenant could then have genuine endpoints refused.
+    fn is_forged(&self, namespace: &str, ip: IpAddr) -> bool {
+        is_forbidden_endpoint(ip)
+            || self.cluster_ips.contains(&ip)
+            || self.caches.pods.is_foreign(namespace, ip)
+    }
+
     /// Checks a manually managed endpoint on all ports of its slice, and records a refusal.
-    fn admit_endpoint(&self, service: &Service, endpoint: &Endpoint, ports: &[EndpointPort]) -> bool {
-        let Some(ip) = endpoint.addresses.first().and_then(|address| address.parse::<IpAddr>().ok()) else {
-            return true;
-        };
+    fn admit_endpoint(&self, service: &Service, ip: IpAddr, ports: &[EndpointPort]) -> bool {
         let key = Key::from(&service.metadata);
         let refusal = |port: &EndpointPort| {
             let address = SocketAddr::new(ip.to_canonical(), port.port?.try_into().ok()?);
@@ -177,7 +193,12 @@ impl BackendAddressAuthorizer {
         match () {
             () if is_special(ip) => Err(BackendAddressDenied::Special),
             () if self.nodes.contains(&ip) || is_local(ip) => {
-                [http, https].contains(&Some(address.port())).then_some(()).ok_or(BackendAddressDenied::Node)
+                [http, https]
+                    .contains(&Some(address.port()))
+                    .then_some(())
+                    .ok_or(BackendAddressDenied::Node)?;
+                let services = self.index().resolve_external(address, "TCP");
+                services.into_iter().try_for_each(|service| self.check_forwarded(namespace, service, "TCP"))
             }
             () if self.is_internal(ip) && self.index().pods(address, "TCP").next().is_none() => {
                 Err(BackendAddressDenied::Internal)
@@ -210,8 +231,17 @@ impl BackendAddressAuthorizer {
         if is_forbidden_endpoint(address.ip()) {
             return Err(BackendAddressDenied::Special);
         }
-        let Some(address) = self.behind_node(address, protocol) else { return Ok(()) };
+        let targets = self.behind_node(address, protocol);
+        targets.into_iter().try_for_each(|target| self.check_forwarded(namespace, target, protocol))
+    }
 
+    /// Checks the selected pods and the manually managed endpoints behind an address.
+    fn check_forwarded(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
         let forwarded = self.index().manual_endpoints(address, protocol);
         if forwarded.is_empty() || self.index().pods(address, protocol).next().is_some() {
             self.check_pods(namespace, address, protocol)?;
@@ -220,18 +250,25 @@ impl BackendAddressAuthorizer {
             if is_forbidden_endpoint(endpoint.ip()) {
                 return Err(BackendAddressDenied::Special);
             }
-            if let Some(endpoint) = self.behind_node(endpoint, protocol) {
+            for endpoint in self.behind_node(endpoint, protocol) {
                 self.check_pods(namespace, endpoint, protocol)?;
             }
         }
         Ok(())
     }
 
-    /// Replaces a node port with its Service's address. Returns `None` for any other port of a node.
-    fn behind_node(&self, address: SocketAddr, protocol: &str) -> Option<SocketAddr> {
-        let service = self.index().resolve_node_port(address.port(), protocol);
-        let is_node = self.nodes.contains(&address.ip()) || (service.is_some() && is_local(address.ip()));
-        if is_node { service } else { Some(address) }
+    /// Replaces a port of a node with the cluster addresses of the Services that take its traffic, if any.
+    fn behind_node(&self, address: SocketAddr, protocol: &str) -> Vec<SocketAddr> {
+        let by_node_port = self.index().resolve_node_port(address.port(), protocol);
+        let is_node =
+            self.nodes.contains(&address.ip()) || (by_node_port.is_some() && is_local(address.ip()));
+        if !is_node {
+            return vec![address];
+        }
+
+        let mut services = self.index().resolve_external(address, protocol);
+        services.extend(by_node_port);
+        services
     }
 
     /// Checks the pods behind an address. The evaluation per Service is conservative, so one Service that admits
@@ -253,8 +290,15 @@ impl BackendAddressAuthorizer {
         for pods in self.index().pods(address, protocol).chain(watched) {
             *verdicts.entry(pods.namespace).or_default() |= self.is_admitted(namespace, &pods);
         }
+        if is_backend {
+            verdicts.retain(|claimant, _| !self.caches.pods.is_foreign(claimant, address.ip()));
+        }
+
         if verdicts.is_empty() && is_backend && self.is_internal(address.ip()) {
-            return Err(BackendAddressDenied::Internal);
+            return Err(match self.caches.pods.awaits_list(address.ip()) {
+                true => BackendAddressDenied::PodsUnavailable,
+                false => BackendAddressDenied::Internal,
+            });
         }
         verdicts.values().all(|is_admitted| *is_admitted).then_some(()).ok_or(self.isolation_error())
     }
@@ -307,6 +351,8 @@ impl BackendAddressAuthorizer {
         let find = |service: Arc<Service>| {
             self.caches.find(&service.namespace().unwrap_or_default(), &service.name_any())
         };
-        self.index.get_or_init(|| ServicesByIp::new(self.caches.services.list().into_iter().map(find)))
+        let is_forged = |namespace: &str, ip| self.is_forged(namespace, ip);
+        self.index
+            .get_or_init(|| ServicesByIp::new(self.caches.services.list().into_iter().map(find), is_forged))
     }
 }

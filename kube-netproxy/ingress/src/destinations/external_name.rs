@@ -49,8 +49,6 @@ pub(crate) fn external_name_backend(
     };
     let destination = NamedDestination { namespace: service.namespace()?, host, port: port.try_into().ok()? };
 
-    let destinations = Arc::new(lookups.destinations.for_backends());
-    let lookups = &IngressReferenceLookups { destinations: &destinations, ..*lookups };
     if let Some((backend, refused)) = destination.fixed_backend(lookups) {
         let (backend, looping) =
             retain_allowed(backend, |address| lookups.destinations.check_not_proxy(address));
@@ -59,7 +57,7 @@ pub(crate) fn external_name_backend(
     let mut backend = Backend::from_addresses(Vec::new());
     backend.external = Some(Box::new(ExternalHost {
         destination,
-        destinations,
+        destinations: lookups.destinations.clone(),
         resolved: Mutex::new((Arc::default(), Instant::now())),
         pending: Semaphore::new(MAX_PENDING_REQUESTS),
     }));
@@ -88,6 +86,7 @@ impl ExternalHost {
         let is_ipv4 = backend.endpoints.first().map(|first| first.is_ipv4());
         backend.endpoints.retain(|address| Some(address.is_ipv4()) == is_ipv4);
         (backend.http2, backend.connect_timeout) = (settings.http2, settings.connect_timeout);
+        backend.retries = settings.retries;
         backend.tls = settings.tls.as_ref().map(|_| self.destination.host.as_str().into());
         Some(backend)
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use kube_ctrl_informer::Field;
@@ -29,12 +29,20 @@ struct IndexedService {
 }
 
 impl ServicesByIp {
-    pub(super) fn new(services: impl Iterator<Item = ServiceWithSlices>) -> Self {
+    /// `is_forged` tells whether an address cannot be a pod of a namespace.
+    pub(super) fn new(
+        services: impl Iterator<Item = ServiceWithSlices>,
+        is_forged: impl Fn(&str, IpAddr) -> bool,
+    ) -> Self {
         let mut index = Self::default();
         for (service, slices) in services {
             let Some(service) = service else { continue };
-            let (slices, manual_slices) =
+            let namespace = service.namespace().unwrap_or_default();
+            let (slices, mut manual_slices): (Vec<_>, Vec<_>) =
                 slices.into_iter().partition(|slice| follows_selector(&service, slice));
+            let forged =
+                slices.iter().filter(|slice| endpoint_ips(slice).any(|ip| is_forged(&namespace, ip)));
+            manual_slices.extend(forged.cloned());
             let indexed = Arc::new(IndexedService { service, slices, manual_slices });
 
             let pod_ips = indexed.slices.iter().flat_map(|slice| endpoint_ips(slice));
@@ -70,6 +78,18 @@ impl ServicesByIp {
             }
         }
         endpoints
+    }
+
+    /// Returns the cluster IP and port of each Service that has `address` as its external or load balancer address.
+    pub(super) fn resolve_external(&self, address: SocketAddr, protocol: &str) -> Vec<SocketAddr> {
+        let services = self.by_ip.get(&address.ip()).into_iter().flatten();
+        services
+            .filter(|indexed| service_ips(&indexed.service).any(|ip| ip == address.ip()))
+            .filter(|indexed| indexed.ports(protocol).any(|port| port.port == i32::from(address.port())))
+            .filter_map(|indexed| {
+                Some(SocketAddr::new(service_ips(&indexed.service).next()?, address.port()))
+            })
+            .collect()
     }
 
     /// Returns the cluster IP and port that a node port stands for.
@@ -149,7 +169,15 @@ pub(super) fn is_manually_managed(slice: &EndpointSlice) -> bool {
 }
 
 pub(crate) fn endpoint_ips(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
-    slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok())
+    slice.endpoints.items().iter().filter_map(endpoint_ip)
+}
+
+pub(super) fn endpoint_ip(endpoint: &Endpoint) -> Option<IpAddr> {
+    endpoint.addresses.first()?.parse().ok()
+}
+
+pub(super) fn cluster_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().flatten()).filter_map(|ip| ip.parse().ok())
 }
 
 /// Returns a Service's cluster IPs, external IPs and load balancer IPs.

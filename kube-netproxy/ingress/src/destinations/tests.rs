@@ -30,10 +30,19 @@ fn slice(namespace: &str, service: &str, address: &str) -> Value {
     json!({"metadata": metadata, "addressType": "IPv4", "ports": [{"port": 8080}], "endpoints": [{"addresses": [address]}]})
 }
 
+/// Builds a slice that looks like the controller's.
+fn generated_slice(namespace: &str, service: &str, address: &str) -> Value {
+    let mut slice = slice(namespace, service, address);
+    slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] =
+        "endpointslice-controller.k8s.io".into();
+    slice["endpoints"][0]["targetRef"] = json!({"kind": "Pod", "namespace": namespace, "name": "p"});
+    slice
+}
+
 /// Builds a checker where `bank/web` selects one pod and `team/own` has the manually managed slice `own`.
 /// `policies` are the NetworkPolicies of `bank`, or `None` if they have not synced.
 fn checker(policies: Option<&[Value]>, own: Value) -> BackendAddressAuthorizer {
-    authorizer(caches(policies, own))
+    authorizer(caches(policies, own)).for_authentication()
 }
 
 fn caches(policies: Option<&[Value]>, own: Value) -> DestinationInformers {
@@ -45,9 +54,7 @@ fn caches(policies: Option<&[Value]>, own: Value) -> DestinationInformers {
     caches
         .services
         .replace([web, bare("team", "own"), bare("default", "kubernetes")].map(from_json).into(), 1);
-    let mut managed = slice("bank", "web", "10.244.7.5");
-    managed["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] =
-        "endpointslice-controller.k8s.io".into();
+    let managed = generated_slice("bank", "web", "10.244.7.5");
     caches.slices.replace([managed, own, slice("default", "kubernetes", NODE)].map(from_json).into(), 1);
     let namespace =
         |name| from_json(json!({"metadata": {"name": name, "uid": name, "labels": {"name": name}}}));
@@ -68,6 +75,7 @@ fn authorizer(caches: DestinationInformers) -> BackendAddressAuthorizer {
         gateway_endpoint: NODE.parse().ok(),
         ..Config::default()
     };
+    caches.pods.track(caches.unverified_ips(&config));
     BackendAddressAuthorizer::new(caches, &config, SharedListenerPorts { http: Some(80), https: Some(443) })
 }
 

@@ -140,8 +140,7 @@ impl RouteReconciler<'_> {
             let found = if by_name { secrets.get(key) } else { state.secrets.get(key) };
             found.filter(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"))
         };
-        let backends = destinations.for_backends();
-        let find = |namespace: &str, name: &str| backends.find(namespace, name);
+        let find = |namespace: &str, name: &str| destinations.find(namespace, name);
         let users = |key: &Key, layout| secrets.users(key, layout);
         let (routes, mut problems) = Routes::build_with(
             ingresses,
@@ -155,7 +154,8 @@ impl RouteReconciler<'_> {
         let mut plan = state.plan_gateways(
             &proxy.config,
             (self.ports, &addresses),
-            &backends,
+            &|listener| self.gateway_listeners.as_ref().is_some_and(|sockets| sockets.is_open(listener)),
+            &destinations,
             &certificate,
             &mut self.gateway_cache,
         );
@@ -180,11 +180,13 @@ impl RouteReconciler<'_> {
     async fn authorizer(&mut self, changed: &Arc<Notify>) -> BackendAddressAuthorizer {
         let mut caches = self.state.caches.clone();
         let running = self.pod_watch.take();
-        if caches.needs_pods(&self.proxy.config) {
+        let unverified = caches.unverified_ips(&self.proxy.config);
+        if !unverified.is_empty() {
             let watch = match running {
                 Some(watch) => watch,
                 None => PodWatch::start(&self.proxy.client, changed.clone()).await,
             };
+            watch.pods.track(unverified);
             caches.pods = watch.pods.clone();
             self.pod_watch = Some(watch);
         }

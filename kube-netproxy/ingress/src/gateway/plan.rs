@@ -20,7 +20,7 @@ use super::ports::{SharedListenerPorts, grant_ports};
 use super::route::GatewayRoute;
 use super::service::GatewayService;
 use super::status::{ConditionTimeAndGeneration, StatusUpdate};
-use super::table::GatewayRoutingTables;
+use super::table::{GatewayRoutingTables, ListenerKey};
 use crate::ServiceWithSlices;
 use crate::ownership::{HostClaim, HostClaimCertificate};
 use crate::upstream::CaBundle;
@@ -35,6 +35,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) dedicated_addresses: bool,
     /// The number of ports on each node that those Gateways share.
     pub(crate) dedicated_ports: usize,
+    /// Whether this proxy has a socket for a listener.
+    pub(crate) is_open: &'a dyn Fn(&ListenerKey) -> bool,
     pub(crate) now: Timestamp,
     pub(crate) classes: Vec<Arc<GatewayApiObject<GatewayClassSpec>>>,
     pub(crate) gateways: Vec<Arc<GatewayApiObject<GatewaySpec>>>,
@@ -88,7 +90,7 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
         input.gateways.iter().filter(is_served).map(|gateway| ManagedGateway::new(gateway, input)).collect();
     managed.iter_mut().for_each(|managed| managed.register_listeners(&mut plan));
     let mut services = Vec::from_iter(managed.iter_mut().filter_map(|managed| managed.service.as_mut()));
-    grant_ports(&mut services, input.dedicated_ports);
+    grant_ports(&mut services, input.dedicated_ports, input.is_open);
 
     let mut routes: Vec<_> = input.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));

@@ -107,24 +107,93 @@ pub(super) fn conflict_condition(gateway: &GatewaySpec, listener: &Listener) -> 
 ///
 /// A listener gets no port before the API server has admitted it as a port of a LoadBalancer Service, so quotas
 /// and admission policies apply. A namespace gets at most half of the ports that the others leave.
-pub(super) fn grant_ports(services: &mut [&mut GatewayService], capacity: usize) {
-    let mut held = HashMap::<String, usize>::new();
-    let mut free = capacity;
+pub(super) fn grant_ports(
+    services: &mut [&mut GatewayService],
+    capacity: usize,
+    is_open: &dyn Fn(&ListenerKey) -> bool,
+) {
+    let mut budget = PortBudget { capacity, free: capacity, held: HashMap::new() };
+    budget.keep_existing(services, |_, listener| is_open(listener));
+    // The slices show what the leader or an earlier process granted. They come second, since tenants may write them.
+    budget.keep_existing(services, |service, listener| service.target_port(listener).is_some());
+    budget.grant_new(services);
+}
 
-    // Listeners that have a port come first, and keep it when other namespaces grow.
-    for has_port in [true, false] {
-        for service in services.iter_mut() {
-            let held = held.entry(service.key.namespace.clone()).or_default();
-            for listener in service.listeners.keys() {
-                let is_due =
-                    service.is_admitted(listener) && service.target_port(listener).is_some() == has_port;
-                let limit = if has_port { capacity.div_ceil(2) } else { free };
-                if is_due && *held < limit && free > 0 {
-                    service.granted.insert(listener.clone());
-                    *held += 1;
-                    free -= 1;
+struct PortBudget {
+    capacity: usize,
+    free: usize,
+    /// The number of ports of each namespace.
+    held: HashMap<String, usize>,
+}
+
+impl PortBudget {
+    /// Lets listeners keep their ports, even if other namespaces have grown since.
+    fn keep_existing(
+        &mut self,
+        services: &mut [&mut GatewayService],
+        has_port: impl Fn(&GatewayService, &ListenerKey) -> bool,
+    ) {
+        for service in services {
+            for listener in waiting_listeners(service) {
+                if has_port(service, &listener) {
+                    self.grant(service, listener, self.capacity.div_ceil(2));
                 }
             }
         }
+    }
+
+    fn grant_new(&mut self, services: &mut [&mut GatewayService]) {
+        for service in services {
+            for listener in waiting_listeners(service) {
+                self.grant(service, listener, self.free);
+            }
+        }
+    }
+
+    fn grant(&mut self, service: &mut GatewayService, listener: ListenerKey, namespace_limit: usize) {
+        let held = self.held.entry(service.key.namespace.clone()).or_default();
+        if *held < namespace_limit && self.free > 0 {
+            service.granted.insert(listener);
+            *held += 1;
+            self.free -= 1;
+        }
+    }
+}
+
+fn waiting_listeners(service: &GatewayService) -> Vec<ListenerKey> {
+    let admitted = service.listeners.keys().filter(|listener| service.is_admitted(listener));
+    admitted.filter(|listener| !service.granted.contains(listener)).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    /// Builds a Service with one admitted listener, for which its slice names a port.
+    fn published_service(namespace: &str, port: u16) -> GatewayService {
+        let metadata = json!({"namespace": namespace, "name": "g"});
+        let gateway = json!({"metadata": metadata, "spec": {"gatewayClassName": "ours", "listeners": []}});
+        let mut service = GatewayService::new(&from_value(gateway).unwrap(), &|_, _| (None, Vec::new()));
+
+        let listener = ListenerKey { gateway: None, port, protocol: SocketProtocol::Tcp };
+        let ports = json!([{"name": listener.port_name(), "port": port}]);
+        let stored = json!({"spec": {"type": "LoadBalancer", "ports": ports}});
+        let slice = json!({"metadata": {"name": service.key.name}, "addressType": "IPv4", "ports": ports});
+        service.current =
+            (Some(Arc::new(from_value(stored).unwrap())), vec![Arc::new(from_value(slice).unwrap())]);
+        service.listeners.entry(listener).or_default();
+        service
+    }
+
+    #[test]
+    fn port_in_slice_displaces_no_open_socket() {
+        let mut claimant = published_service("a", 1);
+        let mut listening = published_service("b", 2);
+        grant_ports(&mut [&mut claimant, &mut listening], 1, &|listener| listener.port == 2);
+        assert_eq!((claimant.granted.len(), listening.granted.len()), (0, 1));
     }
 }

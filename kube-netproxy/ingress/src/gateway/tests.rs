@@ -87,6 +87,7 @@ impl GatewayFixture {
             ports: SharedListenerPorts { http: Some(80), https: Some(443) },
             dedicated_addresses,
             dedicated_ports: 512,
+            is_open: &|_| false,
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
             gateways: self.all("Gateway"),

@@ -163,6 +163,7 @@ fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>
         ports: SharedListenerPorts { http: Some(80), https: Some(443) },
         dedicated_addresses: true,
         dedicated_ports: 512,
+        is_open: &|_| false,
         now: Timestamp::UNIX_EPOCH,
         classes: vec![from_json(&json!({"metadata": {"name": "ours"}, "spec": {"controllerName": "ours"}}))],
         gateways: objects_of_kind(objects, "Gateway"),

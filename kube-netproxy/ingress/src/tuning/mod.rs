@@ -13,6 +13,7 @@ use std::time::Duration;
 use http::StatusCode;
 
 use crate::Backend;
+use crate::upstream::RetryPolicy;
 use affinity::CookieAffinity;
 use cors::CorsPolicy;
 pub(crate) use pattern::{PathRegex, PathRegexCache};
@@ -36,6 +37,7 @@ pub(crate) struct NginxOptions {
     body_bytes: Option<u64>,
     connect_timeout: Option<Duration>,
     response_timeout: Option<Duration>,
+    retries: RetryPolicy,
     protocol: Option<BackendProtocol>,
     cors: Option<CorsPolicy>,
     affinity: Option<CookieAffinity>,
@@ -62,9 +64,10 @@ impl NginxOptions {
         self.rewrite.is_some()
     }
 
-    /// Applies the connect timeout and backend protocol to a backend of the Ingress.
+    /// Applies the connect timeout, retries and backend protocol to a backend of the Ingress.
     pub(crate) fn configure_backend(&self, backend: &mut Backend) {
         backend.connect_timeout = self.connect_timeout;
+        backend.retries = self.retries;
         if let Some(BackendProtocol { is_http2, is_tls }) = self.protocol {
             (backend.http2, backend.tls) = (is_http2, is_tls.then(|| "".into()));
         }

@@ -1,5 +1,6 @@
 //! Parses the ingress-nginx annotations other than access control.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use http::{HeaderValue, StatusCode};
@@ -8,9 +9,10 @@ use k8s_openapi::api::networking::v1::Ingress;
 use super::{BackendProtocol, CookieAffinity, CorsPolicy, NginxOptions, NginxTemplate};
 use crate::access::{NGINX_PREFIX, invalid_annotation, nginx_annotation};
 use crate::problems::WarningEvent;
+use crate::upstream::RetryPolicy;
 
 /// The names of the supported annotations, without the ingress-nginx prefix.
-pub(crate) const ANNOTATIONS: [&str; 31] = [
+pub(crate) const ANNOTATIONS: [&str; 33] = [
     "use-regex",
     "rewrite-target",
     "x-forwarded-prefix",
@@ -26,6 +28,8 @@ pub(crate) const ANNOTATIONS: [&str; 31] = [
     "proxy-connect-timeout",
     "proxy-read-timeout",
     "proxy-send-timeout",
+    "proxy-next-upstream",
+    "proxy-next-upstream-tries",
     "backend-protocol",
     "enable-cors",
     "cors-allow-origin",
@@ -87,6 +91,26 @@ impl AnnotationReader<'_> {
         })
     }
 
+    fn get_retries(&mut self) -> RetryPolicy {
+        let name = "proxy-next-upstream";
+        let text = nginx_annotation(self.ingress, name).unwrap_or_default();
+        let (conditions, unsupported): (Vec<_>, Vec<_>) =
+            text.split_whitespace().partition(|word| matches!(*word, "error" | "timeout" | "off"));
+        if !unsupported.is_empty() {
+            let message = format!("ignored {}: expected error, timeout or off", unsupported.join(" "));
+            self.problems.push(invalid_annotation(name, message));
+        }
+
+        let is_on = |condition| {
+            conditions.is_empty() || (conditions.contains(&condition) && !conditions.contains(&"off"))
+        };
+        RetryPolicy {
+            on_error: is_on("error"),
+            on_timeout: is_on("timeout"),
+            tries: self.get("proxy-next-upstream-tries", str::parse).and_then(NonZeroUsize::new),
+        }
+    }
+
     fn get_redirect(
         &mut self,
         name: &str,
@@ -120,6 +144,7 @@ impl NginxOptions {
             response_timeout: reader
                 .get("proxy-read-timeout", parse_seconds)
                 .max(reader.get("proxy-send-timeout", parse_seconds)),
+            retries: reader.get_retries(),
             protocol: reader.get("backend-protocol", parse_protocol),
             cors: CorsPolicy::from_annotations(&mut reader),
             affinity: CookieAffinity::from_annotations(&mut reader),

@@ -47,8 +47,7 @@ impl NginxOptions {
             return response;
         }
         let (origin, captures) = (&upstream.client_info.origin, path_captures(target, request.uri().path()));
-        let variables =
-            TemplateVariables::new(origin, upstream.authority.header(), &request, &target.backend);
+        let variables = TemplateVariables::new(origin, upstream.authority, &request, &target.backend);
         let variables = TemplateVariables { captures: &captures, ..variables };
         let expand =
             |template: &Option<NginxTemplate>| template.as_ref().map(|template| template.expand(&variables));

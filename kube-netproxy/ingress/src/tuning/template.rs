@@ -6,7 +6,7 @@ mod parser;
 
 use std::borrow::Cow;
 
-use http::{HeaderMap, HeaderValue, Method, Request, Uri};
+use http::{HeaderMap, Method, Request, Uri};
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 use kube_api_compat::url;
@@ -15,7 +15,7 @@ use self::parser::{IngressName, Part};
 use crate::Backend;
 use crate::connection::ClientOrigin;
 use crate::headers::{REQUEST_ID, cookies};
-use crate::routes::normalize_host;
+use crate::request_target::RequestAuthority;
 
 #[derive(Debug)]
 pub(crate) struct NginxTemplate(Vec<Part>);
@@ -24,7 +24,7 @@ pub(crate) struct NginxTemplate(Vec<Part>);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TemplateVariables<'v> {
     pub(crate) origin: &'v ClientOrigin,
-    pub(crate) http_host: &'v str,
+    pub(crate) authority: &'v RequestAuthority,
     pub(crate) method: &'v Method,
     pub(crate) uri: &'v Uri,
     pub(crate) headers: &'v HeaderMap,
@@ -36,20 +36,12 @@ pub(crate) struct TemplateVariables<'v> {
 impl<'v> TemplateVariables<'v> {
     pub(crate) fn new<B>(
         origin: &'v ClientOrigin,
-        host: &'v HeaderValue,
+        authority: &'v RequestAuthority,
         request: &'v Request<B>,
         backend: &'v Backend,
     ) -> Self {
         let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-        Self {
-            origin,
-            http_host: host.to_str().unwrap_or_default(),
-            method,
-            uri,
-            headers,
-            backend,
-            captures: &[],
-        }
+        Self { origin, authority, method, uri, headers, backend, captures: &[] }
     }
 
     /// Returns the path and query. They start with a slash, so that they always end the host of a URL.
@@ -63,7 +55,11 @@ impl<'v> TemplateVariables<'v> {
 
     /// Returns the full URL that the client requested.
     pub(crate) fn url(&self) -> String {
-        format!("{}://{}{}", self.origin.scheme(), self.http_host, self.request_uri())
+        format!("{}://{}{}", self.origin.scheme(), self.http_host(), self.request_uri())
+    }
+
+    fn http_host(&self) -> &str {
+        self.authority.header().to_str().unwrap_or_default()
     }
 
     fn value<'a>(&'a self, part: &'a Part) -> Cow<'a, str> {
@@ -72,11 +68,11 @@ impl<'v> TemplateVariables<'v> {
             self.backend.name.split_once('/').and_then(|(_, rest)| rest.split_once(':')).unwrap_or_default()
         };
         let value = match part {
-            Part::Host => return normalize_host(self.http_host),
+            Part::Host => Some(self.authority.host()),
             Part::EscapedRequestUri => return Cow::Owned(url::escape(self.request_uri()).collect()),
             Part::Literal(text) => Some(text.as_str()),
             Part::Scheme => Some(self.origin.scheme()),
-            Part::HttpHost => Some(self.http_host),
+            Part::HttpHost => Some(self.http_host()),
             Part::RequestUri => Some(self.request_uri()),
             Part::Path => self.request_uri().split('?').next(),
             Part::Query => Some(query),

@@ -4,6 +4,8 @@
 pub(crate) enum UpstreamError {
     /// No endpoint accepted a connection, or the connection ended before the response.
     Unreachable,
+    /// The endpoints have used up their share of the proxy's sockets.
+    Overloaded,
     ResponseTimeout,
     InvalidResponse,
     /// The request body is malformed or incomplete.
@@ -12,13 +14,6 @@ pub(crate) enum UpstreamError {
     BodyTimeout,
     /// The request body has no declared length, and is too large to buffer.
     LengthRequired,
-}
-
-impl UpstreamError {
-    /// Whether another endpoint might succeed, by ingress-nginx's default for `proxy-next-upstream`.
-    pub(super) fn is_retryable(self) -> bool {
-        matches!(self, Self::Unreachable | Self::ResponseTimeout)
-    }
 }
 
 impl From<&hyper::Error> for UpstreamError {

@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::unconstrained;
 
 use super::lenient_stream::LenientStream;
+use super::limiter::SocketPermit;
 use super::{UpstreamBody, UpstreamSendResult};
 use crate::headers::MAX_HEADERS;
 
@@ -30,8 +31,9 @@ fn noop_context() -> Context<'static> {
 impl Http1Connection {
     pub(super) async fn handshake(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        permit: SocketPermit,
     ) -> hyper::Result<Self> {
-        let stream = TokioIo::new(LenientStream::new(stream));
+        let stream = TokioIo::new(LenientStream::new(stream, permit));
         // HTTP/0.9 stays off, since it would publish the output of servers that do not speak HTTP.
         let (sender, connection) = Builder::new()
             .writev(false)

@@ -10,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::limiter::SocketPermit;
 use super::{UpstreamBody, UpstreamSendResult};
 
 /// Bounds the response data that is held for a client that does not read.
@@ -19,11 +20,13 @@ const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 pub(super) struct Http2Connection {
     sender: SendRequest<UpstreamBody>,
     _tasks: DropGuard,
+    _permit: SocketPermit,
 }
 
 impl Http2Connection {
     pub(super) async fn handshake(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        permit: SocketPermit,
     ) -> hyper::Result<Self> {
         let executor = CancellableExecutor::default();
         let tasks = executor.0.clone().drop_guard();
@@ -33,7 +36,7 @@ impl Http2Connection {
             .await?;
 
         executor.execute(connection);
-        Ok(Self { sender, _tasks: tasks })
+        Ok(Self { sender, _tasks: tasks, _permit: permit })
     }
 
     pub(super) fn is_open(&self) -> bool {

@@ -6,6 +6,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::limiter::SocketPermit;
+
 /// A stream that discards its output after a write error, and leaves it to reads to report the end. hyper gives up
 /// at a write error, even if the response to an upload has already arrived.
 ///
@@ -14,11 +16,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) struct LenientStream<S> {
     stream: S,
     is_broken: bool,
+    /// The stream holds the permit, since it outlives its HTTP connection after an upgrade.
+    _permit: SocketPermit,
 }
 
 impl<S: Unpin> LenientStream<S> {
-    pub(super) fn new(stream: S) -> Self {
-        Self { stream, is_broken: false }
+    pub(super) fn new(stream: S, permit: SocketPermit) -> Self {
+        Self { stream, is_broken: false, _permit: permit }
     }
 
     fn poll_output<T>(

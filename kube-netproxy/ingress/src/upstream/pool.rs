@@ -12,15 +12,18 @@ use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::http1::Http1Connection;
 use super::http2::Http2Connection;
+use super::limiter::{SocketLimiter, SocketPermit};
 use super::upload::UploadProgress;
 use super::{BoxError, ResponseBody, ServerValidation, UpstreamBody, UpstreamSendResult, tls};
 use crate::{Backend, Config};
 
+/// The lowest limit on sockets, which lets one HTTP/2 client use all its streams.
+const MIN_SOCKETS: usize = 256;
 /// Maximum number of idle connections per endpoint.
 const MAX_IDLE_PER_ENDPOINT: usize = 256;
 /// Number of periodic pool cleanups that an idle connection survives before it is closed.
@@ -42,9 +45,18 @@ pub(super) enum PooledConnection {
     Http2(Http2Connection),
 }
 
-/// A pool of reusable upstream connections, each with the number of periodic idle checks since its last use.
+struct IdleConnection {
+    connection: PooledConnection,
+    /// The number of sweeps since its last use.
+    sweeps: u8,
+    _slot: OwnedSemaphorePermit,
+}
+
+/// A pool of reusable upstream connections.
 pub(crate) struct ConnectionPool {
-    idle: Mutex<BTreeMap<ConnectionPoolKey, Vec<(PooledConnection, u8)>>>,
+    idle: Mutex<BTreeMap<ConnectionPoolKey, Vec<IdleConnection>>>,
+    idle_slots: Arc<Semaphore>,
+    pub(super) sockets: SocketLimiter,
     pub(super) connect_timeout: Duration,
     /// How long an upload that is being buffered, or that outlasts its response, may make no progress.
     pub(super) upload_timeout: Duration,
@@ -94,12 +106,19 @@ impl ConnectionPool {
     /// The interval between sweeps for idle connections.
     pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-    pub(crate) fn new(config: &Config) -> Self {
-        Self {
+    /// Creates `count` pools that share one limit on sockets. Idle connections get a quarter of it, so they never
+    /// have to be evicted from another runtime's pool.
+    pub(crate) fn with_shared_limit(config: &Config, count: usize) -> Vec<Arc<Self>> {
+        let total = config.connections.clamp(MIN_SOCKETS, Semaphore::MAX_PERMITS);
+        let sockets = SocketLimiter::new(total);
+        let pool = |_| Self {
             idle: Mutex::default(),
+            idle_slots: Arc::new(Semaphore::new(total / 4 / count)),
+            sockets: sockets.clone(),
             connect_timeout: config.connect_timeout,
             upload_timeout: config.response_timeout,
-        }
+        };
+        (0..count).map(pool).map(Arc::new).collect()
     }
 
     /// Takes the most recently used open connection to an endpoint.
@@ -107,14 +126,16 @@ impl ConnectionPool {
         let mut idle = self.idle.lock();
         let idle = idle.get_mut(key)?;
         std::iter::from_fn(|| idle.pop())
-            .find_map(|(mut connection, _)| connection.is_open().then_some(connection))
+            .find_map(|mut entry| entry.connection.is_open().then_some(entry.connection))
     }
 
     fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
         let mut idle = self.idle.lock();
         let idle = idle.entry(key).or_default();
-        if idle.len() < MAX_IDLE_PER_ENDPOINT {
-            idle.push((connection, 0));
+        if idle.len() < MAX_IDLE_PER_ENDPOINT
+            && let Ok(slot) = self.idle_slots.clone().try_acquire_owned()
+        {
+            idle.push(IdleConnection { connection, sweeps: 0, _slot: slot });
         }
     }
 
@@ -122,24 +143,26 @@ impl ConnectionPool {
         &self,
         key: &ConnectionPoolKey,
         connect_timeout: Option<Duration>,
+        permit: SocketPermit,
     ) -> Result<PooledConnection, BoxError> {
         let ConnectionPoolKey { endpoint, is_http2, server_name, validation } = key;
         let connect_timeout = connect_timeout.unwrap_or(self.connect_timeout);
         let stream = dial(*endpoint, connect_timeout).await?;
-        let Some(name) = server_name else { return Self::handshake(stream, *is_http2).await };
+        let Some(name) = server_name else { return Self::handshake(stream, *is_http2, permit).await };
         let alpn = if *is_http2 { "h2" } else { "http/1.1" };
         let stream =
             timeout(connect_timeout, tls::connect(stream, name, validation.as_ref(), Some(alpn))).await??;
-        Self::handshake(stream, *is_http2).await
+        Self::handshake(stream, *is_http2, permit).await
     }
 
     async fn handshake(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         is_http2: bool,
+        permit: SocketPermit,
     ) -> Result<PooledConnection, BoxError> {
         Ok(match is_http2 {
-            true => PooledConnection::Http2(Http2Connection::handshake(stream).await?),
-            false => PooledConnection::Http1(Http1Connection::handshake(stream).await?),
+            true => PooledConnection::Http2(Http2Connection::handshake(stream, permit).await?),
+            false => PooledConnection::Http1(Http1Connection::handshake(stream, permit).await?),
         })
     }
 
@@ -177,7 +200,7 @@ impl ConnectionPool {
     /// Drops connections that the endpoint has closed or that have been idle for too long.
     pub(crate) fn sweep(&self) {
         self.idle.lock().retain(|_, idle| {
-            idle.retain_mut(|(connection, sweeps)| {
+            idle.retain_mut(|IdleConnection { connection, sweeps, .. }| {
                 *sweeps += 1;
                 *sweeps <= MAX_IDLE_SWEEPS && connection.is_open()
             });
@@ -196,16 +219,40 @@ pub(super) async fn dial(endpoint: SocketAddr, limit: Duration) -> Result<TcpStr
 mod tests {
     use super::*;
 
+    /// Adds an idle connection if the limit permits, and returns its other end.
+    async fn add_idle(pool: &ConnectionPool, key: &ConnectionPoolKey) -> Option<tokio::io::DuplexStream> {
+        let permit = pool.sockets.try_acquire(key.endpoint)?;
+        let (stream, peer) = tokio::io::duplex(1);
+        pool.put(key.clone(), ConnectionPool::handshake(stream, false, permit).await.unwrap());
+        Some(peer)
+    }
+
+    fn key(port: u16) -> ConnectionPoolKey {
+        ConnectionPoolKey::new(&Backend::default(), ([127, 0, 0, 1], port).into())
+    }
+
     #[tokio::test]
     async fn pool_evicts_idle_connections() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let config = Config { connect_timeout: Duration::MAX, ..Config::default() };
-        let (pool, endpoint) = (ConnectionPool::new(&config), listener.local_addr().unwrap());
-        let key = ConnectionPoolKey { endpoint, is_http2: false, server_name: None, validation: None };
+        let pool = &ConnectionPool::with_shared_limit(&Config::default(), 1)[0];
         for (sweeps, stays) in [(MAX_IDLE_SWEEPS, true), (MAX_IDLE_SWEEPS + 1, false)] {
-            pool.put(key.clone(), pool.connect(&key, None).await.unwrap());
+            let _peer = add_idle(pool, &key(1)).await;
             (0..sweeps).for_each(|_| pool.sweep());
-            assert_eq!(pool.take(&key).is_some(), stays);
+            assert_eq!(pool.take(&key(1)).is_some(), stays);
         }
+    }
+
+    #[tokio::test]
+    async fn idle_connections_and_busy_endpoints_leave_sockets_to_others() {
+        let pools = ConnectionPool::with_shared_limit(&Config { connections: 256, ..Config::default() }, 2);
+        for port in 100..400 {
+            assert!(add_idle(&pools[usize::from(port % 2)], &key(port)).await.is_some());
+        }
+
+        let take_all = |pool: usize, port| {
+            Vec::from_iter((0..256).filter_map(|_| pools[pool].sockets.try_acquire(key(port).endpoint)))
+        };
+        let held = [take_all(0, 1), take_all(1, 1), take_all(1, 2)];
+        assert_eq!(held.map(|permits| permits.len()), [96, 0, 48]);
+        assert_eq!(take_all(1, 1).len(), 96);
     }
 }

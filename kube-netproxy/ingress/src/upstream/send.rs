@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
+use tokio::time::error::Elapsed;
 
 use super::framing::{frame_request, frame_response};
 use super::pool::{ConnectionPoolKey, PooledConnection};
@@ -32,7 +33,7 @@ impl ConnectionPool {
         frame_request(&mut request, backend, self.upload_timeout).await?;
 
         let upload = request.body().progress();
-        let endpoints = backend.endpoints_from(first).peekable();
+        let endpoints = backend.endpoints_from(first).take(backend.retries.max_endpoints()).peekable();
         let mut attempts = Attempts { pool: self, backend, endpoints, request: Some(request), count: 0 };
         loop {
             let result = tokio::select! {
@@ -41,7 +42,7 @@ impl ConnectionPool {
                 () = upload.clone().idle_for(response_timeout) => Err(UpstreamError::ResponseTimeout),
             };
             match result {
-                Err(error) if error.is_retryable() && attempts.can_retry() => {}
+                Err(error) if backend.retries.covers(error) && attempts.can_retry() => {}
                 result => return result,
             }
         }
@@ -67,6 +68,8 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
     /// Sends the request to the next endpoint that accepts a connection.
     async fn try_next(&mut self) -> SendResult {
         self.count += 1;
+        let retries = self.backend.retries;
+        let mut failure = UpstreamError::Unreachable;
         while let Some(endpoint) = self.endpoints.next() {
             let mut has_sent = false;
             let key = ConnectionPoolKey::new(self.backend, endpoint);
@@ -80,23 +83,39 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
                 }
             }
 
+            let Some(permit) = self.pool.sockets.try_acquire(endpoint) else {
+                if has_sent {
+                    return Err(UpstreamError::Unreachable);
+                }
+                failure = UpstreamError::Overloaded;
+                continue;
+            };
+
             // Boxed so that the large connect future does not inflate the future of every request.
-            match Box::pin(self.pool.connect(&key, self.backend.connect_timeout)).await {
+            let error = match Box::pin(self.pool.connect(&key, self.backend.connect_timeout, permit)).await {
                 Ok(connection) => return self.send_on(key, connection).await,
-                Err(error) => tracing::debug!(%endpoint, %error, "failed to connect to endpoint"),
+                Err(error) => error,
+            };
+            tracing::debug!(%endpoint, %error, "failed to connect to endpoint");
+
+            let may_skip = if error.is::<Elapsed>() { retries.on_timeout } else { retries.on_error };
+            if !may_skip {
+                self.request = None;
             }
-            if has_sent {
+            if has_sent || !may_skip {
                 break;
             }
         }
-        Err(UpstreamError::Unreachable)
+        Err(failure)
     }
 
     async fn send_on(&mut self, key: ConnectionPoolKey, mut connection: PooledConnection) -> SendResult {
         let request = self.request.take().ok_or(UpstreamError::Unreachable)?;
         let upload = request.body().progress();
         let endpoint = key.endpoint;
-        self.request = clone_for_retry(&request);
+        if self.backend.retries.is_enabled() {
+            self.request = clone_for_retry(&request);
+        }
 
         match connection.send(request).await {
             Ok(mut response) => {

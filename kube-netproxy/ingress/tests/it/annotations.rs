@@ -1,6 +1,7 @@
 //! Tests of the ingress-nginx annotations.
 
 mod ambiguity;
+mod retries;
 mod variables;
 
 use hyper_util::server::conn::auto::Builder as Server;

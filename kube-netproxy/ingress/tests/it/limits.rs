@@ -8,7 +8,7 @@ use crate::endpoints::{GET, OK_RESPONSE, POST, RawTcpConnection, start_with_raw_
 const UNROUTED: &str = "GET / HTTP/1.1\r\nhost: unknown.test\r\n\r\n";
 
 /// Advances tokio's clock without waiting in real time.
-async fn advance_time(seconds: u64) {
+pub(crate) async fn advance_time(seconds: u64) {
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     tokio::time::resume();

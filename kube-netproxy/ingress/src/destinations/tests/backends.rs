@@ -1,5 +1,6 @@
 //! Tests of the rule for backends and mirrors.
 
+use futures::FutureExt;
 use k8s_openapi::api::core::v1::Service;
 use kube_ctrl_informer::{Cached, Informer};
 
@@ -17,8 +18,13 @@ fn insert<K: Cached + DeserializeOwned>(informer: &Informer<K>, object: Value) {
     informer.replace(existing.chain([from_json(object)]).collect(), 2);
 }
 
+fn insert_pod(caches: &DestinationInformers, namespace: &str, ip: &str) {
+    let pod = json!({"metadata": metadata(namespace, ip), "status": {"podIPs": [{"ip": ip}]}});
+    insert(&caches.pods.informer, pod);
+}
+
 fn is_slice_served(caches: DestinationInformers) -> bool {
-    let backends = authorizer(caches).for_backends();
+    let backends = authorizer(caches);
     let is_served = own_endpoint_count(&backends) > 0;
     assert_eq!(backends.take_refusals().count(), usize::from(!is_served));
     is_served
@@ -87,9 +93,7 @@ fn manual_slice_may_name_nodes_and_outside_hosts_but_no_metadata_address() {
 
 #[test]
 fn manual_slice_with_controller_label_is_still_checked() {
-    let mut own = slice("team", "own", "10.244.7.5");
-    own["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] =
-        "endpointslice-controller.k8s.io".into();
+    let own = generated_slice("team", "own", "10.244.7.5");
     assert!(!is_slice_served(caches(Some(&admitting("bank")), own)));
 }
 
@@ -122,9 +126,63 @@ fn manual_slice_is_checked_for_pod_without_service() {
     {
         let caches = caches(Some(&admitting("kube-system")), slice("team", "own", "10.244.7.6"));
         if let Some(owner) = owner {
-            let status = json!({"podIPs": [{"ip": "10.244.7.6"}]});
-            insert(&caches.pods.0, json!({"metadata": metadata(owner, "p"), "status": status}));
+            insert_pod(&caches, owner, "10.244.7.6");
         }
         assert_eq!(is_slice_served(caches), expected, "{owner:?}");
+    }
+}
+
+#[test]
+fn manual_slice_is_checked_through_external_ip_of_node() {
+    for (admitted, port, expected) in [("team", 8080, true), ("bank", 8080, false), ("bank", 8081, true)] {
+        let caches = caches(Some(&admitting(admitted)), slice("team", "own", NODE));
+        let spec = json!({"selector": {"app": "web"}, "clusterIPs": ["10.96.0.7"], "externalIPs": [NODE],
+            "ports": [{"port": port}]});
+        insert(&caches.services, json!({"metadata": metadata("bank", "public"), "spec": spec}));
+        assert_eq!(is_slice_served(caches), expected, "{admitted} {port}");
+    }
+}
+
+#[test]
+fn forged_slice_of_service_with_selector_is_refused_and_genuine_one_is_not() {
+    for address in ["10.244.7.5", "10.96.0.9"] {
+        let caches = caches(Some(&admitting("bank")), slice("team", "own", "10.96.0.7"));
+        let spec = json!({"selector": {"a": "b"}, "clusterIPs": ["10.96.0.7"], "ports": [{"port": 8080}]});
+        let mut forged = generated_slice("team", "forged", address);
+        forged["ports"][0]["port"] = json!(80);
+        insert(&caches.services, json!({"metadata": metadata("team", "forged"), "spec": spec}));
+        insert(&caches.slices, forged);
+        insert(&caches.policies, json!({"metadata": metadata("team", "deny"), "spec": {"podSelector": {}}}));
+        insert_pod(&caches, "bank", "10.244.7.5");
+
+        let backends = authorizer(caches);
+        let count =
+            |namespace, name| crate::destinations::endpoint_ips(&backends.find(namespace, name).1[0]).count();
+        assert_eq!([count("team", "forged"), count("team", "own"), count("bank", "web")], [0, 0, 1]);
+        assert_eq!(backends.check_address("bank", POD.parse().unwrap()), Ok(()));
+    }
+}
+
+#[test]
+fn refusal_says_that_pods_cannot_be_listed() {
+    let caches = caches(Some(&admitting("bank")), slice("team", "own", "10.244.7.6"));
+    let backends = authorizer(caches.clone());
+    for cause in ["could not list pods", "belongs to no Service"] {
+        backends.find("team", "own");
+        assert!(format!("{:?}", backends.take_refusals().next()).contains(cause), "{cause}");
+        caches.pods.informer.replace(Vec::new(), 1);
+    }
+}
+
+#[test]
+fn only_pods_of_unverified_endpoints_trigger_rebuild() {
+    let caches = caches(Some(&admitting("bank")), slice("team", "own", "10.244.7.6"));
+    let changed = Arc::new(tokio::sync::Notify::new());
+    caches.pods.notify_on_change(changed.clone());
+    authorizer(caches.clone());
+
+    for (ip, expected) in [("10.244.7.5", false), ("10.244.7.6", true)] {
+        insert_pod(&caches, "bank", ip);
+        assert_eq!(changed.notified().now_or_never().is_some(), expected, "{ip}");
     }
 }

@@ -100,3 +100,16 @@ async fn only_trusted_proxies_state_client_address() {
             .await;
     }
 }
+
+#[tokio::test]
+async fn endpoint_beyond_its_share_of_sockets_gets_503() {
+    let (running, mut last, listener) =
+        start_with_raw_endpoint(Config { connections: 256, ..Config::default() }).await;
+    let mut pending = Vec::new();
+    for _ in 0..128 {
+        let mut client = RawTcpConnection::connect(&running).await;
+        client.send(GET).await;
+        pending.push((client, RawTcpConnection::accept(&listener).await));
+    }
+    last.send(GET).await.read_until("HTTP/1.1 503").await;
+}
