@@ -158,16 +158,16 @@ async fn compare_hashes(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_matches_etcd_on_random_traffic() {
-    compare(1, 3_000, BackingStoreKind::Standalone).await;
+    compare(1, test_support::sweep_size(600, 3_000), BackingStoreKind::Standalone).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_raft_server_matches_etcd_on_random_traffic() {
-    compare(2, 3_000, BackingStoreKind::Raft).await;
+    compare(2, test_support::sweep_size(600, 3_000), BackingStoreKind::Raft).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes longer than a test should; run it after changes of the server"]
+#[ignore = "takes minutes"]
 async fn server_matches_etcd_on_long_random_traffic() {
     for seed in 1..4 {
         for kind in [BackingStoreKind::Standalone, BackingStoreKind::Raft] {
