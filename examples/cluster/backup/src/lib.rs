@@ -28,6 +28,7 @@ mod encryption;
 mod error;
 mod manifest;
 mod restore;
+mod revision;
 #[cfg(any(feature = "s3", test))]
 mod s3;
 mod schedule;
@@ -48,6 +49,8 @@ pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
 pub use restore::{Restore, RestoreConfig};
+#[doc(hidden)]
+pub use revision::revision_bump;
 #[cfg(any(feature = "s3", test))]
 pub use s3::Bucket;
 pub use schedule::{BackupFileName, BackupReason, Schedule};

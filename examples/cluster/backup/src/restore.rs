@@ -3,12 +3,12 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use kube_store::engine::LogEngine;
-use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, StoreExt, snapshot};
+use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, Store, StoreExt, snapshot};
 
 use super::manifest::SNAPSHOT_FILE;
 use super::staging_dir::{StagingDir, StagingKind};
 use super::write::SETTINGS_FILES;
-use super::{Error, Manifest, Result, archive, encryption};
+use super::{Error, Manifest, Result, archive, encryption, revision_bump};
 
 const STORE_DIR: &str = "store";
 /// The key of the `default` namespace, in this API server's key layout and in upstream's, which it also
@@ -20,7 +20,7 @@ const DEFAULT_NAMESPACE_KEYS: [&str; 2] =
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RestoreConfig {
-    /// The current time. The store's revision is bumped by this time in Unix milliseconds, so that it exceeds
+    /// The current time. The store's revision is raised to this time in Unix microseconds, so that it exceeds
     /// every revision that a client has seen, even after an earlier restore of the same file.
     pub now: Timestamp,
     /// The age identity file that decrypts an encrypted backup. Default: none.
@@ -69,10 +69,10 @@ impl Restore {
                 error => error.into(),
             },
         )?;
-        if !has_cluster(&store).await? {
+        let Some(current) = cluster_revision(&store).await? else {
             return Err(Error::refused(file, "holds no Kubernetes cluster below /registry"));
-        }
-        let increment = config.now.as_millisecond().unsigned_abs();
+        };
+        let increment = revision_bump(current, config.now);
         let bump = move || {
             Ok(snapshot::bump_revision(
                 &mut LogEngine::open(&store).map_err(Error::io_at(&store))?,
@@ -192,7 +192,10 @@ async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| Error::io_at(file)(error.into()))?
 }
 
-async fn has_cluster(store: &Path) -> Result<bool> {
+/// Returns the store's revision, or `None` if it holds no cluster.
+async fn cluster_revision(store: &Path) -> Result<Option<Revision>> {
     let store = EmbeddedStore::open(store, Config::default()).await?;
-    Ok(store.get(DEFAULT_NAMESPACE_KEYS[0]).await?.or(store.get(DEFAULT_NAMESPACE_KEYS[1]).await?).is_some())
+    let namespace =
+        store.get(DEFAULT_NAMESPACE_KEYS[0]).await?.or(store.get(DEFAULT_NAMESPACE_KEYS[1]).await?);
+    Ok(namespace.and(Some(store.status().await?.revision)))
 }

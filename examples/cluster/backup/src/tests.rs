@@ -54,7 +54,7 @@ async fn restore_preserves_replaced_data() {
         [(&snapshot, "second", ["first", "second"]), (&file, "first", ["first", "first"])]
     {
         let staged = Restore::stage(file, &two, &RestoreConfig::new(now())).await.unwrap();
-        assert!(staged.revision() > 1_000_000_000);
+        assert_eq!(staged.revision(), now().as_microsecond());
         let kept = staged.install(&[]).unwrap().unwrap();
         assert_eq!(read_contents(&two).await, after);
         let old = EmbeddedStore::open(kept.join("store"), Config::default()).await.unwrap();

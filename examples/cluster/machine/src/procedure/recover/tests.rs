@@ -120,5 +120,7 @@ async fn assert_recovered(dir: &Path) {
         crate::ha::retry(|| store::open(dir)).await.unwrap(),
         tempfile::tempfile().unwrap(),
     );
-    assert!(saved.await.unwrap() > 1_000_000_000, "the revision is bumped");
+    let revision = saved.await.unwrap();
+    let now = jiff::Timestamp::now().as_microsecond();
+    assert!((now / 2..=now).contains(&revision), "repeated bumps do not add up: {revision}");
 }
