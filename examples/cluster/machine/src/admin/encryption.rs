@@ -14,7 +14,7 @@ use kube_cluster_programs::progress::Progress;
 use tokio::time::{Instant, sleep};
 
 use super::ClusterAdminAccess;
-use crate::encryption::keyring::{CONFIGURATION, Keyring};
+use crate::encryption::keyring::Keyring;
 use crate::encryption::published::PublishedKeyring;
 use crate::ha;
 use crate::maintenance::state::DataDirState;
@@ -72,7 +72,7 @@ struct EncryptionKeyUpdater {
 impl EncryptionKeyUpdater {
     async fn open(ClusterAdminAccess { data_dir, kubeconfig }: &ClusterAdminAccess) -> Result<Self, Failure> {
         let pki = data_dir.join("pki");
-        if !pki.join(CONFIGURATION).exists() {
+        if Keyring::from_configuration(&pki).is_none() {
             let reason = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
             return Err(format!(
                 "the cluster in {} does not manage encryption keys: {reason}",

@@ -119,6 +119,11 @@ impl ComponentOptions {
         self.kube_apiserver_arg.iter().any(|argument| role::name(argument) == "encryption-provider-config")
     }
 
+    pub(crate) fn encryption_file(&self) -> Option<&std::path::Path> {
+        let is_encryption = |argument: &&String| role::name(argument) == "encryption-provider-config";
+        API_SERVER.file(self.kube_apiserver_arg.iter().rfind(is_encryption)?)
+    }
+
     pub(crate) fn egress_selector_file(&self) -> Option<&std::path::Path> {
         let is_selector = |argument: &&String| role::name(argument) == "egress-selector-config-file";
         API_SERVER.file(self.kube_apiserver_arg.iter().rfind(is_selector)?)

@@ -17,7 +17,6 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::json_file;
 use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 
@@ -48,7 +47,9 @@ pub(super) fn arguments(machine: &MachineConfig, pki: &Path) -> Vec<String> {
 pub(super) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     let pki = machine.data_dir.join("pki");
     if !is_managed(machine) {
-        return json_file::remove(&pki.join(CONFIGURATION));
+        let configured = machine.roles.encryption_file().and_then(|file| file.canonicalize().ok());
+        let is_in_use = configured == pki.join(CONFIGURATION).canonicalize().ok();
+        return if is_in_use { Ok(()) } else { Keyring::remove_configuration(&pki) };
     }
     DirBuilder::new().recursive(true).mode(0o700).create(&pki)?;
     Keyring::read(&pki)?.write(&pki)
@@ -56,6 +57,9 @@ pub(super) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
 
 /// Fetches the keyring for a node that joins the control plane.
 pub(super) async fn fetch(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
+    if !is_managed(machine) {
+        return Ok(());
+    }
     let (pki, published) = (machine.data_dir.join("pki"), PublishedKeyring::get(admin).await?);
     published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
 }
@@ -130,4 +134,34 @@ async fn sync_keyring(
         PublishedKeyring::confirm(admin, node, local.generation).await?;
     }
     Ok(is_loaded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn start_replaces_only_generated_and_unused_encryption_configuration() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pki").join(CONFIGURATION);
+        let other = dir.path().join("other.yaml");
+        let start = |file: Option<&Path>| {
+            let flag = file.map(|file| format!("encryption-provider-config={}", file.display()));
+            let mut machine = MachineConfig::new(dir.path());
+            machine.roles.kube_apiserver_arg.extend(flag);
+            prepare(&machine)
+        };
+
+        start(None).unwrap();
+        start(Some(&path)).unwrap();
+        let mine = std::fs::read_to_string(&path).unwrap().replace("secrets", "widgets");
+        start(Some(&other)).unwrap();
+        assert!(!path.exists());
+
+        std::fs::write(&path, &mine).unwrap();
+        start(Some(&path)).unwrap();
+        start(Some(&other)).unwrap();
+        assert!(start(None).unwrap_err().to_string().contains("move it away"));
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), mine);
+    }
 }
