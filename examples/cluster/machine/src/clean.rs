@@ -39,7 +39,7 @@ pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
     inspected.require_ours()?;
 
     let _lock = StateDir::lock(&dir)?;
-    if rootless::has_state(&dir) && data_dir::refuse_copy_of_running(&dir).is_ok() {
+    if rootless::has_state(&dir) && Neighbors::find(&dir).running_twin().is_none() {
         return rootless::clean(&dir).await;
     }
 

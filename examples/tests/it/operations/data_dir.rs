@@ -4,6 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use kube_store::engine::LogEngine;
+use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use serde_json::json;
 use test_support::require_programs;
 
@@ -24,7 +26,10 @@ impl Drop for Cleanup {
 }
 
 fn mount_disk(path: PathBuf) -> Cleanup {
-    let options = ["-t", "tmpfs", "-o", "size=100m,mode=700,X-mount.mkdir", "disk"];
+    mount(&["-t", "tmpfs", "-o", "size=100m,mode=700,X-mount.mkdir", "disk"], path)
+}
+
+fn mount(options: &[&str], path: PathBuf) -> Cleanup {
     assert!(Command::new("mount").args(options).arg(&path).status().unwrap().success());
 
     let mut unmount = Command::new("umount");
@@ -85,9 +90,13 @@ async fn no_procedure_touches_foreign_data_dir() {
         ] {
             assert_fails_with(cluster_in(&machine, "data", line), "unrelated file");
         }
-        for line in
-            ["leave --force", "recover --force", "backup", "raise-version", "certificate rotate-ca switch"]
-        {
+        for line in [
+            "leave --force",
+            "recover --force",
+            "backup",
+            "raise-version 1.37",
+            "certificate rotate-ca switch",
+        ] {
             machine.cluster(line).expect_err(line);
         }
 
@@ -202,6 +211,90 @@ async fn worker_leaves_from_full_data_dir_but_not_from_its_copy() {
     worker.cluster("uninstall --yes").unwrap();
     worker.shell("rm data/filler").unwrap();
     assert_only_user_files(&worker);
+}
+
+#[tokio::test]
+async fn leave_spares_bind_mounts_in_data_dir() {
+    let Some(machine) = MachineFixture::new().await else { return };
+    for point in ["data/pki", "data/pki/x"] {
+        let machine = machine.neighbor();
+        machine.cluster("--certificates-only").unwrap();
+        machine.shell("cp -a data/pki mine && touch mine/notes && mkdir data/pki/x").unwrap();
+        let _mount = mount(&["--bind", machine.path("mine").to_str().unwrap()], machine.path(point));
+
+        // This resumes a leave that the cluster has confirmed, which deletes the keys.
+        make_member(&machine);
+        let departure = r#""departure":{"server":"https://127.0.0.1:6443","keepsData":false}"#;
+        machine.shell(&format!("sed -i 's|^.|&{departure},|' data/control-plane.json")).unwrap();
+        machine.cluster("leave").unwrap();
+        assert!(machine.path("mine/notes").exists() && !machine.path("data/pki/ca.key").exists());
+    }
+}
+
+#[tokio::test]
+async fn recover_on_shared_split_full_and_copied_data_dir() {
+    let Some(machine) = MachineFixture::new().await else { return };
+    let _disk = mount_disk(machine.path("data"));
+    let _store_disk = mount_disk(machine.path("data/store"));
+    machine.cluster("--certificates-only").unwrap();
+    make_member(&machine);
+    add_user_files(&machine);
+
+    let open = || LogEngine::open(&machine.path("data/store"));
+    let network = LocalNetwork::default();
+    drop(RaftStore::open(open().unwrap(), RaftConfig::member(1, 3), network.transport(1)).await.unwrap());
+    wait_until(|| open().is_ok()).await;
+    let members = || RaftStore::stored_members(&open().unwrap()).unwrap().len();
+
+    machine.shell("cp -a data copy").unwrap();
+    assert_fails_with(cluster_in(&machine, "copy", "recover"), "move the original away, or use --force");
+    cluster_in(&machine, "copy", "recover --force").unwrap();
+    cluster_in(&machine, "copy", "leave --force").unwrap();
+
+    fill_disk(&machine);
+    assert_fails_with(machine.cluster("recover --force"), "No space left");
+    assert_eq!(members(), 3);
+
+    machine.shell("rm data/filler").unwrap();
+    machine.cluster("recover --force").unwrap();
+    assert_eq!(members(), 1);
+    machine.shell(&format!("cd data && ls {USER_FILES}")).unwrap();
+}
+
+#[tokio::test]
+async fn raise_version_and_rotate_ca_on_shared_split_full_and_copied_data_dir() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    let _disk = mount_disk(machine.path("data"));
+    let _store_disk = mount_disk(machine.path("data/store"));
+    machine.start("--emulated-version 1.36").await;
+    add_user_files(&machine);
+    machine.shell(&format!("{CLUSTER} certificate rotate-ca create keys.json")).unwrap();
+    let keys = |machine: &MachineFixture| machine.shell("cksum data/pki/ca.* data/pki/sa.*").unwrap();
+    let before = keys(&machine);
+
+    // Temporary files may vanish while they are copied.
+    let _ = machine.shell("cp -a data copy");
+    assert_fails_with(cluster_in(&machine, "copy", "raise-version 1.37"), "not running here");
+    cluster_in(&machine, "copy", "certificate rotate-ca trust keys.json").unwrap();
+
+    fill_disk(&machine);
+    for line in ["raise-version 1.37", "certificate rotate-ca trust keys.json"] {
+        assert_fails_with(machine.cluster(line), "No space left");
+    }
+    assert!(machine.kubectl("get --raw /version").unwrap().contains("v1.36."));
+    assert_eq!(keys(&machine), before);
+
+    machine.shell("rm data/filler").unwrap();
+    machine.cluster("raise-version 1.37").unwrap();
+    machine.stop().await;
+    for phase in ["trust keys.json", "switch --force", "finish --force"] {
+        machine.cluster(&format!("certificate rotate-ca {phase}")).unwrap();
+    }
+    assert_ne!(keys(&machine), before);
+
+    machine.shell("umount data/store").unwrap();
+    machine.cluster("uninstall --yes").unwrap();
+    assert_only_user_files(&machine);
 }
 
 #[tokio::test]

@@ -122,8 +122,9 @@ async fn full_disk_allows_start_with_and_without_reserve() {
 
     // A start would free the preallocated segment.
     machine.shell("grep -L /registry disk/data/store/*.log | xargs -r rm").unwrap();
+    machine.shell(r#"sed -i 's/"program": "/&older/' disk/data/state.json"#).unwrap();
     fill_disk(&machine);
-    machine.start("").await;
+    machine.start("--backup-retention 0").await;
     machine.kubectl("get nodes").unwrap();
 }
 

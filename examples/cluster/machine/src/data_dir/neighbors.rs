@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
+use kube_cluster_programs::state_dir::holder;
 use kube_node::shim;
 
 use super::runtime::LastRuntime;
@@ -56,13 +57,22 @@ impl Neighbors {
         self.running_twin().or_else(second_cluster).cloned().or_else(original)
     }
 
+    /// Returns the directory of which this one is a copy, unless it has taken that one's place.
+    pub(crate) fn original(&self) -> Option<PathBuf> {
+        if self.has_own_pods {
+            return None;
+        }
+        let same_node = self.in_network().find(|other| is_same_node(&self.dir, other));
+        self.running_twin().or(same_node).cloned().or_else(|| recorded_original(&self.dir))
+    }
+
     /// Returns the directories that are in use in this network namespace.
     pub(crate) fn in_network(&self) -> impl Iterator<Item = &PathBuf> {
         self.others.iter().filter(|(_, usage)| usage.shares_network).map(|(other, _)| other)
     }
 
     /// Returns another directory of the same node, from which its real containers run.
-    fn running_twin(&self) -> Option<&PathBuf> {
+    pub(crate) fn running_twin(&self) -> Option<&PathBuf> {
         if self.has_own_pods {
             return None;
         }
@@ -86,17 +96,21 @@ pub fn refuse_copy_of_running(dir: &Path) -> Result<(), Failure> {
     .into())
 }
 
-/// Fails if `dir` is a copy that has not taken its original's place, and so must not act for the node.
-pub(crate) fn refuse_copy(dir: &Path) -> Result<(), Failure> {
+/// Fails if `dir` is a copy, and so must not act for the node. With `force`, it may if its original is not in use.
+pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Failure> {
     let neighbors = Neighbors::find(dir);
-    let same_node = neighbors.in_network().find(|other| is_same_node(dir, other));
-    let original = neighbors.running_twin().or(same_node).cloned().or_else(|| recorded_original(dir));
+    let Some(original) = neighbors.original() else { return Ok(()) };
+    let is_in_use = neighbors.others.contains_key(&original) || holder(&original).is_some();
 
-    let Some(original) = original.filter(|_| !neighbors.has_own_pods) else { return Ok(()) };
+    let original = original.display();
+    let remedy = match (is_in_use, force) {
+        (false, true) => return Ok(()),
+        (false, false) => "move the original away, or use --force".to_owned(),
+        (true, _) => format!("stop the original, and run `cluster --clean --data-dir {original}` first"),
+    };
     Err(format!(
-        "{} is a copy of {}; nothing was changed: pass that as --data-dir, or delete the copy with `cluster uninstall`",
-        dir.display(),
-        original.display()
+        "{} is a copy of {original}; nothing was changed: pass that as --data-dir. To go on with the copy, {remedy}",
+        dir.display()
     )
     .into())
 }

@@ -1,10 +1,11 @@
 //! Keeps a data directory on its container runtime until another one is requested.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::{DataDirRecord, generated_names};
+use kube_cluster_programs::data_dir::{DataDirRecord, generated_names, is_disk_full};
 use kube_cluster_programs::host;
 
 use crate::maintenance::state::DataDirState;
@@ -24,12 +25,15 @@ pub(crate) enum LastRuntime {
 impl LastRuntime {
     /// Returns `None` if no node has run in the directory.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
-        match DataDirRecord::read(dir).and_then(|record| record.runtime).as_deref() {
+        let record = DataDirRecord::read(dir).unwrap_or_default();
+        let recorded = match record.runtime.as_deref() {
             Some(ROOTLESS) => Some(Self::Rootless),
-            recorded => {
-                recorded.and_then(|name| name.parse().ok()).map(Self::Known).or_else(|| Self::infer(dir))
-            }
-        }
+            name => name.and_then(|name| name.parse().ok()).map(Self::Known),
+        };
+
+        let is_current =
+            |runtime: &Self| !runtime.is_simulated() || real_pods(dir).is_subset(&record.leftover_pods);
+        recorded.filter(is_current).or_else(|| Self::infer(dir))
     }
 
     fn infer(dir: &Path) -> Option<Self> {
@@ -103,11 +107,22 @@ pub(crate) fn save(machine: &MachineConfig) -> Result<(), Failure> {
         runtime => runtime,
     };
     let name = if rootless::is_inside() { ROOTLESS.to_owned() } else { runtime.to_string() };
+    let leftover_pods = if runtime == Runtime::Fake { real_pods(&machine.data_dir) } else { BTreeSet::new() };
 
     let mut previous = None;
-    let saved = DataDirRecord::update(&machine.data_dir, |record| previous = record.runtime.replace(name));
+    let saved = DataDirRecord::update(&machine.data_dir, |record| {
+        previous = record.runtime.replace(name);
+        if !leftover_pods.is_subset(&record.leftover_pods) {
+            record.leftover_pods = leftover_pods;
+        }
+    });
     // A record without a runtime misleads no later start, and so may stay as it is on a full disk.
-    if previous.is_some() { saved } else { Ok(()) }
+    saved.or_else(|error| if previous.is_none() && is_disk_full(&error) { Ok(()) } else { Err(error) })
+}
+
+/// Returns the pods and sandboxes that have files, which simulated ones never do.
+fn real_pods(dir: &Path) -> BTreeSet<String> {
+    ["sandboxes", "kubelet/pods"].into_iter().flat_map(|name| generated_names(dir, name)).collect()
 }
 
 #[cfg(test)]
@@ -156,5 +171,22 @@ mod tests {
             entries.split(' ').for_each(|entry| std::fs::create_dir_all(dir.path().join(entry)).unwrap());
             assert_eq!(LastRuntime::read(dir.path()), expected, "{entries}");
         }
+    }
+
+    #[test]
+    fn recorded_simulation_yields_to_real_pods_of_earlier_release() {
+        let dir = tempfile::tempdir().unwrap();
+        let is_simulated = || LastRuntime::read(dir.path()).unwrap().is_simulated();
+        let mut machine = MachineConfig::new(dir.path());
+        machine.node.runtime = Some(Runtime::Fake);
+        DataDir::inspect(dir.path()).unwrap().claim().unwrap();
+        save(&machine).unwrap();
+
+        std::fs::write(dir.path().join("images.json"), "").unwrap();
+        std::fs::create_dir_all(dir.path().join("sandboxes").join("0".repeat(64))).unwrap();
+        assert!(!is_simulated());
+
+        save(&machine).unwrap();
+        assert!(is_simulated(), "it was requested again");
     }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
+use kube_cluster_programs::data_dir::is_disk_full;
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 
 use super::failover::ApiServerFailover;
 use super::{JoinRecord, JoinRequest, discover};
-use crate::maintenance::disk_space::is_disk_full;
 use crate::node::{self, ControlPlaneHosting};
 use crate::{MachineConfig, host_setup, ingress, settings, virtual_ips};
 

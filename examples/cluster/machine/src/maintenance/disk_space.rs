@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -25,12 +25,6 @@ const RESTART_BYTES: usize = 256 << 10;
 /// Returns the bytes that are available on the disk of `dir`, or 0 if that is unknown.
 pub(super) fn free_bytes(dir: &Path) -> u64 {
     statvfs(dir).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
-}
-
-/// Whether a write failed for lack of space.
-pub(crate) fn is_disk_full(error: &Failure) -> bool {
-    let kind = error.downcast_ref().map(io::Error::kind);
-    matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
 
 /// Fails if a restart with other settings could not write its files. A trial write also covers quotas, inodes and

@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use kube_api::pki::Pki;
 use kube_cluster_backup::{BackupReason, Restore};
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::is_disk_full;
 use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::progress::Progress;
 
@@ -60,7 +61,13 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     state.server = machine.kubeconfigs_server();
     state.api_features = machine.roles.api_features();
     state.external_store = machine.has_external_store();
-    machine.maintenance.store(dir)?;
+
+    match machine.maintenance.store(dir) {
+        Err(error) if is_disk_full(&error) => {
+            tracing::warn!(%error, "failed to save the maintenance flags; they apply to this start only");
+        }
+        stored => stored?,
+    }
     state.write_at_start(dir)
 }
 
@@ -80,6 +87,11 @@ pub(super) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && machine.has_store_on_disk();
     (state.is_ready, state.has_store) = (true, state.has_store || on_disk);
+    if state.keys.is_some() {
+        // A start on a full disk has not recorded it.
+        state.program = state::binary_fingerprint();
+    }
+
     tokio::select! {
         biased;
         Err(error) = state.write_once_disk_has_room(dir) => Err(error),

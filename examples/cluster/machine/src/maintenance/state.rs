@@ -4,10 +4,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::is_disk_full;
 use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
-use super::disk_space::is_disk_full;
 use super::{POLL_INTERVAL, store};
 use crate::ha::ControlPlaneMembership;
 
@@ -75,9 +75,13 @@ impl DataDirState {
         )
     }
 
-    /// Writes the state of a starting machine. A full disk is no error if only the readiness has changed.
+    /// Writes the state of a starting machine. A full disk is no error if the stored state misleads no later start.
     pub(super) fn write_at_start(&self, dir: &Path) -> Result<(), Failure> {
-        let stored = Self { is_ready: self.is_ready, ..Self::read(dir)? };
+        let mut stored = Self::read(dir)?;
+        stored.had_external_store = stored.has_external_objects();
+        stored.is_ready = self.is_ready;
+        stored.program.clone_from(&self.program);
+
         match self.write(dir) {
             Err(error) if is_disk_full(&error) && stored == *self && stored.format == FORMAT => Ok(()),
             written => written,
@@ -157,6 +161,7 @@ mod tests {
             .write(dir)
             .unwrap();
         std::fs::create_dir_all(dir.join("store/lost+found")).unwrap();
+        std::fs::write(dir.join("store/fsck.log"), "").unwrap();
         assert!(refusal().unwrap().contains("/store is lost"));
         std::fs::write(dir.join("store/00000001.log"), "").unwrap();
         assert!(refusal().unwrap().contains("/pki is lost"));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::corruption;
+use kube_cluster_programs::data_dir::generated_names;
 use kube_cluster_programs::etcdctl::EndpointClient;
 use kube_store::engine::{Engine, Format, LogEngine};
 use kube_store::{Store, snapshot};
@@ -87,8 +88,7 @@ pub(crate) async fn has_quorum(dir: &Path) -> bool {
 
 /// Whether the data directory contains storage engine files.
 pub(crate) fn exists(dir: &Path) -> bool {
-    let mut files = dir.join("store").read_dir().into_iter().flatten().flatten();
-    files.any(|file| file.path().extension().is_some_and(|extension| extension == "log"))
+    generated_names(dir, "store").iter().any(|name| name.ends_with(".log"))
         || dir.join("rocksdb/CURRENT").exists()
 }
 

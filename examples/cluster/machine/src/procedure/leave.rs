@@ -52,7 +52,7 @@ impl LeaveProcedure {
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let records = PersistedJoinState::read(&self.data_dir)?;
-        crate::data_dir::refuse_copy(&self.data_dir)?;
+        crate::data_dir::refuse_copy(&self.data_dir, self.force)?;
         let facts = observe::observe(&self, &records).await;
         let steps = plan::plan(&facts)?;
         let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service)?;

@@ -40,7 +40,7 @@ impl QuorumRecoveryProcedure {
     /// Fails if this machine is not an etcd member, the other members may have quorum, or a step fails.
     pub async fn run(self) -> Result<(), Failure> {
         let dir = &self.data_dir;
-        crate::data_dir::refuse_copy(dir)?;
+        crate::data_dir::refuse_copy(dir, self.force)?;
         // Lock only an existing store, so that locking does not create a mistyped directory.
         let lock = if self.dry_run || !store::exists(dir) { None } else { StateDir::lock(dir).ok() };
         let is_running = if self.dry_run { holder(dir).is_some() } else { lock.is_none() };

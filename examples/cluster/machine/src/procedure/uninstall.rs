@@ -70,11 +70,11 @@ impl UninstallProcedure {
         }
 
         // Deleting a copy takes no node out of a cluster.
-        let role = match data_dir::refuse_copy(dir) {
-            Ok(()) => {
+        let role = match data_dir::Neighbors::find(dir).original() {
+            None => {
                 PersistedJoinState::read(dir).map(|records| records.role).map_err(|error| error.to_string())
             }
-            Err(_) => Ok(MachineRole::New),
+            Some(_) => Ok(MachineRole::New),
         };
         let entries = Removal::all(dir).entries();
         let machine = self.machine()?;

@@ -1,17 +1,14 @@
 //! Checks and claims a data directory.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_store::engine::Format;
 
-use super::listing::{Listing, lockout_error, names};
+use super::listing::{Listing, generated_names, lockout_error, names};
 use super::{DataDirRecord, layout};
 use crate::state_dir::{StateDir, is_accessible_to_others, restrict};
-
-/// A disk with less free space counts as full.
-const FULL_BYTES: u64 = 1 << 20;
 
 /// A data directory as a command found it, before the command changed anything.
 #[derive(Debug)]
@@ -53,7 +50,7 @@ impl DataDir {
     /// Fails if a first start would endanger foreign files, or lock other users out of them.
     pub fn check(&self) -> Result<(), Failure> {
         let Some(listing) = &self.unclaimed else { return Ok(()) };
-        if let Some(other) = listing.collision() {
+        if let Some(other) = listing.collision(&self.path) {
             return Err(format!(
                 "{} contains an unrelated file ({other}) where the cluster keeps its own; nothing was changed: use a \
                  dedicated directory, such as a new one below it",
@@ -92,7 +89,7 @@ impl DataDir {
         }
 
         match record.write(&self.path) {
-            Err(error) if self.is_ours() => {
+            Err(error) if self.is_ours() && is_disk_full(&error) => {
                 tracing::warn!(%error, "failed to write the data directory's record");
                 Ok(())
             }
@@ -123,11 +120,10 @@ impl DataDir {
     }
 }
 
-/// Whether the disk of `dir` has no space or no inodes left.
-pub fn is_full(dir: &Path) -> bool {
-    rustix::fs::statvfs(dir).is_ok_and(|disk| {
-        disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_BYTES || (disk.f_files > 0 && disk.f_favail == 0)
-    })
+/// Whether a write failed for lack of space.
+pub fn is_disk_full(error: &Failure) -> bool {
+    let kind = error.downcast_ref().map(io::Error::kind);
+    matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
 
 fn is_from_earlier_release(dir: &Path) -> bool {
@@ -141,6 +137,17 @@ fn is_from_earlier_release(dir: &Path) -> bool {
         || has_store("store", Format::Log)
         || has_store("rocksdb", Format::RocksDb)
         || (has(layout::LOCK_FILE) && has_left_cluster(dir))
+        || has_used_certificates(dir)
+}
+
+/// Recognizes a directory of the first release that has neither a store nor images. Certificates alone prove
+/// nothing, because a user may provide them.
+fn has_used_certificates(dir: &Path) -> bool {
+    let certificates = ["pki/ca.crt", "pki/admin.crt", "pki/apiserver-kubelet-client.crt"];
+    let has_pods = || ["logs", "kubelet/pods"].iter().any(|name| !generated_names(dir, name).is_empty());
+
+    certificates.iter().all(|file| dir.join(file).is_file())
+        && (layout::is_own_kubeconfig(dir, "admin.kubeconfig") || has_pods())
 }
 
 /// Recognizes the little that `cluster leave` leaves behind.

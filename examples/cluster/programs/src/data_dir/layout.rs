@@ -5,7 +5,10 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
+use std::sync::LazyLock;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use regex::Regex;
 
 pub(super) const RECORD_FILE: &str = "data-dir.json";
@@ -79,7 +82,7 @@ const FILES: &[(&str, &str)] = &[
 
 /// The directories, each with a pattern for the names that the cluster generates in it.
 const DIRS: &[(&str, &str)] = &[
-    ("", r"\.(partial|restore)-[[:alnum:]]{6}|replaced-[0-9]{8}T[0-9]{6}Z-[[:alnum:]]{6}|\..+\.kept-until"),
+    ("", r"\.(partial|restore)-[[:alnum:]]{6}|\..+\.kept-until"),
     ("addons", ""),
     (
         "backups",
@@ -108,8 +111,12 @@ const DIRS: &[(&str, &str)] = &[
     ("sandboxes", SANDBOX_ID),
     ("store", STORE),
     ("tmp", "(build|garbage|import|layer)-[0-9a-f]{32}"),
-    ("volumes", r"\.?pvc-[0-9a-f-]{36}|\.\.created"),
+    ("volumes", r"\.?pvc-[0-9a-f-]{36}"),
 ];
+
+/// The directories to which `cluster restore` and `cluster leave` move entries, a user's files among them.
+static SET_ASIDE: LazyLock<Regex> =
+    LazyLock::new(|| compile("(replaced-[0-9]{8}T[0-9]{6}Z|left)-[[:alnum:]]{6}"));
 
 /// Compiles one of this module's patterns, to match a whole text.
 pub(super) fn compile(pattern: &str) -> Regex {
@@ -142,11 +149,36 @@ pub(super) fn has_own_format(dir: &Path, name: &str) -> bool {
     if SOCKETS.contains(&name) {
         return path.symlink_metadata().is_ok_and(|file| file.file_type().is_socket());
     }
+    is_file_name(original_name(name))
+}
 
-    // `cluster leave` sets the store and the keys aside in such a directory.
-    let is_set_aside = name.strip_prefix("left-").is_some_and(|random| random.len() == 6)
-        && ["pki/ca.crt", "store/lock"].iter().any(|file| path.join(file).exists());
-    is_set_aside || is_file_name(original_name(name))
+/// Whether `name` is a top-level directory with entries that were set aside. It is laid out like a data directory.
+pub(super) fn is_set_aside_dir(root: &Path, name: &str) -> bool {
+    let path = root.join(name);
+    // A user's directory can have a name such as `left-photos`.
+    let has_data = || ["pki/ca.crt", "store/lock"].iter().any(|file| path.join(file).exists());
+
+    SET_ASIDE.is_match(name)
+        && path.symlink_metadata().is_ok_and(|dir| dir.is_dir())
+        && (name.starts_with("replaced-") || has_data())
+}
+
+/// Returns the path that an entry had before it was set aside, or else `path`.
+pub(super) fn original_path(path: &str) -> &str {
+    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+    if SET_ASIDE.is_match(first) { rest } else { path }
+}
+
+/// Whether `name` is a volume that the node has recorded in an empty `..NAME`, or its record or temporary version.
+pub(super) fn is_recorded_volume(volumes: &Path, name: &str) -> bool {
+    let record = volumes.join(format!("..{}", name.trim_start_matches('.')));
+    record.symlink_metadata().is_ok_and(|file| file.is_file() && file.len() == 0)
+}
+
+/// Whether the kubeconfig `name` is for the CA in this directory.
+pub(super) fn is_own_kubeconfig(root: &Path, name: &str) -> bool {
+    let ca = read_start(&root.join("pki/ca.crt")).filter(|ca| !ca.is_empty());
+    ca.zip(read_start(&root.join(name))).is_some_and(|(ca, config)| config.contains(&STANDARD.encode(ca)))
 }
 
 /// Returns the start of a regular file.

@@ -32,17 +32,28 @@ impl Listing {
     }
 
     fn add_dir(&mut self, root: &Path, dir: &str) {
-        let generated = compile(layout::dir_pattern(dir).unwrap_or_default());
+        let original_dir = layout::original_path(dir);
+        let generated = compile(layout::dir_pattern(original_dir).unwrap_or_default());
+        let has_own_format = |name: &str| match original_dir {
+            "" if dir.is_empty() => layout::has_own_format(root, name),
+            // A restore also sets damaged files aside.
+            "" => layout::is_file_name(name),
+            "volumes" => layout::is_recorded_volume(&root.join(dir), name),
+            _ => false,
+        };
+
         for name in names(&root.join(dir)) {
             let path = if dir.is_empty() { name.clone() } else { format!("{dir}/{name}") };
             let original = Some(layout::original_name(&name)).filter(|name| !name.is_empty());
+            let is_own_dir = match layout::original_path(&path) {
+                "" => layout::is_set_aside_dir(root, &path),
+                original => layout::dir_pattern(original).is_some() && root.join(&path).is_dir(),
+            };
 
-            if layout::dir_pattern(&path).is_some() && root.join(&path).is_dir() {
+            if is_own_dir {
                 self.add_dir(root, &path);
                 self.dirs.push(path);
-            } else if original.is_some_and(|name| generated.is_match(name))
-                || (dir.is_empty() && layout::has_own_format(root, &name))
-            {
+            } else if original.is_some_and(|name| generated.is_match(name)) || has_own_format(&name) {
                 self.generated.push(path);
             } else {
                 self.foreign.push(path);
@@ -51,15 +62,20 @@ impl Listing {
     }
 
     /// Returns a path that the cluster has not written, in a place where it writes or deletes.
-    pub(super) fn collision(&self) -> Option<&String> {
+    pub(super) fn collision(&self, root: &Path) -> Option<&String> {
         let is_reserved = |path: &&String| match path.split_once('/') {
-            Some((dir, _)) => !layout::PREPARABLE_DIRS.contains(&dir),
+            Some((dir, _)) => !layout::PREPARABLE_DIRS.contains(&dir) && !layout::is_set_aside_dir(root, dir),
             None => layout::is_file_name(path) || layout::dir_pattern(path).is_some(),
         };
 
-        // A small file can have the cluster's format by chance. Every start creates the lock before those.
+        // A file can have our format by chance, or be another cluster's. Every start creates the lock before those.
         let has_lock = self.generated.iter().any(|path| path == layout::LOCK_FILE);
-        let is_lookalike = |path: &&String| !has_lock && ["node.json", "version"].contains(&path.as_str());
+        let is_lookalike = |path: &&String| match path.split_once('/') {
+            _ if has_lock => false,
+            Some((dir, _)) => dir == "manifests",
+            None if path.ends_with(".kubeconfig") => !layout::is_own_kubeconfig(root, path),
+            None => ["node.json", "version"].contains(&path.as_str()),
+        };
 
         self.foreign.iter().find(is_reserved).or_else(|| self.generated.iter().find(is_lookalike))
     }

@@ -16,7 +16,7 @@ mod removal;
 #[cfg(test)]
 mod tests;
 
-pub use directory::{DataDir, is_full};
+pub use directory::{DataDir, is_disk_full};
 pub(crate) use listing::check_component_dir;
 pub use listing::generated_names;
 pub use record::DataDirRecord;

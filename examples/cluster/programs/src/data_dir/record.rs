@@ -22,6 +22,10 @@ pub struct DataDirRecord {
     pub path: String,
     /// The container runtime of the last start, as a value of `--runtime`.
     pub runtime: Option<String>,
+    /// The real pods and sandboxes whose files were left at the last simulated start. Any others show that an earlier
+    /// release, which ignores this record, has run real containers since.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub leftover_pods: BTreeSet<String>,
     /// The kind of store of the last start.
     pub store: Option<String>,
     /// The entries that the cluster has created, and deletes whatever they contain.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use kube_node_host::mount_table;
+use kube_node_host::safe_dir::SafeDir;
 
 use super::listing::{Listing, names};
 use super::{DataDirRecord, layout};
@@ -24,7 +25,7 @@ pub struct Removal {
 impl Removal {
     /// Selects all of the cluster's files. A symbolic link to them is selected instead of its target.
     pub fn all(root: &Path) -> Self {
-        let mut removal = Self::through_links(root);
+        let mut removal = Self::through_links(root).without_provided();
         let link_above = |path: &String| {
             let parents = path.match_indices('/').filter_map(|(end, _)| path.get(..end));
             parents.map(str::to_owned).find(|parent| root.join(parent).is_symlink())
@@ -37,6 +38,12 @@ impl Removal {
 
     /// Selects the cluster's files in these subdirectories. One that is a mount point or a symbolic link is emptied.
     pub fn below(root: &Path, dirs: &[&str]) -> Self {
+        Self::below_with_provided(root, dirs).without_provided()
+    }
+
+    /// Like [`below`](Self::below), but also selects a CA or a store that the user has provided. For a caller that
+    /// copies the files first.
+    pub fn below_with_provided(root: &Path, dirs: &[&str]) -> Self {
         let mut removal = Self::through_links(root);
         let is_selected = |path: &String| dirs.iter().any(|dir| Path::new(path).starts_with(dir));
 
@@ -48,17 +55,28 @@ impl Removal {
     fn through_links(root: &Path) -> Self {
         let record = DataDirRecord::read(root).unwrap_or_default();
         let Listing { generated, mut dirs, foreign } = Listing::read(root);
+        let mounts = mount_points_below(root);
+        let is_plain =
+            |path: &str| mounts.as_ref().is_some_and(|mounts| is_plain_entry(root, path.as_ref(), mounts));
 
         // A link or a mount has replaced the directory that was created, and may lead to anything.
         let is_created = |path: &String| match path.split_once('/') {
-            Some((dir, _)) => record.created.contains(dir) && is_plain_subdirectory(root, path),
+            Some((dir, _)) => record.created.contains(dir) && is_plain(path),
             None => record.created.contains(path) && root.join(path).is_file(),
         };
-        let own = generated.into_iter().chain(foreign.into_iter().filter(is_created));
-        let trees = own.filter(|path| !record.preexisting.contains(path)).collect();
+        let trees = generated.into_iter().chain(foreign.into_iter().filter(is_created)).collect();
 
         dirs.retain(|dir| !record.preexisting.contains(dir));
         Self { root: root.to_owned(), trees, dirs }
+    }
+
+    /// Drops the files that predate the first start, also where they have been set aside since.
+    fn without_provided(mut self) -> Self {
+        let record = DataDirRecord::read(&self.root).unwrap_or_default();
+        let is_provided = |path: &str| record.preexisting.contains(path);
+
+        self.trees.retain(|path| !is_provided(path) && !is_provided(layout::original_path(path)));
+        self
     }
 
     /// Returns the files and trees that are deleted.
@@ -88,27 +106,30 @@ impl Removal {
     }
 }
 
-/// Whether no link and no other disk lies between `root` and the entry `path`.
-fn is_plain_subdirectory(root: &Path, path: &str) -> bool {
-    let device = root.metadata().ok().map(|dir| dir.dev());
-    let mut parents = Path::new(path).ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty());
-    parents.all(|parent| {
-        root.join(parent).symlink_metadata().is_ok_and(|dir| dir.is_dir() && Some(dir.dev()) == device)
-    })
+/// Returns the mount points below `root`, relative to it, or `None` if they are unknown.
+fn mount_points_below(root: &Path) -> Option<Vec<PathBuf>> {
+    let root = root.canonicalize().ok()?;
+    let mounts = mount_table::read().ok()?;
+
+    let points = mounts.iter().map(|mount| &mount.point).filter(|point| **point != root);
+    Some(points.filter_map(|point| point.strip_prefix(&root).ok()).map(Path::to_owned).collect())
+}
+
+/// Whether the entry `path` is behind no link, and neither is on nor contains one of `mounts`.
+fn is_plain_entry(root: &Path, path: &Path, mounts: &[PathBuf]) -> bool {
+    let mut parents = path.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty());
+    !parents.any(|parent| root.join(parent).is_symlink())
+        && !mounts.iter().any(|point| point.starts_with(path) || path.starts_with(point))
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
-    let Err(error) = remove_tree(path) else { return Ok(()) };
+    let Err(error) = SafeDir::remove_path(path) else { return Ok(()) };
     let remedy = match error.kind() {
-        ErrorKind::NotFound => return Ok(()),
+        ErrorKind::ResourceBusy => "; unmount what is mounted there, and run this again",
         ErrorKind::PermissionDenied => {
             "; on a rootless node, delete it with `unshare --map-auto --map-root-user rm -rf`, and run this again"
         }
         _ => "",
     };
     Err(format!("{}: {error}{remedy}", path.display()).into())
-}
-
-fn remove_tree(path: &Path) -> io::Result<()> {
-    if path.symlink_metadata()?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
 }

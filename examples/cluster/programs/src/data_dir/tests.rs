@@ -57,6 +57,8 @@ fn first_start_refuses_collisions_and_lockouts() {
         (0o700, "run/netns/blue", "run/netns/blue"),
         (0o700, r#"state.json={"format":1,"version":"2"}"#, "state.json"),
         (0o700, "version=1.35", "version"),
+        (0o700, "pki/ca.crt admin.kubeconfig=client-certificate", "admin.kubeconfig"),
+        (0o700, "manifests/etcd.yaml", "manifests/etcd.yaml"),
         (0o700, "lock=4711", "lock"),
         (0o700, "network", "network"),
         (0o755, "config.yaml photos/cat", "photos"),
@@ -79,7 +81,7 @@ fn first_start_accepts_prepared_files_and_never_deletes_them() {
     for (before, files) in [
         (0o755, "config.yaml audit-policy.yaml registries.yaml"),
         (0o755, "config.yaml~ .config.yaml.swp #config.yaml# Registries.yml lost+found/1"),
-        (0o755, "addons/a/b.yaml manifests/etcd.yaml images/a.tar images/b.tar.zst images/c/oci-layout"),
+        (0o755, "addons/a/b.yaml manifests/web.yaml images/a.tar images/b.tar.zst images/c/oci-layout"),
         (0o755, "pki/ca.crt pki/ca.key kubelet/seccomp/a.json store/lost+found/1"),
         (0o755, "volumes/pvc-00000000-0000-0000-0000-000000000000/table"),
         (0o755, BACKUP),
@@ -88,7 +90,7 @@ fn first_start_accepts_prepared_files_and_never_deletes_them() {
         (0o700, "photos/cat backups/shop.sql volumes/db/table containers/storage"),
     ] {
         let dir = dir_with(before, files);
-        let own = "pki/sa.key store/00000001.log network/unknown node.json";
+        let own = "pki/sa.key store/00000001.log network/unknown node.json volumes/..web= volumes/web/a";
         start(dir.path(), own);
         assert_eq!(mode(&dir), 0o700);
 
@@ -178,5 +180,35 @@ fn component_dir_is_recognized_by_content() {
         let dir = dir_with(0o755, files);
         assert_eq!(make_private(dir.path()).is_ok(), is_accepted, "{files}");
         assert_eq!(mode(&dir), if is_accepted { 0o700 } else { 0o755 });
+    }
+}
+
+#[test]
+fn removal_keeps_user_files_that_were_set_aside() {
+    for name in ["left-a1B2c3", "replaced-20260102T030405Z-a1B2c3"] {
+        let dir = dir_with(0o700, "pki/ca.crt pki/ca.key");
+        start(dir.path(), "store/00000001.log");
+        let aside = dir.path().join(name);
+        let mine = "pki/ca.crt pki/ca.key pki/shop.key store/notes config.yaml addons/a.yaml";
+        let own = "pki/sa.key pki/etcd/ca.key store/00000001.log ranges.json manifests/etcd.yaml.old";
+        write(&aside, &format!("{mine} {own}"));
+
+        Removal::all(dir.path()).run().unwrap();
+        assert_files(&aside, mine, own);
+        DataDir::inspect(dir.path()).unwrap().check().expect("a new cluster can start there");
+    }
+}
+
+#[test]
+fn first_releases_data_dir_is_recognized_without_store_or_images() {
+    for (files, is_ours) in [
+        ("", false),
+        ("admin.kubeconfig=another-ca", false),
+        ("admin.kubeconfig=bWluZQ==", true),
+        ("kubelet/pods/00000000-0000-0000-0000-000000000000/etc-hosts", true),
+    ] {
+        let dir =
+            dir_with(0o755, &format!("pki/ca.crt pki/admin.crt pki/apiserver-kubelet-client.crt {files}"));
+        assert_eq!(DataDir::inspect(dir.path()).unwrap().is_ours(), is_ours, "{files}");
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::{DataDir, Removal, is_full};
+use kube_cluster_programs::data_dir::{DataDir, Removal, is_disk_full};
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 
@@ -33,7 +33,7 @@ const CONTROL_PLANE_FILES: [&str; 9] = [
 /// Writes the leave marker. A full disk does without it, because the machine is already out of its cluster, and the
 /// next steps free space. An interrupted leave may then need `--force`.
 pub(super) fn record_departure(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
-    write_marker(dir, departure).or_else(|error| if is_full(dir) { Ok(()) } else { Err(error) })
+    write_marker(dir, departure).or_else(|error| if is_disk_full(&error) { Ok(()) } else { Err(error) })
 }
 
 fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
@@ -52,7 +52,7 @@ fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
 }
 
 pub(super) fn set_data_aside(dir: &Path) -> Result<(), Failure> {
-    let has_data = |name: &&str| Removal::below(dir, &[*name]).paths().next().is_some();
+    let has_data = |name: &&str| Removal::below_with_provided(dir, &[*name]).paths().next().is_some();
     let present = Vec::from_iter(DATA_DIRS.into_iter().filter(has_data));
     move_aside(dir, &present)
 }
@@ -81,7 +81,7 @@ fn move_dir(dir: &Path, name: &str, aside: &Path) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let removal = Removal::below(dir, &[name]);
+    let removal = Removal::below_with_provided(dir, &[name]);
     let copied = removal
         .paths()
         .try_for_each(|path| copy(&path, &aside.join(path.strip_prefix(dir).unwrap_or(&path))));
@@ -136,4 +136,27 @@ pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
     json_file::remove(&dir.join(state::FILE))?;
     JoinRecord::forget(dir)?;
     ControlPlaneMembership::forget(dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leave_moves_provided_ca_out_of_linked_pki() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(disk.path(), dir.path().join("pki")).unwrap();
+        for name in ["ca.crt", "ca.key", "notes"] {
+            fs::write(disk.path().join(name), "mine").unwrap();
+        }
+        DataDir::inspect(dir.path()).unwrap().claim().unwrap();
+        ControlPlaneMembership::example().write(dir.path()).unwrap();
+
+        remove(dir.path()).unwrap();
+        assert!(!disk.path().join("ca.key").exists() && disk.path().join("notes").exists());
+
+        let kept = Removal::all(dir.path()).run().unwrap();
+        assert!(dir.path().join(&kept[0]).join("pki/ca.key").exists(), "{kept:?}");
+    }
 }
