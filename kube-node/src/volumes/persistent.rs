@@ -13,9 +13,6 @@ use crate::{Error, Result};
 /// Containers write to these directories, so their contents are untrusted: removal never follows symlinks,
 /// and a mount inside a volume is an error and is left intact. Both methods can be retried after a failure or
 /// cancellation.
-///
-/// The directory may hold other files too. An entry is removed only if it was created here, or if its name ends
-/// with a UUID, as the names that provisioners generate do.
 #[derive(Debug, Clone)]
 pub struct VolumeFolders {
     dir: PathBuf,
@@ -48,22 +45,26 @@ impl VolumeFolders {
     ///
     /// # Errors
     /// [`Error::Invalid`] if `name` is not a single path component or starts with a dot, and [`Error::Io`] on
-    /// I/O failure or if something is mounted inside the volume. [`Error::Conflict`] if the entry is not a volume.
+    /// I/O failure or if something is mounted inside the volume.
     pub async fn remove(&self, name: &str) -> Result<()> {
         let path = self.path(name)?;
-        let is_volume = self.is_volume(name).await?;
         let record = self.record_path(name);
         blocking(move || {
-            if !is_volume && path.symlink_metadata().is_ok() {
-                let path = path.display();
-                return Err(Error::Conflict(format!(
-                    "{path} was not created as a volume: delete it by hand"
-                )));
-            }
             SafeDir::remove_path(&path).map_err(io("remove", &path))?;
             SafeDir::remove_path(&record).map_err(io("remove", &record))
         })
         .await
+    }
+
+    /// Like [`remove`](Self::remove) for a name from an API object, which may be that of a user's directory.
+    pub(super) async fn remove_if_volume(&self, name: &str) -> Result<()> {
+        let path = self.path(name)?;
+        if !self.is_volume(name).await? {
+            let message = format!("{} was not created as a volume: delete it by hand", path.display());
+            return Err(Error::Conflict(message));
+        }
+
+        self.remove(name).await
     }
 
     /// Records a volume that is about to be created, with an empty file. An entry that exists already is not claimed.
@@ -83,6 +84,7 @@ impl VolumeFolders {
         .await
     }
 
+    /// Returns whether an entry was created here, or has a name that provisioners generate.
     pub(super) async fn is_volume(&self, name: &str) -> Result<bool> {
         let record = self.record_path(name);
         Ok(is_generated(name) || blocking(move || Ok(record.exists())).await?)
@@ -163,7 +165,7 @@ mod tests {
         for (name, is_volume) in [("photos", false), ("pvc-0f8fad5b-d9cb-469f-a165-70867728950e", true)] {
             fs::create_dir(root.path().join(name)).unwrap();
             let path = volume_dirs.make(name).await.unwrap();
-            assert_eq!(volume_dirs.remove(name).await.is_ok(), is_volume, "{name}");
+            assert_eq!(volume_dirs.remove_if_volume(name).await.is_ok(), is_volume, "{name}");
             assert_eq!(path.exists(), !is_volume, "{name}");
         }
     }

@@ -134,7 +134,7 @@ impl VolumeProvisioner for LocalVolumes {
                 self.folders.record(name).await?;
                 let fs_type = (!volume.block).then_some(&volume.fs_type);
                 if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
-                    let _harmless_if_left = self.folders.remove(name).await;
+                    let _harmless_if_left = self.folders.remove_if_volume(name).await;
                     return Err(error);
                 }
             }
@@ -148,7 +148,7 @@ impl VolumeProvisioner for LocalVolumes {
             Ok(LocalVolumeBacking::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
                 Err(Error::Conflict(format!("volume {name:?} is still staged")))
             }
-            Ok(_) => self.folders.remove(name).await,
+            Ok(_) => self.folders.remove_if_volume(name).await,
             Err(error) if error.is_not_found() => Ok(()),
             Err(error) => Err(error),
         }
