@@ -11,7 +11,7 @@ use super::replay::replay;
 use super::{MemberChange, MemberInfo, record};
 use crate::engine::{Batch, Engine};
 use crate::mvcc::MvccChange;
-use crate::{Error, Result};
+use crate::{Error, Result, Revision};
 
 /// Makes the stopped member stored in `engine` the only member of its group, and returns the removed members.
 /// Blocks.
@@ -34,13 +34,16 @@ pub fn force_new_cluster(engine: &mut dyn Engine) -> Result<Vec<MemberInfo>> {
     Ok(others)
 }
 
-/// Like [`force_new_cluster`], but in the same commit raises the revision by `by` and marks all history as
+/// Like [`force_new_cluster`], but in the same commit raises the revision and marks all history as
 /// compacted. Clients that have seen later revisions on the lost members must then relist, instead of resuming a
-/// watch in a diverged history. Blocks.
+/// watch in a diverged history. `increment` is given the revision at the end of the Raft log. Blocks.
 ///
 /// # Errors
 /// Those of [`force_new_cluster`], or [`Error::FutureRevision`] if the revision would overflow.
-pub fn force_new_cluster_and_bump_revision(engine: &mut dyn Engine, by: u64) -> Result<Vec<MemberInfo>> {
+pub fn force_new_cluster_and_bump_revision(
+    engine: &mut dyn Engine,
+    increment: impl FnOnce(Revision) -> u64,
+) -> Result<Vec<MemberInfo>> {
     let mut loaded = record::load(engine)?;
     let mut batch = Batch::default();
     let others = remove_other_members(&mut loaded, &mut batch)?;
@@ -51,7 +54,8 @@ pub fn force_new_cluster_and_bump_revision(engine: &mut dyn Engine, by: u64) -> 
         loaded.applied.position = LogPosition { term: last.term, index: last.index };
         loaded.hard_state.commit = last.index;
     }
-    state.queue_change(MvccChange::Compact { revision: state.bumped_revision(by)? });
+    let revision = state.bumped_revision(increment(state.head()))?;
+    state.queue_change(MvccChange::Compact { revision });
 
     put_changes(&mut state, &mut batch);
     record::put_hard_state(&mut batch, &loaded.hard_state);

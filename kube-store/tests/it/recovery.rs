@@ -90,7 +90,7 @@ async fn offline_snapshot_has_writes_that_are_only_in_raft_log() {
 async fn force_new_cluster_with_bump_keeps_log_and_forces_watchers_to_relist() {
     let mut disk = MemoryEngine::default();
     let acknowledged = crash_after_put(&mut disk).await;
-    force_new_cluster_and_bump_revision(&mut disk, 1000).unwrap();
+    force_new_cluster_and_bump_revision(&mut disk, |_| 1000).unwrap();
 
     let network = LocalNetwork::default();
     let survivor = open(&network, &disk, RaftConfig::member(1, 1)).await;

@@ -24,7 +24,10 @@ fn raft_simulation_upholds_invariants_across_seeds() {
         stuck += usize::from(report.stuck);
     }
     // Make sure that the runs covered enough of each kind of event.
-    assert!(sum.answered > 50 * seeds && sum.leaders > 5 * seeds / 2 && sum.crashes > 5 * seeds / 2, "{sum:?}");
+    assert!(
+        sum.answered > 50 * seeds && sum.leaders > 5 * seeds / 2 && sum.crashes > 5 * seeds / 2,
+        "{sum:?}"
+    );
     assert!(sum.snapshots > seeds / 4 && sum.changes > seeds / 4, "{sum:?}");
     // A group without a quorum skips the convergence check, so that must be rare.
     assert!(stuck <= 4, "{stuck} groups were left without a majority");

@@ -7,8 +7,6 @@ use jiff::Timestamp;
 use kube_cluster_backup::{BackupReason, revision_bump};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
-use kube_store::Revision;
-use kube_store::engine::Engine;
 use kube_store::raft::force_new_cluster_and_bump_revision;
 
 use super::plan::RecoverStep;
@@ -78,7 +76,7 @@ impl RecoverExecutor {
             ControlPlaneMembership::read(dir)?.ok_or("the machine has left the control plane")?;
 
         let mut engine = retry(|| store::open(dir)).await?;
-        let increment = revision_bump(replayed_revision(&mut engine)?, Timestamp::now());
+        let increment = |current| revision_bump(current, Timestamp::now());
         let removed = force_new_cluster_and_bump_revision(&mut engine, increment)?;
 
         membership.sponsor = None;
@@ -116,16 +114,6 @@ pub(in crate::procedure) async fn stop_static_pods(
 ) -> Result<(), Failure> {
     roles.iter().try_for_each(|role| restore_manifest(machine, role))?;
     static_pods::stop(machine, roles).await.map(drop)
-}
-
-/// Returns a member's revision at the end of its Raft log. A bump that overflows reports it and writes nothing,
-/// whereas a snapshot would need disk space.
-fn replayed_revision(engine: &mut dyn Engine) -> Result<Revision, Failure> {
-    match force_new_cluster_and_bump_revision(engine, u64::MAX) {
-        Err(kube_store::Error::FutureRevision { current, .. }) => Ok(current),
-        Err(error) => Err(error.into()),
-        Ok(_) => Err("the store's revision has overflowed".into()),
-    }
 }
 
 fn restore_manifest(machine: &MachineConfig, role: &str) -> Result<(), Failure> {
