@@ -5,7 +5,7 @@ use test_support::sweep_size;
 
 #[test]
 fn simulated_busy_cluster_converges() {
-    let sample = SimulationSize { hours: 3, deployments: 6, stateful_sets: 2, cron_jobs: 1, nodes: 3 };
+    let sample = SimulationSize { hours: 5, deployments: 6, stateful_sets: 2, cron_jobs: 1, nodes: 3 };
     let full = SimulationSize { hours: 5, deployments: 40, stateful_sets: 10, cron_jobs: 20, nodes: 8 };
 
     let outcome = simulate_day(7, &sweep_size(sample, full)).unwrap();
