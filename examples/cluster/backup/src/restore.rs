@@ -166,7 +166,7 @@ fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Optio
 }
 
 /// Moves a file or directory durably. A directory that is a mount point or a symlink stays in place, and only
-/// its contents move.
+/// its contents move, except for the file system's own `lost+found`.
 fn move_durably(from: &Path, to: &Path) -> Result<()> {
     let (io_error, dir) = (Error::io_at(from), to.parent().unwrap_or(to));
     fs::create_dir_all(dir).map_err(Error::io_at(dir))?;
@@ -175,7 +175,9 @@ fn move_durably(from: &Path, to: &Path) -> Result<()> {
             fs::create_dir_all(to).map_err(Error::io_at(to))?;
             for entry in from.read_dir().map_err(io_error)? {
                 let name = entry.map_err(io_error)?.file_name();
-                move_durably(&from.join(&name), &to.join(&name))?;
+                if name != "lost+found" {
+                    move_durably(&from.join(&name), &to.join(&name))?;
+                }
             }
         } else {
             fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()).map_err(Error::io_at(to))?;

@@ -237,6 +237,7 @@ async fn recover_on_shared_split_full_and_copied_data_dir() {
     let _disk = mount_disk(machine.path("data"));
     let _store_disk = mount_disk(machine.path("data/store"));
     machine.cluster("--certificates-only").unwrap();
+    machine.shell("mkdir data/pki/etcd && cp data/pki/ca.* data/pki/etcd").unwrap();
     make_member(&machine);
     add_user_files(&machine);
 
