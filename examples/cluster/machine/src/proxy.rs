@@ -11,8 +11,8 @@ use prometheus_client::registry::Registry;
 use crate::settings::kubeadm;
 use crate::{BuiltinComponent, MachineConfig, host_setup};
 
-pub(crate) fn mode() -> &'static str {
-    if host_setup::is_network_admin() { "nftables" } else { "userspace" }
+pub(crate) fn mode(machine: &MachineConfig) -> &'static str {
+    if host_setup::owns_nftables(machine) { "nftables" } else { "userspace" }
 }
 
 pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
@@ -20,7 +20,7 @@ pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervis
         return Ok(node);
     }
     let (config, settings) = proxy_config(machine)?;
-    let dataplane: Arc<dyn Dataplane> = match host_setup::is_network_admin() {
+    let dataplane: Arc<dyn Dataplane> = match host_setup::owns_nftables(machine) {
         true => Arc::new(Nftables::new(config.clone())?),
         false => Arc::new(Userspace::new(UserspaceConfig::default())),
     };

@@ -332,6 +332,14 @@ async fn as_root_copied_or_second_data_dir_spares_running_pods() {
     cluster_in(&machine, "second", "uninstall --yes").unwrap();
     assert_eq!(host().unwrap(), before);
 
+    let rules = || machine.shell("nft --stateless list ruleset").unwrap();
+    let own_rules = rules();
+    for flags in ["--secure-port 6444", "--disable kube-proxy"] {
+        let mut simulated = machine.neighbor();
+        simulated.start(flags).await;
+        assert_eq!(rules(), own_rules, "{flags}");
+    }
+
     machine.cluster("uninstall --yes").unwrap();
     assert!(host().is_err() && !machine.path("data").exists());
 }

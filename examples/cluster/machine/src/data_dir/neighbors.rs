@@ -52,9 +52,13 @@ impl Neighbors {
 
     /// Returns the directory whose pods or pod network a cleanup of this one would hit.
     pub(crate) fn host_owner(&self) -> Option<PathBuf> {
-        let second_cluster = || self.in_network().find(|other| !is_simulated(other));
         let original = || recorded_original(&self.dir).filter(|_| !self.has_own_pods);
-        self.running_twin().or_else(second_cluster).cloned().or_else(original)
+        self.running_twin().or_else(|| self.real_cluster()).cloned().or_else(original)
+    }
+
+    /// Returns another directory that runs real containers in this network namespace.
+    pub(crate) fn real_cluster(&self) -> Option<&PathBuf> {
+        self.in_network().find(|other| !is_simulated(other))
     }
 
     /// Returns the directory of which this one is a copy, unless it has taken that one's place.

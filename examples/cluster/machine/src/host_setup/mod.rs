@@ -14,6 +14,7 @@ use kube_node::Kubelet;
 use kube_node::adapter::logind::Logind;
 use rustix::thread::{CapabilitySet, capabilities};
 
+use crate::data_dir::Neighbors;
 use crate::{MachineConfig, Runtime, disabled, doctor, pod_network, rootless};
 use kube_cluster_compose::TaskSupervisor;
 
@@ -31,6 +32,12 @@ pub(super) fn is_network_admin() -> bool {
     host::is_root() && capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::NET_ADMIN))
 }
 
+/// Whether the nftables tables are this machine's. All clusters of a network namespace share their names, so a
+/// simulated machine leaves them to a real one.
+pub(super) fn owns_nftables(machine: &MachineConfig) -> bool {
+    is_network_admin() && (runs_pods(machine) || Neighbors::find(&machine.data_dir).real_cluster().is_none())
+}
+
 /// Fixes the node IP for the lifetime of this process, prepares the host for pods, and keeps it prepared.
 pub(super) async fn start(
     machine: &MachineConfig,
@@ -41,7 +48,7 @@ pub(super) async fn start(
         doctor::check_host(&machine.data_dir)?;
     }
     address::start(machine, supervisor, progress)?;
-    if is_network_admin() {
+    if owns_nftables(machine) {
         disabled::clean_up_host(machine).await?;
     }
     if runs_pods(machine) {

@@ -90,7 +90,7 @@ pub(crate) async fn wait_for_network(
         // kube-proxy and the pod network read only built-in kinds, so they are required. The others need RBAC
         // roles, whose creation admission may delay.
         let (detail, is_required) = match name {
-            "kube-proxy" => (proxy::mode().to_owned(), true),
+            "kube-proxy" => (proxy::mode(machine).to_owned(), true),
             "pod network" => (format!("routes to other machines: {}", machine.cluster.pod_network), true),
             "cluster DNS" => (
                 dns::address(machine)

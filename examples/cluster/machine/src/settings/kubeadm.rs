@@ -22,7 +22,7 @@ pub(super) fn local_paths(machine: &MachineConfig) -> Value {
 /// The `KubeProxyConfiguration` that all nodes share.
 pub(crate) fn proxy_configuration(machine: &MachineConfig) -> String {
     let settings = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
-        "clusterCIDR": ranges::comma_separated(&machine.cluster_cidrs()), "mode": crate::proxy::mode()});
+        "clusterCIDR": ranges::comma_separated(&machine.cluster_cidrs()), "mode": crate::proxy::mode(machine)});
     serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string())
 }
 
