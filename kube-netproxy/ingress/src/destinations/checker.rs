@@ -116,7 +116,8 @@ impl BackendAddressAuthorizer {
 
         for slice in &mut slices {
             let is_generated = follows_selector(&service, slice);
-            let is_trusted = |ip| is_generated && !self.is_forged(namespace, ip);
+            let is_trusted =
+                |ip| is_generated && !self.is_forged(namespace, ip) && !self.caches.pods.awaits_list(ip);
             if endpoint_ips(slice).all(is_trusted) {
                 continue;
             }

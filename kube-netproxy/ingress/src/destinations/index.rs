@@ -149,9 +149,9 @@ pub(super) fn has_selector(service: &Service) -> bool {
 }
 
 /// Whether the EndpointSlice controller keeps a slice equal to the selected pods. Its label alone does not show
-/// that, because a slice's author can set it.
+/// that, because a slice's author can set it, and the controller ignores a slice that a finalizer holds.
 pub(super) fn follows_selector(service: &Service, slice: &EndpointSlice) -> bool {
-    has_selector(service) && !is_manually_managed(slice)
+    has_selector(service) && !is_manually_managed(slice) && slice.metadata.deletion_timestamp.is_none()
 }
 
 fn endpoints_of(slice: &EndpointSlice, port: &ServicePort) -> Vec<SocketAddr> {

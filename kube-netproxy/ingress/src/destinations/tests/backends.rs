@@ -163,6 +163,34 @@ fn forged_slice_of_service_with_selector_is_refused_and_genuine_one_is_not() {
     }
 }
 
+/// Returns the caches with a slice of `team` that imitates the controller's.
+fn caches_with_forged_slice(address: &str, deleted_at: Option<&str>) -> DestinationInformers {
+    let mut forged = generated_slice("team", "forged", address);
+    forged["metadata"]["deletionTimestamp"] = json!(deleted_at);
+
+    let caches = caches(Some(&admitting("bank")), forged);
+    let spec = json!({"selector": {"a": "b"}, "ports": [{"port": 8080}]});
+    insert(&caches.services, json!({"metadata": metadata("team", "forged"), "spec": spec}));
+    caches
+}
+
+fn served_forged_endpoints(caches: DestinationInformers) -> usize {
+    let (_, slices) = authorizer(caches).find("team", "forged");
+    crate::destinations::endpoint_ips(&slices[0]).count()
+}
+
+#[test]
+fn forged_slice_that_is_terminating_is_refused() {
+    let caches = caches_with_forged_slice("10.244.7.6", Some("2026-01-01T00:00:00Z"));
+    insert_pod(&caches, "bank", "10.244.7.6");
+    assert_eq!(served_forged_endpoints(caches), 0);
+}
+
+#[test]
+fn forged_slice_is_refused_while_pods_are_unknown() {
+    assert_eq!(served_forged_endpoints(caches_with_forged_slice("10.244.7.5", None)), 0);
+}
+
 #[test]
 fn refusal_says_that_pods_cannot_be_listed() {
     let caches = caches(Some(&admitting("bank")), slice("team", "own", "10.244.7.6"));
