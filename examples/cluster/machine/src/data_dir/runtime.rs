@@ -48,8 +48,8 @@ impl LastRuntime {
             Ok(index) if index.uid() != 0 => Some(Self::Rootless),
             Ok(_) => Some(Self::Known(Runtime::Embedded)),
             Err(_) if has("sandboxes") || !has_run => None,
-            // A simulated node writes logs, but no files for its pods.
-            Err(_) if !generated_names(dir, "kubelet/pods").is_empty() => Some(Self::UnknownCri),
+            // A simulated node writes logs, but has no directory for its pods.
+            Err(_) if has("kubelet/pods") => Some(Self::UnknownCri),
             Err(_) => (has("logs") && !has("network/host.json")).then_some(Self::Known(Runtime::Fake)),
         }
     }
@@ -165,6 +165,7 @@ mod tests {
             ("images.json".to_owned(), Some(embedded)),
             ("images.json rootless/holder.json".to_owned(), Some(LastRuntime::Rootless)),
             (format!("logs/a_b_{uid} kubelet/pods/{uid}"), Some(LastRuntime::UnknownCri)),
+            (format!("logs/a_b_{uid} kubelet/pods"), Some(LastRuntime::UnknownCri)),
             (format!("logs/a_b_{uid}"), Some(LastRuntime::Known(Runtime::Fake))),
         ] {
             let dir = tempfile::tempdir().unwrap();
