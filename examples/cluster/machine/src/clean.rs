@@ -52,7 +52,7 @@ pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
 
 pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure> {
     let dir = machine.data_dir.canonicalize()?;
-    let neighbors = Neighbors::find(&dir);
+    let neighbors = Neighbors::find(&dir).except_runtime(&machine.runtime());
     let host_owner = neighbors.host_owner();
 
     if host_owner.is_none() || neighbors.has_own_pods {

@@ -18,7 +18,7 @@ use kube_node::shim;
 
 use super::runtime::LastRuntime;
 use crate::dns::standby;
-use crate::rootless;
+use crate::{Runtime, rootless};
 
 /// The other data directories that have processes on this host.
 #[derive(Debug)]
@@ -48,6 +48,17 @@ impl Neighbors {
             }
         }
         neighbors
+    }
+
+    /// Leaves out the directory of a `cluster runtime` that is this machine's own `runtime`.
+    pub(crate) fn except_runtime(mut self, runtime: &Runtime) -> Self {
+        if let Runtime::Cri(socket) = runtime
+            && let Some(dir) = socket.parent()
+        {
+            // A machine's directory has a CRI socket too.
+            self.others.retain(|other, _| !is_same_dir(other, dir) || other.join("node.json").exists());
+        }
+        self
     }
 
     /// Returns the directory whose pods or pod network a cleanup of this one would hit.
@@ -209,4 +220,24 @@ fn have_same_file(one: &Path, other: &Path, name: &str) -> bool {
 fn is_same_dir(one: &Path, other: &Path) -> bool {
     let inode = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
     inode(one) == inode(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_cri_runtime_does_not_own_host_network() {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        fs::write(runtime_dir.path().join("images.json"), "").unwrap();
+
+        let owner = |runtime: Runtime| {
+            let usage = Usage { has_pods: true, shares_network: true };
+            let others = [(runtime_dir.path().to_owned(), usage)].into();
+            let neighbors = Neighbors { dir: "machine".into(), has_own_pods: false, others };
+            neighbors.except_runtime(&runtime).host_owner()
+        };
+        assert_eq!(owner(Runtime::Embedded).as_deref(), Some(runtime_dir.path()));
+        assert_eq!(owner(Runtime::Cri(runtime_dir.path().join("cri.sock"))), None);
+    }
 }
