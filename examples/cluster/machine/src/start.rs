@@ -79,7 +79,7 @@ async fn start(
     let store = match machine.control_plane.static_pods {
         true => None,
         false => {
-            static_pods::stop(&machine, &static_pods::ROLES).await?;
+            static_pods::stop(&machine, &static_pods::generated_roles(&machine.manifests())).await?;
             Some(store::open(&machine, progress).await?)
         }
     };

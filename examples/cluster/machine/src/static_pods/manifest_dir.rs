@@ -13,7 +13,7 @@ use kube_cluster_programs::node_role::open_embedded;
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
-use super::manifests::{ManifestParams, PROGRAM, with_build_annotation};
+use super::manifests::{ManifestParams, PROGRAM, ROLES, with_build_annotation};
 use super::revision;
 use crate::MachineConfig;
 
@@ -98,6 +98,14 @@ fn replace_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Failure>
     Ok(kube_api_compat::file::replace(&dir.join(name), 0o666, text.as_bytes())?)
 }
 
+/// Returns the components whose manifest an earlier start has written. A user's own can have the same name.
+pub(crate) fn generated_roles(dir: &Path) -> Vec<&'static str> {
+    let is_generated = |role: &&str| {
+        fs::read_to_string(dir.join(format!("{role}.yaml"))).is_ok_and(|text| text.contains(PROGRAM))
+    };
+    ROLES.into_iter().filter(is_generated).collect()
+}
+
 /// Stops these components' static pods from an earlier start, and moves their manifests aside. Returns
 /// whether there were any manifests.
 pub(crate) async fn stop(machine: &MachineConfig, components: &[&str]) -> Result<bool, Failure> {
@@ -142,7 +150,6 @@ async fn stop_pod(runtime: &EmbeddedRuntime, role: &str, node: &str) -> Result<(
 mod tests {
     use super::*;
     use crate::ha::ControlPlaneMembership;
-    use crate::static_pods::ROLES;
     use crate::static_pods::manifests::tests::plan;
 
     #[test]
@@ -164,6 +171,14 @@ mod tests {
         write(dir.path(), &ManifestParams { membership: Some(&membership), ..plan("a") }, &ROLES)
             .expect("written");
         assert!(text("etcd.yaml").contains("--initial-cluster-state=existing"));
+    }
+
+    #[test]
+    fn user_manifest_with_name_of_component_is_not_generated() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), &plan("a"), &["kube-scheduler"]).unwrap();
+        fs::write(dir.path().join("etcd.yaml"), "kind: Pod").unwrap();
+        assert_eq!(generated_roles(dir.path()), ["kube-scheduler"]);
     }
 
     #[test]

@@ -32,7 +32,7 @@ use crate::node::ControlPlaneHosting;
 use crate::{MachineConfig, Runtime, host_setup, maintenance, node, pki, pod_network, ranges};
 use manifests::ManifestParams;
 
-pub(super) use manifest_dir::stop;
+pub(super) use manifest_dir::{generated_roles, stop};
 pub(super) use manifests::{PROGRAM, ROLES};
 pub(super) use revision::refresh;
 

@@ -152,6 +152,21 @@ pub(super) fn has_own_format(dir: &Path, name: &str) -> bool {
     is_file_name(original_name(name))
 }
 
+/// Whether the entry `relative` has a name that the cluster generates, but a user's content.
+pub(super) fn is_namesake(root: &Path, relative: &str) -> bool {
+    let path = root.join(relative);
+    let content = || read_start(&path).unwrap_or_default();
+    let original = original_path(relative);
+
+    match original.rsplit_once('/').unwrap_or(("", original)) {
+        ("manifests", _) => !content().contains("cluster.local/program"),
+        // The generated one is JSON.
+        ("pki", "encryption.yaml") => !content().starts_with('{'),
+        ("" | "backups", _) => path.is_dir() && !path.join(".staging").exists(),
+        _ => false,
+    }
+}
+
 /// Whether `name` is a top-level directory with entries that were set aside. It is laid out like a data directory.
 pub(super) fn is_set_aside_dir(root: &Path, name: &str) -> bool {
     let path = root.join(name);

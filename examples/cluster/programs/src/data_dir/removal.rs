@@ -70,12 +70,14 @@ impl Removal {
         Self { root: root.to_owned(), trees, dirs }
     }
 
-    /// Drops the files that predate the first start, also where they have been set aside since.
+    /// Drops the files that predate the first start, also where they have been set aside since, and those that
+    /// only share a name with the cluster's.
     fn without_provided(mut self) -> Self {
         let record = DataDirRecord::read(&self.root).unwrap_or_default();
         let is_provided = |path: &str| record.preexisting.contains(path);
 
         self.trees.retain(|path| !is_provided(path) && !is_provided(layout::original_path(path)));
+        self.trees.retain(|path| !layout::is_namesake(&self.root, path));
         self
     }
 

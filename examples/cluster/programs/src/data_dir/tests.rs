@@ -112,6 +112,16 @@ fn removal_keeps_files_that_a_user_added_later() {
 }
 
 #[test]
+fn removal_keeps_user_files_with_generated_names() {
+    let mine = "manifests/etcd.yaml pki/encryption.yaml .restore-points/a backups/.partial-backup/a";
+    let own = "manifests/kube-scheduler.yaml=cluster.local/program .restore-a1B2c3/.staging";
+    let dir = dir_with(0o700, &format!("{STATE} {mine} {own}"));
+
+    Removal::all(dir.path()).run().unwrap();
+    assert_files(dir.path(), mine, own);
+}
+
+#[test]
 fn earlier_releases_data_dir_loses_only_files_of_own_format() {
     let mine = "tmp/a downloads/a backups/a logs/a pki/shop.key store/a addons/a.yaml settings.json version";
     let own = format!("{STATE} {BACKUP} lock= pki/ca.key store/00000001.log left-a1B2c3/pki/ca.crt");
@@ -190,7 +200,7 @@ fn removal_keeps_user_files_that_were_set_aside() {
         start(dir.path(), "store/00000001.log");
         let aside = dir.path().join(name);
         let mine = "pki/ca.crt pki/ca.key pki/shop.key store/notes config.yaml addons/a.yaml";
-        let own = "pki/sa.key pki/etcd/ca.key store/00000001.log ranges.json manifests/etcd.yaml.old";
+        let own = "pki/sa.key pki/etcd/ca.key store/00000001.log ranges.json manifests/etcd.yaml.old=cluster.local/program";
         write(&aside, &format!("{mine} {own}"));
 
         Removal::all(dir.path()).run().unwrap();
