@@ -27,10 +27,12 @@ impl RocksDbEngine {
     ///
     /// # Errors
     /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) if another process holds the lock;
-    /// [`InvalidData`](io::ErrorKind::InvalidData) if the directory holds another [`Format`]; otherwise the underlying
-    /// I/O error.
+    /// [`InvalidData`](io::ErrorKind::InvalidData) if the directory holds another [`Format`] or has lost its
+    /// write-ahead log; otherwise the underlying I/O error.
     pub fn open(dir: &Path) -> io::Result<Self> {
         Format::RocksDb.check(dir)?;
+        check_write_ahead_log(dir)?;
+
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_write_buffer_size(MEMTABLE_BYTES);
@@ -84,6 +86,20 @@ impl std::fmt::Debug for RocksDbEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RocksDbEngine").field("path", &self.database.path()).finish()
     }
+}
+
+/// Refuses a database without a write-ahead log, which RocksDB would open without the newest writes. It writes its
+/// options file after the first log, and always keeps a log from then on.
+fn check_write_ahead_log(dir: &Path) -> io::Result<()> {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    let names = Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+
+    let was_opened = names.iter().any(|name| name.starts_with("OPTIONS-"));
+    let has_log = names.iter().any(|name| name.ends_with(".log"));
+    if was_opened && !has_log {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "its write-ahead log (*.log) is missing"));
+    }
+    Ok(())
 }
 
 fn to_io_error(error: rocksdb::Error) -> io::Error {

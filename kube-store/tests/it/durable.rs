@@ -352,6 +352,26 @@ async fn writes_fail_instead_of_hanging_after_engine_panic() {
     assert!(store.put("k", "2").await.is_err());
 }
 
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn rocksdb_store_without_write_ahead_log_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = EmbeddedStore::open_rocksdb(dir.path(), Config::default()).await.unwrap();
+    store.put("k", "acknowledged").await.unwrap();
+    drop(store);
+
+    let mut files = dir.path().read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let log = files.find(|file| file.extension().is_some_and(|extension| extension == "log")).unwrap();
+    std::fs::remove_file(log).unwrap();
+
+    let open = || kube_store::engine::RocksDbEngine::open(dir.path());
+    assert!(open().unwrap_err().to_string().contains("write-ahead log"));
+
+    // The manual's way to accept the older state.
+    std::fs::write(dir.path().join("000000.log"), "").unwrap();
+    open().unwrap();
+}
+
 /// Covers both a standalone store and a Raft member on RocksDB.
 #[cfg(feature = "rocksdb")]
 #[tokio::test(flavor = "multi_thread")]
