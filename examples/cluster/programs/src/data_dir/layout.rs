@@ -53,6 +53,11 @@ const PKI: &str = concat!(
     r"|ingress|kube-proxy|kubelet(-client)?|sa|scheduler|server)\.(crt|key|pub)",
     r"|(encryption-keys|recoveries|rotation)\.json|encryption\.yaml|\.[a-z-]+\.(crt|key)\.new"
 );
+/// The generated EncryptionConfiguration. The order of its fields depends on the build's features.
+const ENCRYPTION_CONFIGURATION: &str = concat!(
+    r#"\{"apiVersion":"[^"]+","kind":"EncryptionConfiguration","resources":\[\{("resources":\["secrets"\]|"providers":"#,
+    r#"|"identity":|"secretbox":\{"keys":|"name":"key-[0-9]+","secret":"[^"]+"|[\[\]{},])*"#
+);
 
 /// The top-level files, each with a pattern for its content.
 const FILES: &[(&str, &str)] = &[
@@ -153,18 +158,21 @@ pub(super) fn has_own_format(dir: &Path, name: &str) -> bool {
 }
 
 /// Whether the entry `relative` has a name that the cluster generates, but a user's content.
-pub(super) fn is_namesake(root: &Path, relative: &str) -> bool {
+pub(super) fn has_foreign_content(root: &Path, relative: &str) -> bool {
     let path = root.join(relative);
     let content = || read_start(&path).unwrap_or_default();
     let original = original_path(relative);
 
     match original.rsplit_once('/').unwrap_or(("", original)) {
         ("manifests", _) => !content().contains("cluster.local/program"),
-        // The generated one is JSON.
-        ("pki", "encryption.yaml") => !content().starts_with('{'),
-        ("" | "backups", _) => path.is_dir() && !path.join(".staging").exists(),
+        ("pki", "encryption.yaml") => !compile(ENCRYPTION_CONFIGURATION).is_match(&content()),
+        ("" | "backups", _) => path.is_dir() && !is_staging_dir(&path),
         _ => false,
     }
+}
+
+fn is_staging_dir(dir: &Path) -> bool {
+    read_start(&dir.join(".staging")).is_some_and(|marker| marker.starts_with("kube-cluster"))
 }
 
 /// Whether `name` is a top-level directory with entries that were set aside. It is laid out like a data directory.

@@ -77,7 +77,7 @@ impl Removal {
         let is_provided = |path: &str| record.preexisting.contains(path);
 
         self.trees.retain(|path| !is_provided(path) && !is_provided(layout::original_path(path)));
-        self.trees.retain(|path| !layout::is_namesake(&self.root, path));
+        self.trees.retain(|path| !layout::has_foreign_content(&self.root, path));
         self
     }
 

@@ -113,12 +113,28 @@ fn removal_keeps_files_that_a_user_added_later() {
 
 #[test]
 fn removal_keeps_user_files_with_generated_names() {
-    let mine = "manifests/etcd.yaml pki/encryption.yaml .restore-points/a backups/.partial-backup/a";
-    let own = "manifests/kube-scheduler.yaml=cluster.local/program .restore-a1B2c3/.staging";
+    let mine = "manifests/etcd.yaml pki/encryption.yaml .restore-points/.staging backups/.partial-backup/a";
+    let own = "manifests/kube-scheduler.yaml=cluster.local/program .restore-a1B2c3/.staging=kube-cluster";
     let dir = dir_with(0o700, &format!("{STATE} {mine} {own}"));
 
     Removal::all(dir.path()).run().unwrap();
     assert_files(dir.path(), mine, own);
+}
+
+#[test]
+fn removal_deletes_only_the_generated_encryption_configuration() {
+    for (provider, is_kept) in [("secretbox", false), ("aescbc", true)] {
+        let keys = serde_json::json!({provider: {"keys": [{"name": "key-1", "secret": "c2VjcmV0"}]}});
+        let configuration = serde_json::json!({
+            "apiVersion": "apiserver.config.k8s.io/v1",
+            "kind": "EncryptionConfiguration",
+            "resources": [{"resources": ["secrets"], "providers": [keys, {"identity": {}}]}],
+        });
+        let dir = dir_with(0o700, &format!("{STATE} pki/encryption.yaml={configuration}"));
+
+        Removal::all(dir.path()).run().unwrap();
+        assert_eq!(dir.path().join("pki/encryption.yaml").exists(), is_kept, "{provider}");
+    }
 }
 
 #[test]
