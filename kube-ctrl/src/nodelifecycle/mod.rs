@@ -120,6 +120,21 @@ impl NodeLifecycleController {
         }
         Ok(())
     }
+
+    /// Reads a Node from the API server before its pods are marked not ready. After an outage, the cache may not
+    /// show yet that the node has recovered.
+    async fn confirm_not_ready(&self, key: &Key) -> Result<()> {
+        let is_down = self.nodes.get(key).is_some_and(|node| !health::is_ready(&node));
+        let has_ready_pod = || self.pods.by_index(BY_NODE, &key.name).iter().any(|pod| pods::is_ready(pod));
+
+        if is_down
+            && has_ready_pod()
+            && let Some(node) = Api::all(self.informers.client()).get_opt(&key.name).await?
+        {
+            self.nodes.absorb(node);
+        }
+        Ok(())
+    }
 }
 
 impl Reconcile for NodeLifecycleController {
@@ -130,18 +145,13 @@ impl Reconcile for NodeLifecycleController {
     }
 
     fn wire(&self, wiring: &Wiring) {
+        // Pods are checked once a period. Reacting to each change would be a hot loop with a live kubelet, which
+        // restores the Ready condition at once.
         wiring.primary::<Node>();
-        // A pod that becomes ready on a node that is not ready must be marked not ready again.
-        let nodes = self.nodes.clone();
-        wiring.watch::<Pod>(move |change| {
-            let ready = change.new.as_ref().filter(|pod| pods::is_ready(pod));
-            let node = ready.map(|pod| Key::cluster(pods::node_name(pod)));
-            let down = |key: &Key| nodes.get(key).is_some_and(|node| !health::is_ready(&node));
-            node.filter(down).into_iter().collect()
-        });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<NodeLifecycleReconcileInput>> {
+        self.confirm_not_ready(key).await?;
         let Some(node) = self.nodes.get(key) else {
             self.heartbeats.lock().remove(&key.name);
             return Ok(None);

@@ -116,6 +116,24 @@ async fn stale_lease_cache_does_not_mark_node_not_ready() {
     assert_eq!([is_marked("alive").await, is_marked("dead").await], [false, true]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn node_lifecycle_does_not_race_kubelet_for_pod_readiness() {
+    let cluster = TestCluster::start(ApiServerVariant::Recent, &["node-lifecycle-controller"]).await;
+    cluster.create_node("down").await;
+    create_running_pod(&cluster, "web", "down", 300).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+
+    let pods = cluster.api::<Pod>();
+    let ready = Patch::Merge(json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
+    let mut reverted = 0;
+    for _ in 0..20 {
+        let written = pods.patch_status("web", &PatchParams::default(), &ready).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        reverted += usize::from(pods.get("web").await.unwrap().status != written.status);
+    }
+    assert!((1..=3).contains(&reverted), "{reverted} times in two monitor periods");
+}
+
 async fn full_node_disruption_evicts_no_pods(server: ApiServerVariant) {
     let cluster =
         TestCluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;

@@ -193,7 +193,10 @@ async fn record(seed: u64) -> Result<Vec<String>> {
 }
 
 fn assert_deterministic(seed: u64) {
-    let (first, second) = (record(seed).unwrap(), record(seed).unwrap());
+    let run = || record(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+    let first = run();
+    let second = run();
+
     assert!(first.len() > 300, "seed {seed}: only {} lines", first.len());
     if let Some((first, second)) = first.iter().zip(&second).find(|(first, second)| first != second) {
         panic!("seed {seed}:\n{first}\n{second}");
