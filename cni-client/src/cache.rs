@@ -122,7 +122,8 @@ fn results_dir(config: &Config) -> PathBuf {
 
 impl CacheFile {
     pub(crate) fn new(config: &Config, network: &str, attachment: &Attachment) -> Self {
-        let (container, interface) = (&attachment.container_id, &attachment.ifname);
+        let container = &attachment.container_id;
+        let interface = &attachment.ifname;
         Self {
             network: network.to_owned(),
             attachment: attachment.clone(),

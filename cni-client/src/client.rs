@@ -53,7 +53,8 @@ impl Client {
         attachment: &Attachment,
         entry: &CacheFile,
     ) -> Result<AddResult> {
-        let (mut result, mut parsed) = (None, AddResult::default());
+        let mut result = None;
+        let mut parsed = AddResult::default();
         for plugin in &network.plugins {
             let run = PluginInvocation {
                 config: &self.config,

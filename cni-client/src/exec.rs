@@ -102,7 +102,9 @@ impl Drop for ProcessGroupGuard {
 /// Writes stdin while reading stdout and stderr, so that a full pipe cannot cause a deadlock.
 async fn communicate(mut child: Child, request: String) -> std::io::Result<Output> {
     let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
-    let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+    let stdin = child.stdin.take();
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     let feed = async {
         if let Some(mut stdin) = stdin {
             // A plugin may exit without reading its configuration; its output then explains why.

@@ -46,7 +46,8 @@ struct ProcessContainer {
 #[async_trait]
 impl Runtime for ProcessRuntime {
     async fn info(&self) -> Result<RuntimeInfo> {
-        let (name, version) = ("processes".into(), "0.1.0".into());
+        let name = "processes".into();
+        let version = "0.1.0".into();
         Ok(RuntimeInfo { name, version, ready: true, network_ready: true, ..Default::default() })
     }
 
@@ -57,9 +58,10 @@ impl Runtime for ProcessRuntime {
         }
         let number = self.counter.fetch_add(1, Ordering::Relaxed);
         // All of 127.0.0.0/8 is loopback, so each pod can get its own local IP.
-        let (id, ips) =
-            (SandboxId(format!("pod-{number}")), vec![Ipv4Addr::from(0x7f01_0001 + number).into()]);
-        let (state, created_at) = (SandboxState::Ready, Timestamp::now());
+        let id = SandboxId(format!("pod-{number}"));
+        let ips = vec![Ipv4Addr::from(0x7f01_0001 + number).into()];
+        let state = SandboxState::Ready;
+        let created_at = Timestamp::now();
         let status =
             SandboxStatus { id: id.clone(), pod, attempt, state, created_at, ips, labels, annotations };
         self.sandboxes.lock().await.insert(id.clone(), status);
@@ -187,10 +189,8 @@ async fn supervise(mut child: Child, status: watch::Sender<ContainerStatus>) {
 
 async fn log(stream: Option<impl AsyncRead + Unpin>, name: &str, path: &Path) -> Option<()> {
     std::fs::create_dir_all(path.parent()?).ok()?;
-    let (mut lines, mut file) = (
-        BufReader::new(stream?).lines(),
-        std::fs::File::options().create(true).append(true).open(path).ok()?,
-    );
+    let mut lines = BufReader::new(stream?).lines();
+    let mut file = std::fs::File::options().create(true).append(true).open(path).ok()?;
     while let Some(line) = lines.next_line().await.ok()? {
         file.write_all(format!("{} {name} F {line}\n", Timestamp::now()).as_bytes()).ok()?;
     }
@@ -199,7 +199,9 @@ async fn log(stream: Option<impl AsyncRead + Unpin>, name: &str, path: &Path) ->
 
 fn mark_exited(status: &watch::Sender<ContainerStatus>, code: i32, reason: Reason) {
     status.send_modify(|status| {
-        (status.state, status.exit_code, status.reason) = (State::Exited, code, reason);
+        status.state = State::Exited;
+        status.exit_code = code;
+        status.reason = reason;
         status.finished_at = Some(Timestamp::now());
     });
 }

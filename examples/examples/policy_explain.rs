@@ -41,7 +41,8 @@ fn main() -> Result<(), Failure> {
 
 fn explain(dump: &str, from: &str, to: &str, port: &str) -> Result<String, Failure> {
     let list: Value = serde_json::from_str(dump)?;
-    let (mut policies, mut pods) = (Policies::default(), Vec::<Pod>::new());
+    let mut policies = Policies::default();
+    let mut pods = Vec::<Pod>::new();
     for item in list["items"].as_array().ok_or("not a list of objects")? {
         match item["kind"].as_str() {
             Some("Pod") => pods.push(from_value(item.clone())?),

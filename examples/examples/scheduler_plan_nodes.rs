@@ -110,7 +110,9 @@ fn estimate(
     max: usize,
 ) -> (usize, Vec<PodInfo>) {
     largest_first(&mut pods);
-    let (mut added, mut left, mut profile) = (0, Vec::new(), dump::profile());
+    let mut added = 0;
+    let mut left = Vec::new();
+    let mut profile = dump::profile();
     // A gated pod will need a node too, once its gates are removed.
     profile.plugins.retain(|enabled| enabled.plugin.as_pre_enqueue().is_none());
     for pod in pods {
@@ -121,7 +123,8 @@ fn estimate(
         let mut larger = fork.fork();
         larger.upsert_node(Arc::new(numbered(template, added)));
         if added < max && schedule_and_assume(&mut larger, &pod, &profile).is_ok() {
-            (fork, added) = (larger, added + 1);
+            fork = larger;
+            added = added + 1;
         } else {
             left.push(pod);
         }
@@ -179,7 +182,8 @@ fn is_tied_to_node(pod: &PodInfo) -> bool {
 fn pack(snapshot: &Snapshot) -> Result<Vec<String>, Failure> {
     let mut lines: Vec<_> = snapshot.nodes().map(utilization).collect();
     lines.sort_unstable();
-    let (mut fork, profile) = (snapshot.fork(), bin_packing_profile()?);
+    let mut fork = snapshot.fork();
+    let profile = bin_packing_profile()?;
     let movable = |view: NodeView<'_>| {
         view.pods().iter().filter(|pod| !is_tied_to_node(pod)).cloned().collect::<Vec<_>>()
     };
@@ -226,7 +230,8 @@ fn bin_packing_profile() -> Result<Profile, Failure> {
 }
 
 fn utilization(node: NodeView<'_>) -> String {
-    let (total, used) = (node.allocatable(), node.requested());
+    let total = node.allocatable();
+    let used = node.requested();
     let percent = |used: i64, total: i64| used.saturating_mul(100).checked_div(total).unwrap_or_default();
     format!(
         "{}: cpu {}%, memory {}%, {} of {} pods",

@@ -42,7 +42,8 @@ fn main() -> Result<(), Failure> {
 fn explanations(flags: &WhyPendingFlags, dump: ClusterDump) -> Result<Vec<String>, Failure> {
     let snapshot = Snapshot::from_objects(&dump.nodes, &dump.pods)?;
     let larger = flags.add_node_like.as_deref().map(|name| with_node_like(&snapshot, name)).transpose()?;
-    let (profile, mut lines) = (dump::profile(), Vec::new());
+    let profile = dump::profile();
+    let mut lines = Vec::new();
     for pod in dump.pods {
         let pod = PodInfo::parse(pod)?;
         let is_selected = flags.pod.as_deref().is_none_or(|wanted| wanted == &*pod.key);

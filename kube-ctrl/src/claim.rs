@@ -177,7 +177,8 @@ impl<K: Kind> ClaimedObjects<K> {
     }
 
     fn classify<O: WorkloadWithSelector>(owner: &O, candidates: Vec<Arc<K>>) -> Self {
-        let (selects, uid) = (owner_matcher(owner), owner.meta().uid.as_deref().unwrap_or_default());
+        let selects = owner_matcher(owner);
+        let uid = owner.meta().uid.as_deref().unwrap_or_default();
         let is_deleting = owner.meta().deletion_timestamp.is_some();
         let mut claim = Self { owned: Vec::new(), adopt: Vec::new(), release: Vec::new() };
         for object in candidates {

@@ -60,7 +60,8 @@ fn is_affected_by(role: &ClusterRole, other: &ClusterRole) -> bool {
 /// Returns the aggregated rules of a ClusterRole, or `None` if it has no `aggregationRule`.
 fn aggregated_rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<PolicyRule>> {
     let selectors = role.aggregation_rule.as_ref()?.cluster_role_selectors.as_deref().unwrap_or_default();
-    let (mut rules, mut seen) = (Vec::new(), HashSet::new());
+    let mut rules = Vec::new();
+    let mut seen = HashSet::new();
     let none = BTreeMap::new();
     // An empty selector matches every ClusterRole, and an invalid one matches none.
     for selector in selectors.iter().filter_map(|selector| Selector::try_from(selector.clone()).ok()) {

@@ -56,7 +56,8 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     }),
     descriptor("endpoints-controller", |s| s.add(endpoints::EndpointsReconciler::new)),
     descriptor("node-ipam-controller", |s| {
-        let (pools, metrics) = (nodeipam::Pool::from_config(&s.config)?, s.metrics.clone());
+        let pools = nodeipam::Pool::from_config(&s.config)?;
+        let metrics = s.metrics.clone();
         s.add_with(|informers, config| {
             nodeipam::NodeIpamController::with_pools(informers, pools, config, metrics)
         })
@@ -104,7 +105,8 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         s.add_with(serviceaccounttoken::LegacyTokenCleaner::configured)
     }),
     descriptor("resourcequota-controller", |s| {
-        let (tasks, shutdown) = (s.tasks.clone(), s.shutdown.clone());
+        let tasks = s.tasks.clone();
+        let shutdown = s.shutdown.clone();
         s.add_with(|informers, config| {
             resourcequota::ResourceQuotaController::new(informers, config.clock, tasks, shutdown)
         })

@@ -81,7 +81,8 @@ pub(crate) async fn discover(client: &Client) -> Result<DiscoveryResult> {
         (version, list)
     });
     let (core, rest) = futures::join!(core, join_all(rest));
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut failures = Vec::new();
     for (version, list) in [core].into_iter().chain(rest) {
         match list {
             Ok(resources) => {

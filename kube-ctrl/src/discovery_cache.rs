@@ -89,7 +89,8 @@ impl DiscoveryCache {
             fetch_document(client, "/apis", cached_document(1))
         )?;
         let (Some(core), Some(others)) = documents else { return discover(client).await.map(Arc::new) };
-        let (tags, groups) = ([core.0, others.0], [core.1, others.1]);
+        let tags = [core.0, others.0];
+        let groups = [core.1, others.1];
         if let Some(cached) = cached.filter(|cached| cached.etags == tags) {
             return Ok(cached.discovery);
         }
@@ -114,7 +115,8 @@ async fn fetch_document(
     if response.status() == StatusCode::NOT_MODIFIED {
         return Ok(cached);
     }
-    let (is_aggregated, tag) = (response.headers().get(CONTENT_TYPE), response.headers().get(ETAG).cloned());
+    let is_aggregated = response.headers().get(CONTENT_TYPE);
+    let tag = response.headers().get(ETAG).cloned();
     let is_aggregated =
         is_aggregated.and_then(|ty| ty.to_str().ok()).is_some_and(|ty| ty.contains("APIGroupDiscoveryList"));
     let Some(tag) = tag.filter(|_| is_aggregated && response.status().is_success()) else { return Ok(None) };
@@ -125,7 +127,8 @@ async fn fetch_document(
 }
 
 fn collect_resources<'a>(groups: impl Iterator<Item = &'a GroupDiscovery>) -> DiscoveryResult {
-    let (mut resources, mut failures) = (Vec::new(), Vec::new());
+    let mut resources = Vec::new();
+    let mut failures = Vec::new();
     for group in groups {
         let name = &group.metadata.name;
         for version in &group.versions {
@@ -188,7 +191,8 @@ mod tests {
     #[tokio::test]
     async fn discovery_cache_reuses_result_when_etag_matches() {
         let service = tower::service_fn(|request| async move { Ok::<_, Infallible>(respond(&request)) });
-        let (client, cache) = (Client::new(service, "default"), DiscoveryCache::default());
+        let client = Client::new(service, "default");
+        let cache = DiscoveryCache::default();
         let all = cache.read(&client).await.unwrap();
         let found: Vec<_> =
             all.resources.iter().map(|found| (found.group_resource(), found.namespaced)).collect();

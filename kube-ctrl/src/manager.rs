@@ -82,8 +82,10 @@ struct PendingController {
 impl ControllerManager {
     /// Creates a manager that uses `client` to reach the API server.
     pub fn new(client: Client, config: Config) -> Self {
-        let (signers, eviction_rates) = (BTreeMap::new(), EvictionRates::default());
-        let (client_factory, metrics) = (None, Metrics::default());
+        let signers = BTreeMap::new();
+        let eviction_rates = EvictionRates::default();
+        let client_factory = None;
+        let metrics = Metrics::default();
         let ready = watch::channel(false).0;
         Self {
             client,
@@ -170,7 +172,9 @@ impl ControllerManager {
     ) -> Self {
         let account = account.to_owned();
         self.custom_controllers.push(Box::new(|context| {
-            (context.account, context.queue_names, context.is_custom) = (account, Vec::new(), true);
+            context.account = account;
+            context.queue_names = Vec::new();
+            context.is_custom = true;
             context.add(make)
         }));
         self
@@ -215,8 +219,8 @@ impl ControllerManager {
             .filter(|descriptor| self.config.runs(descriptor.name))
         {
             let names = upstream::names(descriptor.name);
-            (context.account, context.queue_names) =
-                (names.account.to_owned(), names.queues.rsplit(' ').collect());
+            context.account = names.account.to_owned();
+            context.queue_names = names.queues.rsplit(' ').collect();
             (descriptor.start)(&mut context)?;
         }
         for register in self.custom_controllers {
@@ -245,9 +249,11 @@ impl ControllerContext {
     }
 
     fn wire(&mut self, controller: Arc<dyn DynController>, informers: Arc<Informers>) {
-        let (name, clock) = (controller.name(), self.config.clock);
+        let name = controller.name();
+        let clock = self.config.clock;
         let queue = self.queue(name);
-        let (wiring, shutdown) = (Wiring::new(informers.clone(), queue.clone()), self.shutdown.clone());
+        let wiring = Wiring::new(informers.clone(), queue.clone());
+        let shutdown = self.shutdown.clone();
         controller.wire(&wiring);
         let refilling = wiring.refill();
         let timers = queue.clone();
@@ -256,7 +262,8 @@ impl ControllerContext {
         let (recorder, writer) = Recorder::new(informers.client(), clock);
         self.tasks.spawn(writer.run(self.shutdown.clone()));
         let executor = Executor::new(informers.clone(), recorder, name);
-        let (workers, metrics) = (controller.workers(), self.metrics.clone());
+        let workers = controller.workers();
+        let metrics = self.metrics.clone();
         let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
         self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
         let panics = self.panics.clone();
@@ -342,7 +349,8 @@ impl PendingController {
                 "API server does not serve required kinds, delaying controller start"
             );
         }
-        let (tracker, shutdown) = (tasks.clone(), shutdown.clone());
+        let tracker = tasks.clone();
+        let shutdown = shutdown.clone();
         tasks.spawn(async move {
             if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {
                 tracing::debug!(controller = self.name, "informer caches synced, starting controller");

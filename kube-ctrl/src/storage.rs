@@ -82,7 +82,8 @@ pub(crate) fn key_of(reference: &ObjectReference) -> Key {
 
 /// Returns the PVCs that a pod's volumes reference, each with whether it backs a generic ephemeral volume.
 pub(crate) fn claims_of(pod: &Pod) -> impl Iterator<Item = (Key, bool)> {
-    let (namespace, name) = (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref());
+    let namespace = pod.metadata.namespace.as_deref();
+    let name = pod.metadata.name.as_deref();
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     volumes.filter_map(move |volume| {
         let (claim, is_ephemeral) = match (&volume.persistent_volume_claim, &volume.ephemeral) {

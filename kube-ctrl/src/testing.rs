@@ -92,7 +92,8 @@ mod instances {
     use super::{CloudHarness, node};
 
     pub(super) async fn are_found_by_name_and_provider_id(harness: &CloudHarness) {
-        let (instances, new) = (harness.cloud.instances().expect("instances"), node(&harness.node, None));
+        let instances = harness.cloud.instances().expect("instances");
+        let new = node(&harness.node, None);
         let found =
             harness.retry_until_done(|| instances.find(&new)).await.expect("the node's instance is found");
         let scheme = format!("{}://", harness.cloud.name());
@@ -103,8 +104,8 @@ mod instances {
     }
 
     pub(super) async fn an_unknown_one_is_none(harness: &CloudHarness) {
-        let (instances, unknown) =
-            (harness.cloud.instances().expect("instances"), node("no-such-node", None));
+        let instances = harness.cloud.instances().expect("instances");
+        let unknown = node("no-such-node", None);
         assert_eq!(harness.retry_until_done(|| instances.find(&unknown)).await, None);
     }
 }
@@ -114,7 +115,9 @@ mod load_balancers {
 
     pub(super) async fn keep_addresses_of_their_own(harness: &CloudHarness) {
         let balancers = harness.cloud.load_balancers().expect("load balancers");
-        let (one, two, nodes) = (service("b"), service("a"), [Arc::new(node(&harness.node, None))]);
+        let one = service("b");
+        let two = service("a");
+        let nodes = [Arc::new(node(&harness.node, None))];
         let first = harness.retry_until_done(|| balancers.ensure(&one, &nodes)).await;
         assert!(first.ingress.iter().flatten().count() > 0, "a load balancer has an ingress point");
         assert_ne!(
@@ -133,7 +136,8 @@ mod load_balancers {
     }
 
     pub(super) async fn an_unknown_one_can_be_removed(harness: &CloudHarness) {
-        let (balancers, unknown) = (harness.cloud.load_balancers().expect("load balancers"), service("c"));
+        let balancers = harness.cloud.load_balancers().expect("load balancers");
+        let unknown = service("c");
         harness.retry_until_done(|| balancers.remove(&unknown)).await;
     }
 }

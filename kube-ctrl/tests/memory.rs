@@ -60,7 +60,8 @@ fn page(uri: &http::Uri) -> Value {
         .filter_map(|param| param.strip_prefix("continue="))
         .find_map(|at| at.parse().ok())
         .unwrap_or(0);
-    let (end, next) = (begin + 500, (begin + 500 < PODS).then(|| (begin + 500).to_string()));
+    let end = begin + 500;
+    let next = (begin + 500 < PODS).then(|| (begin + 500).to_string());
     json!({"metadata": {"resourceVersion": "9", "continue": next}, "items": (begin..end).map(pod).collect::<Vec<_>>()})
 }
 
@@ -110,7 +111,8 @@ async fn bytes_per_pod(full_pods: bool) -> usize {
     if full_pods {
         manager = manager.with(|informers: &Arc<Informers>| FullPodCachingController(informers.get()));
     }
-    let (mut ready, shutdown) = (manager.ready(), CancellationToken::new());
+    let mut ready = manager.ready();
+    let shutdown = CancellationToken::new();
     let running = tokio::spawn(manager.run(shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
     let cost = resident_bytes().saturating_sub(before) / PODS;
@@ -123,6 +125,7 @@ async fn bytes_per_pod(full_pods: bool) -> usize {
 #[ignore = "slow without optimization; .ci/long runs it"]
 async fn cached_pod_uses_less_than_six_kilobytes() {
     // The allocator reuses freed memory, so the pods with stripped fields must be measured before the full pods.
-    let (lean, whole) = (bytes_per_pod(false).await, bytes_per_pod(true).await);
+    let lean = bytes_per_pod(false).await;
+    let whole = bytes_per_pod(true).await;
     assert!(lean < 6_000, "{lean} bytes for a pod, {whole} more for a whole one");
 }

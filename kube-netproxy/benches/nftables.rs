@@ -110,7 +110,8 @@ async fn bench_incremental_changes(services: usize) {
     report(&format!("change one endpoint at {services} services, p99"), times[times.len() * 99 / 100]);
     let mut times = Vec::new();
     for n in services..services + 50 {
-        let (service, slice) = (service(n), slice(n, [3 * n, 3 * n + 1, 3 * n + 2]));
+        let service = service(n);
+        let slice = slice(n, [3 * n, 3 * n + 1, 3 * n + 2]);
         let started = Instant::now();
         compiler.set_slice(slice);
         compiler.set_service(service);

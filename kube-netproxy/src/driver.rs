@@ -188,8 +188,10 @@ impl Proxy {
         let mut node = NodeWatcher::new(&self.client, self.with_node.then_some(&self.config.node_name));
         let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
         // The next sync runs immediately after a quiet period, and otherwise once `min_sync_period` has passed.
-        let (mut dirty, mut next_sync) = (true, Instant::now());
-        let (dataplane, mut pacer) = (self.dataplane.clone(), Pacer::new(MAX_SYNC_PAUSE));
+        let mut dirty = true;
+        let mut next_sync = Instant::now();
+        let dataplane = self.dataplane.clone();
+        let mut pacer = Pacer::new(MAX_SYNC_PAUSE);
         loop {
             let waiting = dirty && feed.has_synced() && node.has_synced();
             tokio::select! {

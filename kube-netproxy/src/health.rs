@@ -73,8 +73,8 @@ impl HealthPorts {
         check: HealthCheck,
         status: &watch::Receiver<ProxySyncStatus>,
     ) -> std::io::Result<HealthListener> {
-        let (local_endpoints, shutdown) =
-            (Arc::new(AtomicUsize::new(check.local_endpoints)), CancellationToken::new());
+        let local_endpoints = Arc::new(AtomicUsize::new(check.local_endpoints));
+        let shutdown = CancellationToken::new();
         let guard = shutdown.clone().drop_guard();
         for address in &self.addresses {
             let listener = TcpListener::bind((*address, check.port)).await?;

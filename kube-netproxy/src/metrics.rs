@@ -82,7 +82,8 @@ impl Default for ProxyMetrics {
 impl Metrics {
     /// Registers all metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
-        let (registry, all) = (registry.sub_registry_with_prefix("kubeproxy"), &*self.0);
+        let registry = registry.sub_registry_with_prefix("kubeproxy");
+        let all = &*self.0;
         let sync = [
             ("sync_proxy_rules_duration_seconds", "SyncProxyRules latency in seconds", &all.sync),
             ("sync_full_proxy_rules_duration_seconds", "The same for full resyncs", &all.full_sync),
@@ -157,7 +158,8 @@ impl Metrics {
         triggers: &[Timestamp],
         unserved: NoLocalEndpointsCounts,
     ) {
-        let (all, now) = (&*self.0, self.now());
+        let all = &*self.0;
+        let now = self.now();
         for family in &IP_FAMILIES {
             let part = if applied.rebuilt { &all.full_sync } else { &all.partial_sync };
             all.sync.get_or_create(family).observe(duration.as_secs_f64());

@@ -21,7 +21,8 @@ const MAX_DOMAIN_BYTES: usize = 253;
 
 /// Drops the name servers and search domains that exceed the limits. Returns a warning for each shortened list.
 pub(crate) fn apply_limits(dns: &mut DnsConfig) -> Vec<String> {
-    let (servers, searches) = (dns.servers.len(), dns.searches.len());
+    let servers = dns.servers.len();
+    let searches = dns.searches.len();
     dns.servers.truncate(MAX_SERVERS);
     dns.searches.truncate(MAX_SEARCHES);
     dns.searches.retain(|domain| domain.len() <= MAX_DOMAIN_BYTES);

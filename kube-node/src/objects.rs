@@ -71,8 +71,10 @@ pub(crate) struct ReferencedObjectManager {
 impl ReferencedObjectManager {
     /// Starts the cluster-wide Service watch, which is needed for containers' service link variables.
     pub(crate) fn new(client: Client, node: &str, shutdown: CancellationToken) -> Self {
-        let (services, seed) = (Informer::default(), seed_for(node));
-        let (cache, source) = (services.clone(), Source::all::<Service>(client.clone(), seed));
+        let services = Informer::default();
+        let seed = seed_for(node);
+        let cache = services.clone();
+        let source = Source::all::<Service>(client.clone(), seed);
         tokio::spawn(async move { shutdown.run_until_cancelled(cache.follow(source, decode)).await });
         Self { client, watched: Arc::default(), services, seed }
     }
@@ -145,7 +147,8 @@ impl ObjectWatch {
     fn spawn(sources: Vec<Source>) -> Self {
         let (sender, version) = watch::channel(0);
         let follow = move |source: Source| {
-            let (objects, sender) = (Informer::default(), sender.clone());
+            let objects = Informer::default();
+            let sender = sender.clone();
             objects.on_change(move |_| sender.send_modify(|version| *version += 1));
             async move { objects.follow(source.metadata_only(), decode_metadata).await }
         };

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn nested_field_errors_are_prefixed_with_parent_path() {
-        let (mut part, mut whole) = (FieldErrors::default(), FieldErrors::default());
+        let mut part = FieldErrors::default();
+        let mut whole = FieldErrors::default();
         part.required("name", "can not be empty");
         whole.nest("list[2]", part.into_result().unwrap_err());
         whole.nest("list[3]", vec![FieldError::general("not an object")]);

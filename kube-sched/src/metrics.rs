@@ -137,7 +137,8 @@ impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
         let help = "The resource version that an informer has reached";
         registry.register("informer_store_resource_version", help, self.0.informer_versions.clone());
-        let (registry, all) = (registry.sub_registry_with_prefix("scheduler"), &*self.0);
+        let registry = registry.sub_registry_with_prefix("scheduler");
+        let all = &*self.0;
         let mut add = MetricRegistrar(registry);
         add.add("schedule_attempts", "Attempts to schedule pods, by result", &all.attempts);
         add.add(

@@ -90,7 +90,8 @@ mod tests {
             let node = NodeInfo::parse_interned(&from_value(node).unwrap(), &mut names).unwrap();
             node.images.into_iter().next().unwrap()
         };
-        let (one, other) = (image("registry:5000/web"), image("registry:5000/web:latest"));
+        let one = image("registry:5000/web");
+        let other = image("registry:5000/web:latest");
         assert_eq!(one, ("registry:5000/web:latest".into(), 7));
         assert!(Arc::ptr_eq(&one.0, &other.0));
     }

@@ -107,7 +107,8 @@ impl PodInfo {
         requests.extended.retain(|(_, amount)| *amount != 0);
         let metadata = &mut object.metadata;
         metadata.managed_fields = None;
-        let (name, namespace) = (metadata.name.take(), metadata.namespace.as_deref().unwrap_or("default"));
+        let name = metadata.name.take();
+        let namespace = metadata.namespace.as_deref().unwrap_or("default");
         let key = format!("{namespace}/{}", name.unwrap_or_default()).into();
         let uid = metadata.uid.take().unwrap_or_default().into();
         let version = metadata.resource_version.take().map(Into::into);
@@ -305,7 +306,8 @@ mod tests {
         let mut more = conditions.clone();
         more.as_array_mut().unwrap().push(json!({"type": "Ready", "status": "True"}));
         let parse = |object| from_value::<Pod>(object).unwrap();
-        let (phase, time) = ("Running", "2026-01-01T00:00:01Z");
+        let phase = "Running";
+        let time = "2026-01-01T00:00:01Z";
         let arrived = json!({"phase": phase, "startTime": time, "conditions": more, "podIP": "10.0.0.1"});
         let known = json!({"phase": phase, "startTime": time, "conditions": conditions});
         let pod = PodInfo::parse(parse(object(&[&volume, &claim], Some("kubelet"), arrived))).unwrap();
@@ -355,8 +357,8 @@ mod tests {
                 false,
             ),
         ] {
-            let (mut later, path) =
-                (object.clone(), pointer.trim_start_matches('/').split_once('/').unwrap());
+            let mut later = object.clone();
+            let path = pointer.trim_start_matches('/').split_once('/').unwrap();
             later[path.0][path.1] = value;
             assert_eq!(old.is_equivalent_for_scheduling(&parse(later)), same, "{pointer}");
         }

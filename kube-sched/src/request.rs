@@ -71,13 +71,15 @@ impl<'a> UntypedApi<'a> {
 
     /// Applies a JSON merge patch to the `status` subresource, and returns the updated object.
     pub(crate) async fn merge_patch_status(&self, name: &str, patch: Value) -> kube::Result<String> {
-        let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let params = PatchParams::default();
+        let patch = Patch::Merge(patch);
         self.send(self.path.patch_subresource("status", name, &params, &patch)).await
     }
 
     /// Applies a strategic merge patch to the `status` subresource.
     pub(crate) async fn patch_status(&self, name: &str, patch: Value) -> kube::Result<()> {
-        let (params, patch) = (PatchParams::default(), Patch::Strategic(patch));
+        let params = PatchParams::default();
+        let patch = Patch::Strategic(patch);
         self.send_discarding_body(self.path.patch_subresource("status", name, &params, &patch)).await
     }
 

@@ -67,7 +67,8 @@ impl EmbeddedStore {
         snapshot: &Path,
         check: crate::SnapshotCheck,
     ) -> Result<Revision> {
-        let (dir, snapshot) = (dir.to_owned(), snapshot.to_owned());
+        let dir = dir.to_owned();
+        let snapshot = snapshot.to_owned();
         let fill = move || {
             std::fs::create_dir_all(&dir).map_err(Error::storage)?;
             let mut engine = open(&dir).map_err(Error::storage)?;

@@ -97,7 +97,8 @@ impl CompressionDictionary {
     }
 
     fn pack(self: &Arc<Self>, value: &[u8]) -> Option<CompressedValue> {
-        let (packed, length) = (compress_with_dict(value, &self.value), value.len().try_into().ok()?);
+        let packed = compress_with_dict(value, &self.value);
+        let length = value.len().try_into().ok()?;
         let is_good = packed.len() <= value.len() / 3 && self.unpack(&packed, length) == value;
         is_good.then(|| CompressedValue {
             bytes: Bytes::copy_from_slice(&packed),

@@ -107,7 +107,9 @@ impl Store for RootedStore {
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
         let range = self.prefix_range(&request.range);
         let stream = self.inner.watch(WatchRequest { range, ..request }).await?;
-        let (revision, progress, root) = (stream.revision(), stream.progress(), self.root.clone());
+        let revision = stream.revision();
+        let progress = stream.progress();
+        let root = self.root.clone();
         let stripped = stream.map(move |response| response.map(|response| strip_events(&root, response)));
         Ok(WatchStream::new(revision, progress, stripped))
     }

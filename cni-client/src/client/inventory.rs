@@ -64,7 +64,8 @@ impl Client {
     /// Returns the first failure; the other plugins still run.
     pub async fn gc_plugins(&self, network: &NetworkList, valid: &[Attachment]) -> Result<()> {
         let keep = |a: &Attachment| json!({"containerID": a.container_id, "ifname": a.ifname});
-        let (valid, mut result) = (Value::Array(valid.iter().map(keep).collect()), Ok(()));
+        let valid = Value::Array(valid.iter().map(keep).collect());
+        let mut result = Ok(());
         // Send the valid attachments under both the specification's key and the older key that libcni used.
         let names = ["cni.dev/valid-attachments", "cni.dev/attachments"];
         for plugin in

@@ -47,7 +47,8 @@ async fn plugin_chain_runs_forward_on_add_and_reversed_on_del() {
     let dir = tempfile::tempdir().unwrap();
     install_plugin(dir.path(), "one", RESULT);
     install_plugin(dir.path(), "two", RESULT);
-    let (client, network) = (client(dir.path()), network(r#"{"type":"one"},{"type":"two"}"#));
+    let client = client(dir.path());
+    let network = network(r#"{"type":"one"},{"type":"two"}"#);
     let mut attachment = Attachment::new("c1", "/ns", "eth0");
     attachment.args.push(("K8S_POD_NAME".into(), "web".into()));
 
@@ -111,7 +112,8 @@ async fn check_and_del_use_config_cached_at_add() {
     attachment.capability_args.insert("portMappings".into(), serde_json::json!([1]));
     client.add(&list("0.4.0", "old"), &attachment).await.unwrap();
     // Simulate a changed network configuration and a restarted runtime that knows only the container ID.
-    let (now, bare) = (list("1.0.0", "new"), Attachment::new("c1", "", "eth0"));
+    let now = list("1.0.0", "new");
+    let bare = Attachment::new("c1", "", "eth0");
     client.check(&now, &bare).await.unwrap();
     client.del(&now, &bare).await.unwrap();
     client.del(&now, &bare).await.unwrap();
@@ -139,7 +141,8 @@ async fn legacy_unescaped_cache_files_are_found() {
         );
         std::fs::write(results.join(format!("net-{id}-eth0")), entry).unwrap();
     }
-    let (client, now) = (client(dir.path()), network(r#"{"type":"one"}"#));
+    let client = client(dir.path());
+    let now = network(r#"{"type":"one"}"#);
     // This attachment's cache file name collides with the legacy (unescaped) cache file name of the container
     // `c-1`.
     let other = NetworkList { name: "net-c".into(), ..now.clone() };
@@ -211,7 +214,8 @@ async fn rollback_continues_past_failing_plugin() {
     let dir = tempfile::tempdir().unwrap();
     install_plugin(dir.path(), "one", RESULT);
     install_plugin(dir.path(), "two", "echo rubbish; exit 1");
-    let (client, attachment) = (client(dir.path()), Attachment::new("c-1", "/ns", "eth0"));
+    let client = client(dir.path());
+    let attachment = Attachment::new("c-1", "/ns", "eth0");
     let error = client.add(&network(r#"{"type":"one"},{"type":"two"}"#), &attachment).await.unwrap_err();
     assert_eq!(error.to_string(), "plugin two returned no valid result for ADD: exit status: 1: rubbish");
     assert_eq!(calls(dir.path()), ["one ADD", "two ADD +prev", "two DEL", "one DEL"]);
@@ -234,7 +238,8 @@ async fn cancelled_add_kills_plugin_children_and_stays_cached() {
         "hang",
         &format!("sleep 1000 & echo $! > {0}.new; mv {0}.new {0}; wait", pid.display()),
     );
-    let (client, network) = (client(dir.path()), network(r#"{"type":"hang"}"#));
+    let client = client(dir.path());
+    let network = network(r#"{"type":"hang"}"#);
     let attachment = Attachment::new("c", "/ns", "eth0");
     tokio::select! {
         added = client.add(&network, &attachment) => panic!("{added:?}"),

@@ -142,7 +142,8 @@ impl AsyncRead for PortForwardStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (before, room) = (buf.filled().len(), buf.remaining());
+        let before = buf.filled().len();
+        let room = buf.remaining();
         ready!(Pin::new(&mut self.data).poll_read(cx, buf))?;
         if buf.filled().len() > before || room == 0 {
             return Poll::Ready(Ok(()));

@@ -150,7 +150,8 @@ async fn write_loop<S: AsyncRead + AsyncWrite + Unpin + Send>(
     closes_stdin: bool,
 ) {
     let mut buffer = vec![0; 16 << 10];
-    let (mut input_open, mut sizes_open) = (true, true);
+    let mut input_open = true;
+    let mut sizes_open = true;
     while input_open || sizes_open {
         let message = tokio::select! {
             read = stdin.read(&mut buffer), if input_open => match read {

@@ -49,7 +49,8 @@ impl Containerd {
     /// Connects to a TCP address inside containerd's network namespace. Uses a separate thread, since `setns`
     /// affects only the calling thread.
     pub(crate) async fn dial(&self, address: &str) -> tokio::net::TcpStream {
-        let (namespace, address) = (format!("/proc/{}/ns/net", self.child.id()), address.to_owned());
+        let namespace = format!("/proc/{}/ns/net", self.child.id());
+        let address = address.to_owned();
         let thread = std::thread::spawn(move || {
             let namespace = std::fs::File::open(namespace).expect("the namespace is there");
             rustix::thread::move_into_link_name_space(

@@ -26,7 +26,8 @@ impl JsonLinesSender {
         F: Future<Output = Result<()>> + Send + 'static,
     {
         let (sender, receiver) = mpsc::channel(4);
-        let (last, work) = (Self(sender.clone()), work(Self(sender)));
+        let last = Self(sender.clone());
+        let work = work(Self(sender));
         let work = async move {
             let outcome = work.await.map_or_else(
                 |error| json!({"error": error.to_string(), "code": error.status().as_u16()}),

@@ -115,7 +115,8 @@ pub(crate) fn with_json_body(
 ) -> Request<Vec<u8>> {
     let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { JSON };
     request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
-    (*request.method_mut(), *request.body_mut()) = (method, body.to_string().into_bytes());
+    *request.method_mut() = method;
+    *request.body_mut() = body.to_string().into_bytes();
     request
 }
 

@@ -102,7 +102,8 @@ async fn run(client: &Client, exec: Request<Vec<u8>>, mut page: Socket) {
 }
 
 async fn relay(page: &mut Socket, process: Socket) -> Result<(), Box<Error>> {
-    let ((mut to_page, mut from_page), (mut to_process, mut from_process)) = (page.split(), process.split());
+    let (mut to_page, mut from_page) = page.split();
+    let (mut to_process, mut from_process) = process.split();
     let input = async {
         loop {
             match tokio::time::timeout(PING_INTERVAL, from_page.next()).await {

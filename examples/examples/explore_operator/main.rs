@@ -96,7 +96,8 @@ fn explorer(bug: Option<Bug>) -> Explorer {
 
 #[expect(clippy::print_stdout, reason = "it is a program")]
 fn main() -> Result<ExitCode, ExploreError> {
-    let (args, start) = (Args::parse(), Instant::now());
+    let args = Args::parse();
+    let start = Instant::now();
     let mut explorer = explorer(args.bug).budget(args.budget);
     if let Some(kind) = args.only {
         explorer = explorer.perturbations([kind]);

@@ -175,7 +175,8 @@ impl Context {
 
     /// Creates an object unless it exists, and returns whether it was created.
     async fn ensure<K: Kind>(&self, object: Value) -> Result<bool> {
-        let (api, object) = (self.api::<K>(), decode::<K>(object)?);
+        let api = self.api::<K>();
+        let object = decode::<K>(object)?;
         if api.get_opt(&object.name_any()).await?.is_some() {
             return Ok(false);
         }

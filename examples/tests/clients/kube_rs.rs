@@ -52,7 +52,8 @@ async fn install_crd(client: &Client) -> Result<(), Failure> {
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}, "subresources": {"status": {}}}],
         },
     });
-    let (crds, name) = (Api::<CustomResourceDefinition>::all(client.clone()), format!("greetings.{GROUP}"));
+    let crds = Api::<CustomResourceDefinition>::all(client.clone());
+    let name = format!("greetings.{GROUP}");
     crds.patch(&name, &apply_params(), &Patch::Apply(crd)).await?;
     await_condition(crds, &name, conditions::is_crd_established()).await?;
     Ok(())
@@ -72,7 +73,8 @@ async fn apply_greeting(
     greetings: &Api<DynamicObject>,
     maps: &Api<ConfigMap>,
 ) -> kube::Result<Action> {
-    let (name, to) = (greeting.name_any(), greeting.data["spec"]["to"].as_str().unwrap_or("nobody"));
+    let name = greeting.name_any();
+    let to = greeting.data["spec"]["to"].as_str().unwrap_or("nobody");
     let version = format!("{GROUP}/v1");
     let owner = json!({"apiVersion": version, "kind": "Greeting", "name": name, "uid": greeting.uid(), "controller": true});
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "ownerReferences": [owner]},
@@ -88,7 +90,8 @@ async fn reconcile(greeting: Arc<DynamicObject>, client: Arc<Client>) -> Result<
     let greetings =
         Api::<DynamicObject>::namespaced_with((*client).clone(), &namespace, &greeting_resource());
     let maps = Api::<ConfigMap>::namespaced((*client).clone(), &namespace);
-    let (greetings_api, maps_api) = (&greetings, &maps);
+    let greetings_api = &greetings;
+    let maps_api = &maps;
     let handle_event = |event| async move {
         match event {
             Event::Apply(greeting) => apply_greeting(&greeting, greetings_api, maps_api).await,
@@ -147,7 +150,8 @@ async fn check_pod_streams(client: &Client) -> Result<(), Failure> {
         .await??;
     let params = AttachParams::default().stdin(true).stderr(false);
     let mut cat = pods.exec("kube-rs", ["cat"], &params).await?;
-    let (mut stdin, mut stdout) = (cat.stdin().ok_or("stdin")?, cat.stdout().ok_or("stdout")?);
+    let mut stdin = cat.stdin().ok_or("stdin")?;
+    let mut stdout = cat.stdout().ok_or("stdout")?;
     stdin.write_all(b"through a pod").await?;
     stdin.shutdown().await?;
     let mut echoed = String::new();

@@ -60,10 +60,8 @@ impl GatewayFixture {
             ..Config::default()
         };
         let class = gateway_class("cluster", &config.controller);
-        let (http, https) = (
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        );
+        let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let https = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = (http.local_addr().unwrap(), https.local_addr().unwrap());
         let proxy = IngressProxy::new(Client::new(api.as_user(account), "default"), config).unwrap();
         let shutdown = CancellationToken::new();
@@ -221,7 +219,8 @@ async fn create_http_and_https_gateway(fixture: &GatewayFixture) -> Pki {
     fixture
         .create_with_spec("Gateway", "g", json!({"gatewayClassName": "cluster", "listeners": listeners}))
         .await;
-    let (all, second) = (conditions("/status/conditions"), conditions("/status/listeners/1/conditions"));
+    let all = conditions("/status/conditions");
+    let second = conditions("/status/listeners/1/conditions");
     let unresolved = [
         "Accepted=True Accepted",
         "Conflicted=False NoConflicts",

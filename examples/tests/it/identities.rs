@@ -29,11 +29,13 @@ type ForbiddenRequests = Arc<Mutex<Vec<String>>>;
 
 /// Returns a client for `user` that records its forbidden requests.
 fn client(api: &ApiServer, user: &str, groups: &[&str], forbidden: &ForbiddenRequests) -> Client {
-    let (service, forbidden) = (api.as_user(User::new(user, groups.iter().copied())), forbidden.clone());
+    let service = api.as_user(User::new(user, groups.iter().copied()));
+    let forbidden = forbidden.clone();
     let user = user.to_owned();
     let recording = tower::service_fn(move |request: http::Request<kube::client::Body>| {
         let request_line = format!("{user} {} {}", request.method(), request.uri());
-        let (response, forbidden) = (service.clone().oneshot(request), forbidden.clone());
+        let response = service.clone().oneshot(request);
+        let forbidden = forbidden.clone();
         async move {
             let response = response.await?;
             if response.status() == http::StatusCode::FORBIDDEN {
@@ -87,7 +89,8 @@ fn start_components(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rbac_and_node_authorizer_allow_component_requests() {
-    let (dir, forbidden) = (tempfile::tempdir().unwrap(), ForbiddenRequests::default());
+    let dir = tempfile::tempdir().unwrap();
+    let forbidden = ForbiddenRequests::default();
     let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now()).unwrap();
     let key = Some(pki.service_account_key().into());
     let config = kube_api::Config { service_account_key: key, ..kube_api::Config::default() };

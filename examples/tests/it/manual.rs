@@ -41,7 +41,8 @@ fn broken_links(page: &Path) -> Vec<String> {
         let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
         target.exists() && (anchor.is_empty() || anchors(&target).iter().any(|known| known == anchor))
     };
-    let (text, relative_link) = (prose(page), Regex::new(r"\]\(([^):\s]+)\)").unwrap());
+    let text = prose(page);
+    let relative_link = Regex::new(r"\]\(([^):\s]+)\)").unwrap();
     let links = relative_link.captures_iter(&text).map(|found| found[1].to_owned());
     links.filter(|link| !resolves(link)).collect()
 }

@@ -31,10 +31,8 @@ impl NodeConnector for FailingNodeConnector {
 
 /// Starts a cluster with one simulated node, the metrics server and the controllers that autoscaling needs.
 async fn start_cluster(shutdown: &CancellationToken) -> Client {
-    let (kubelets, metrics) = (
-        Arc::new(KubeletConnector::new(FailingNodeConnector)),
-        MetricsServer::new(kube_ctrl_metrics::Config::default()),
-    );
+    let kubelets = Arc::new(KubeletConnector::new(FailingNodeConnector));
+    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
     let api = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).node_connector(kubelets.clone());
     let api = api.aggregated("metrics.k8s.io", "v1beta1", measurements(&metrics)).build().await.unwrap();
     let admin = Client::new(api.as_user(User::admin()), "default");

@@ -73,7 +73,8 @@ fn assert_subset(recorded: &Value, actual: &Value, path: &str) {
 #[tokio::test]
 async fn objects_stored_by_previous_release_are_intact_and_patchable() {
     let dir = tempfile::tempdir().unwrap();
-    let (client, responses) = (open_released_store(dir.path()).await, recorded_responses());
+    let client = open_released_store(dir.path()).await;
+    let responses = recorded_responses();
     assert!(responses.contains_key(WEB));
     for (path, recorded) in &responses {
         assert_subset(recorded, &get(&client, path).await, path);
@@ -87,7 +88,8 @@ async fn objects_stored_by_previous_release_are_intact_and_patchable() {
 #[tokio::test]
 async fn deployment_from_previous_release_scales_without_new_rollout() {
     let dir = tempfile::tempdir().unwrap();
-    let (client, shutdown) = (open_released_store(dir.path()).await, CancellationToken::new());
+    let client = open_released_store(dir.path()).await;
+    let shutdown = CancellationToken::new();
     tokio::spawn(ControllerManager::new(client.clone(), kube_ctrl::Config::default()).run(shutdown.clone()));
     patch(&client, WEB, json!({"spec": {"replicas": 4}})).await;
     let is_scaled =

@@ -50,7 +50,8 @@ impl Drop for SchedulerProcess {
 
 impl SchedulerProcess {
     async fn start(server: &TestApiServer, config: &Path, extra_args: &[&str]) -> Self {
-        let (port, (cert, key)) = (test_support::reserve_port(), server.write_serving_cert());
+        let port = test_support::reserve_port();
+        let (cert, key) = server.write_serving_cert();
         let child = scheduler_command()
             .arg(format!("--config={}", config.display()))
             .arg(format!("--secure-port={port}"))
@@ -172,8 +173,8 @@ async fn metrics_endpoint_uses_delegated_authn_and_authz() {
         assert_eq!(get_with_token(None, path).await, Err(403), "{path}");
     }
     assert_eq!(get_with_token(Some("made.up.token"), "/metrics").await, Err(401));
-    let (unauthorized, controller) =
-        (token("stranger").await.value(), token("metrics-controller").await.value());
+    let unauthorized = token("stranger").await.value();
+    let controller = token("metrics-controller").await.value();
     assert_eq!(get_with_token(Some(&unauthorized), "/metrics").await, Err(403));
     assert_eq!(get_with_token(Some(&controller), "/metrics").await, Ok(true));
     assert_eq!(get_with_token(Some(&controller), "/configz").await, Ok(true));

@@ -188,7 +188,9 @@ impl TypeChecker<'_> {
     }
 
     fn conditional(&mut self, at: usize, [condition, then, otherwise]: &[Expr; 3]) -> CheckedExpr {
-        let (condition, then, otherwise) = (self.check(condition), self.check(then), self.check(otherwise));
+        let condition = self.check(condition);
+        let then = self.check(then);
+        let otherwise = self.check(otherwise);
         let types = [&condition.ty, &then.ty, &otherwise.ty];
         let Some(of) = signatures::resolve_overload("_?_:_", &types) else {
             let [a, b, c] = types;
@@ -262,7 +264,8 @@ impl TypeChecker<'_> {
     }
 
     fn list(&mut self, items: &[Expr]) -> CheckedExpr {
-        let (mut of, mut sum) = (None, 10_u64);
+        let mut of = None;
+        let mut sum = 10_u64;
         for item in items {
             let element = self.check(item);
             sum = sum.saturating_add(element.cost);
@@ -273,9 +276,12 @@ impl TypeChecker<'_> {
     }
 
     fn map(&mut self, entries: &[(Expr, Expr)]) -> CheckedExpr {
-        let (mut keys, mut values, mut sum) = (None, None, 30_u64);
+        let mut keys = None;
+        let mut values = None;
+        let mut sum = 30_u64;
         for (key, value) in entries {
-            let (of_key, of_value) = (self.check(key), self.check(value));
+            let of_key = self.check(key);
+            let of_value = self.check(value);
             sum = sum.saturating_add(of_key.cost).saturating_add(of_value.cost);
             keys = Some(self.join(key, keys, of_key.ty));
             values = Some(self.join(value, values, of_value.ty));

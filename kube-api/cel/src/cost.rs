@@ -26,7 +26,8 @@ pub(crate) struct CallCostEstimator<'c> {
 impl CallCostEstimator<'_> {
     /// Returns the cost of the call, excluding the evaluation of its arguments.
     pub(crate) fn cost(&self) -> u64 {
-        let (first, second) = (self.size(0), self.size(1));
+        let first = self.size(0);
+        let second = self.size(1);
         match (self.name, self.kind(0)) {
             (".check", _) => 350_000,
             (".fieldSelector" | ".labelSelector", _) => second.saturating_mul(26),

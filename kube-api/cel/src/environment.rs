@@ -85,7 +85,8 @@ impl Environment {
     /// Returns the indices of the composited variables in `used` and of their transitive dependencies, and
     /// the greatest AST depth among them.
     fn transitive_dependencies(&self, used: &[usize]) -> (Vec<usize>, usize) {
-        let (mut dependencies, mut max_depth) = (used.to_vec(), 0);
+        let mut dependencies = used.to_vec();
+        let mut max_depth = 0;
         for program in used.iter().filter_map(|index| self.definitions.get(*index)?.program.as_ref().ok()) {
             dependencies.extend(&program.dependencies);
             max_depth = max_depth.max(program.depth.min(MAX_DEPTH));
@@ -102,7 +103,8 @@ impl Environment {
     pub fn compile(&self, text: &str) -> Result<Program, CompileError> {
         let mut program = self.parse(text)?;
         let (ty, cost) = check(&program.expr, self).map_err(|issues| CompileError::new(text, issues))?;
-        (program.result_type, program.cost) = (ty, cost);
+        program.result_type = ty;
+        program.cost = cost;
         Ok(program)
     }
 

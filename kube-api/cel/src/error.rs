@@ -60,7 +60,8 @@ impl CompileError {
 
     fn write_issue(&self, issue: &CompileIssue, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let before = self.source.get(..issue.offset).unwrap_or(&self.source);
-        let (line, start) = (before.matches('\n').count() + 1, before.rfind('\n').map_or(0, |at| at + 1));
+        let line = before.matches('\n').count() + 1;
+        let start = before.rfind('\n').map_or(0, |at| at + 1);
         let column = before.get(start..).unwrap_or_default().chars().count();
         write!(f, "ERROR: <input>:{line}:{}: {}", column + 1, issue.message)?;
         let text = self.source.get(start..).and_then(|rest| rest.lines().next()).unwrap_or_default();

@@ -23,7 +23,8 @@ pub(crate) fn no_overload() -> Failure {
 
 /// Whether an expression evaluates successfully without any variables.
 pub(crate) fn is_constant(expr: &Expr) -> bool {
-    let (environment, mut budget) = (Environment::default(), crate::MAX_COST);
+    let environment = Environment::default();
+    let mut budget = crate::MAX_COST;
     Evaluator::new(&mut Scope::new(&environment, Vec::new()), &mut budget).eval(expr).is_ok()
 }
 
@@ -102,7 +103,8 @@ impl<'d> Evaluator<'d, '_> {
             ExprKind::Conditional(parts) => self.eval_conditional(parts),
             ExprKind::Binary(operator, sides) => {
                 let [left, right] = &**sides;
-                let (left, right) = (self.eval(left)?, self.eval(right)?);
+                let left = self.eval(left)?;
+                let right = self.eval(right)?;
                 self.eval_binary(*operator, &left, &right)
             }
             ExprKind::Call(BuiltinFunction::Or, args) => self.eval_optional_or(args, false),
@@ -264,7 +266,8 @@ impl<'d> Evaluator<'d, '_> {
     }
 
     fn eval_access(&mut self, access: &MemberAccess) -> EvalResult<'d> {
-        let (operand, key) = (self.eval(&access.target)?, self.eval(&access.key)?);
+        let operand = self.eval(&access.target)?;
+        let key = self.eval(&access.key)?;
         // Optional chaining: a selection on an optional value yields an optional value.
         let (operand, optional) = match operand {
             Value::Optional(None) => return Ok(Value::Optional(None)),

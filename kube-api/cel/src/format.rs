@@ -12,7 +12,9 @@ fn wrong_type_error(rule: &str, value: &Value<'_>) -> Failure {
 
 /// Replaces each `%` clause in `text` with the next of `values`.
 pub(crate) fn format(text: &str, values: &[Value<'_>]) -> Result<String, Failure> {
-    let (mut out, mut rest, mut arg_index) = (String::new(), text, 0);
+    let mut out = String::new();
+    let mut rest = text;
+    let mut arg_index = 0;
     while let Some((before, clause)) = rest.split_once('%') {
         out += before;
         if let Some(after) = clause.strip_prefix('%') {

@@ -25,7 +25,8 @@ const PUNCTUATION: [&str; 25] = [
 
 /// Splits an expression into tokens, each with its byte offset.
 pub(crate) fn tokenize(text: &str) -> Result<Vec<(Token, usize)>, CompileIssue> {
-    let (mut rest, mut tokens) = (text, Vec::new());
+    let mut rest = text;
+    let mut tokens = Vec::new();
     loop {
         rest = skip_whitespace_and_comments(rest);
         let at = text.len() - rest.len();
@@ -105,7 +106,8 @@ fn lex_string(text: &str) -> Result<Option<(Token, &str)>, String> {
         return Ok(None);
     };
     let unterminated = || "Syntax error: unterminated string".to_owned();
-    let (mut rest, mut content) = (&body[quote.len()..], Vec::new());
+    let mut rest = &body[quote.len()..];
+    let mut content = Vec::new();
     loop {
         if let Some(rest) = rest.strip_prefix(quote) {
             return Ok(Some((string_token(bytes, content)?, rest)));

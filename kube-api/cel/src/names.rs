@@ -171,7 +171,8 @@ impl Parser<'_> {
 
     /// Parses the arguments of a function call, after its opening parenthesis.
     fn parse_call(&mut self, name: &str, receiver: Option<ExprWithDepth>) -> Result<ExprWithDepth, String> {
-        let (at, method) = (self.last_offset(), receiver.is_some());
+        let at = self.last_offset();
+        let method = receiver.is_some();
         let (mut args, mut depth) = receiver.map_or((Vec::new(), 0), |(expr, depth)| (vec![expr], depth));
         let (more, depth_of_more) = self.parse_expressions(")")?;
         depth = depth.max(depth_of_more);

@@ -81,7 +81,8 @@ impl<'d> Evaluator<'d, '_> {
     fn concat_lists(&mut self, a: &Value<'d>, b: &Value<'d>) -> EvalResult<'d> {
         self.charge_decoding(a)?;
         self.charge_decoding(b)?;
-        let (mut all, more) = (a.elements().unwrap_or_default(), b.elements().unwrap_or_default());
+        let mut all = a.elements().unwrap_or_default();
+        let more = b.elements().unwrap_or_default();
         self.charge_alloc(10 * (all.len() + more.len()))?;
         let list_type = match a {
             Value::Items(list) => list.list_type(),

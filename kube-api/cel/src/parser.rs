@@ -221,7 +221,8 @@ impl Parser<'_> {
             return Err(RECURSION_LIMIT_ERROR.to_owned());
         }
         // A chain of conditionals is parsed in a loop, so that it does not count as nested brackets.
-        let (mut node, mut branches) = (self.parse_binary(1)?, Vec::new());
+        let mut node = self.parse_binary(1)?;
+        let mut branches = Vec::new();
         while self.eat("?") {
             branches.push((self.last_offset(), node, self.parse_binary(1)?));
             self.expect(":")?;
@@ -253,7 +254,8 @@ impl Parser<'_> {
 
     fn parse_unary(&mut self) -> Result<ExprWithDepth, String> {
         let start = self.token_offset(self.position);
-        let (mut nots, mut minuses) = (0_usize, 0_usize);
+        let mut nots = 0_usize;
+        let mut minuses = 0_usize;
         while self.eat("!") {
             nots += 1;
         }
@@ -278,7 +280,8 @@ impl Parser<'_> {
         // Repeated operators cancel in pairs. One pair of `!` is kept, because it still requires a `bool` operand.
         let wraps = if nots > 0 { 2 - nots % 2 } else { minuses % 2 };
         for _ in 0..wraps {
-            let (expr, depth) = (Box::new(node.0), node.1);
+            let expr = Box::new(node.0);
+            let depth = node.1;
             node = parent_node(
                 start,
                 if nots > 0 { ExprKind::Not(expr) } else { ExprKind::Negate(expr) },
@@ -306,7 +309,8 @@ impl Parser<'_> {
                 let key = self.parse_expression()?;
                 self.expect("]")?;
                 let depths = [node.1, key.1];
-                let (of, key) = (Box::new(node.0), Box::new(key.0));
+                let of = Box::new(node.0);
+                let key = Box::new(key.0);
                 node = parent_node(
                     at,
                     ExprKind::Get(MemberAccess { target: of, key, optional, is_field: false }),
@@ -393,7 +397,8 @@ impl Parser<'_> {
         end: &'static str,
         mut item: impl FnMut(&mut Self) -> Result<(T, usize), String>,
     ) -> Result<(Vec<T>, usize), String> {
-        let (mut items, mut depth) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut depth = 0;
         while !self.eat(end) {
             let (item, item_depth) = item(self)?;
             items.push(item);

@@ -136,7 +136,8 @@ fn object_type_of(schema: &Json, is_resource: bool, name: &str, depth: usize) ->
     let properties = schema.get("properties").and_then(Json::as_object).unwrap_or(&empty);
     let required = schema.get("required").and_then(Json::as_array);
     let is_required = |name: &str| required.is_some_and(|all| all.iter().any(|other| other == name));
-    let (mut fields, mut min_size) = (BTreeMap::new(), 2);
+    let mut fields = BTreeMap::new();
+    let mut min_size = 2;
     for (key, property) in properties {
         let Some((of, size)) = schema_type(property, false, &format!("{name}.{key}"), depth + 1) else {
             continue;

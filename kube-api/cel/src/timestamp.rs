@@ -128,7 +128,8 @@ fn parse_rfc3339_offset(zone: &str) -> Option<i32> {
     }
     let (sign, rest) = zone.split_at_checked(1)?;
     let (hours, minutes) = rest.split_once(':').filter(|(h, m)| h.len() == 2 && m.len() == 2)?;
-    let (hours, minutes) = (i32::from(parse_digits(hours)?), i32::from(parse_digits(minutes)?));
+    let hours = i32::from(parse_digits(hours)?);
+    let minutes = i32::from(parse_digits(minutes)?);
     let seconds = (hours * 60 + minutes) * 60;
     match sign {
         _ if hours > 24 || minutes > 59 => None,
@@ -144,7 +145,8 @@ fn parse_zone_offset(zone: &str, hours: &str, minutes: &str) -> Result<i64, Stri
         let read = text.parse::<i32>().map(i64::from);
         read.map_err(|_| format!("strconv.Atoi: parsing {text:?}: invalid syntax"))
     };
-    let (hours, minutes) = (number(hours)?, number(minutes)?);
+    let hours = number(hours)?;
+    let minutes = number(minutes)?;
     let minutes = if zone.starts_with('-') { hours * 60 - minutes } else { hours * 60 + minutes };
     Ok(minutes * 60)
 }
@@ -173,7 +175,8 @@ impl std::fmt::Display for CelTimestamp {
     /// Formats the timestamp as RFC 3339, with its original UTC offset.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let local = self.at_offset(i64::from(self.offset)).ok_or(std::fmt::Error)?;
-        let (day, time) = (local.date(), local.time());
+        let day = local.date();
+        let time = local.time();
         write!(f, "{:04}-{:02}-{:02}T", day.year(), day.month(), day.day())?;
         write!(f, "{:02}:{:02}:{:02}", time.hour(), time.minute(), time.second())?;
         if self.nanos > 0 {

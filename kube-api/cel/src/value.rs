@@ -280,7 +280,8 @@ impl<'d> Value<'d> {
         if self.len() != other.len() {
             return false;
         }
-        let (a, b) = (self.elements().unwrap_or_default(), other.elements().unwrap_or_default());
+        let a = self.elements().unwrap_or_default();
+        let b = other.elements().unwrap_or_default();
         match self {
             Self::Items(list) if *list.list_type() != ListType::Atomic => crate::unordered::is_subset(&a, &b),
             _ => a.iter().zip(b.iter()).all(|(a, b)| a.equals(b)),

@@ -58,7 +58,8 @@ impl Clock {
     /// Whether tokio's clock is paused on this thread.
     #[expect(clippy::disallowed_methods, reason = "the clock that a test cannot pause is the point")]
     pub fn is_paused() -> bool {
-        let (tokio_now, real) = (Instant::now(), std::time::Instant::now());
+        let tokio_now = Instant::now();
+        let real = std::time::Instant::now();
         while real.elapsed().is_zero() {
             std::hint::spin_loop();
         }

@@ -43,7 +43,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pacer_pauses_only_under_sustained_load() {
-        let (mut pacer, mut pauses) = (Pacer::new(300 * MILLISECOND), Vec::new());
+        let mut pacer = Pacer::new(300 * MILLISECOND);
+        let mut pauses = Vec::new();
         for took in [25, 25, 10, 10, 9000, 5] {
             let pause = pacer.pause_after(took * MILLISECOND);
             pauses.push(pause.as_millis());

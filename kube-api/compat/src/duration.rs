@@ -63,7 +63,8 @@ pub fn parse_unsigned(text: &str) -> Result<Duration, DurationError> {
 pub fn format(duration: SignedDuration) -> String {
     let sign = if duration.is_negative() { "-" } else { "" };
     let nanos = duration.as_nanos().unsigned_abs();
-    let (minutes, seconds) = (nanos / MINUTE, decimal(nanos % MINUTE, SECOND));
+    let minutes = nanos / MINUTE;
+    let seconds = decimal(nanos % MINUTE, SECOND);
     match nanos {
         1..1_000 => format!("{sign}{nanos}ns"),
         1_000..1_000_000 => format!("{sign}{}µs", decimal(nanos, 1_000)),
@@ -95,7 +96,8 @@ pub fn serialize<S: Serializer>(duration: &SignedDuration, serializer: S) -> Res
 /// Adds up terms such as `1h` and `1.5s`, in nanoseconds.
 fn sum_terms(text: &str) -> Option<u128> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut total, mut rest) = (0_u128, text);
+    let mut total = 0_u128;
+    let mut rest = text;
     loop {
         let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c))?);
         let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));

@@ -77,7 +77,8 @@ mod tests {
     #[test]
     fn replace_sets_mode_and_does_not_follow_leftover_symlink() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, other) = (dir.path().join("a.json"), dir.path().join("other"));
+        let path = dir.path().join("a.json");
+        let other = dir.path().join("other");
         fs::write(&other, "other").unwrap();
         symlink(&other, dir.path().join(".a.json.tmp")).unwrap();
         replace_durably(&path, 0o600, b"new").unwrap();

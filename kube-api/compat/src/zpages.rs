@@ -133,7 +133,8 @@ impl ZPages {
         let lines: String = match page {
             ZPage::Flagz => self.flags.0.iter().map(|(name, value)| format!("{name}={value}\n")).collect(),
             ZPage::Statusz => {
-                let (up, (binary, emulated)) = (self.uptime_seconds(now), self.versions());
+                let up = self.uptime_seconds(now);
+                let (binary, emulated) = self.versions();
                 format!(
                     "Started: {}\nUp: {} hr {:02} min {:02} sec\nGo version: none\nBinary version: {binary}\n\
                      Emulation version: {emulated}\nPaths: {}\n",

@@ -35,7 +35,8 @@ pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
     dial: impl Fn(SocketAddr) -> F,
 ) -> io::Result<T> {
     let mut untried = interleave_families(addresses).into_iter().take(MAX_ATTEMPTS);
-    let (mut attempts, mut first_error) = (FuturesUnordered::new(), None);
+    let mut attempts = FuturesUnordered::new();
+    let mut first_error = None;
     loop {
         attempts.extend(untried.next().map(&dial));
         let finished = match untried.len() {

@@ -51,8 +51,8 @@ impl TrustStore {
         peer: TlsPeerSide,
         now: UnixTime,
     ) -> Result<LeafCertificate<'c>, CertificateError> {
-        let (leaf, seconds) =
-            (LeafCertificate::parse(der)?, i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
+        let leaf = LeafCertificate::parse(der)?;
+        let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let parsed = EndEntityCert::try_from(&leaf.der).map_err(to_certificate_error)?;
         check_validity_and_usage(&leaf.original, peer, seconds)?;
         if !self.certificates.iter().any(|trusted| trusted == der) {

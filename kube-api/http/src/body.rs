@@ -78,7 +78,8 @@ impl Body {
         if size.is_some() {
             return BodySource::Lazy(Box::new(pieces), size).into();
         }
-        let (mut first, mut length) = (VecDeque::new(), 0);
+        let mut first = VecDeque::new();
+        let mut length = 0;
         while length < PREFETCH_BYTES {
             let Some(piece) = pieces.next() else { return BodySource::Buffered(first).into() };
             length += piece.len();
@@ -133,7 +134,8 @@ impl Body {
                 (BodySource::Buffered(chunks), whole)
             }
             BodySource::Lazy(mut pieces, remaining) => {
-                let (mut first, mut length) = (VecDeque::new(), 0);
+                let mut first = VecDeque::new();
+                let mut length = 0;
                 while length <= limit
                     && let Some(piece) = pieces.next()
                 {

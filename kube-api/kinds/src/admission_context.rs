@@ -116,7 +116,8 @@ pub fn set_options(options: impl IntoIterator<Item = (&'static str, Option<Value
 /// Returns the request's options as an object of the given kind, such as `CreateOptions`.
 pub fn options(kind: &str, is_dry_run: bool) -> Value {
     let mut options = Value::Object(with_context(|context| context.options.clone()));
-    (options["kind"], options["apiVersion"]) = (kind.into(), "meta.k8s.io/v1".into());
+    options["kind"] = kind.into();
+    options["apiVersion"] = "meta.k8s.io/v1".into();
     if is_dry_run {
         options["dryRun"] = ["All"].into();
     }

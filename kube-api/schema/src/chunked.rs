@@ -130,7 +130,8 @@ mod tests {
             [vec![], vec![text(1)], vec![text(CHUNK_SIZE); 3], vec![text(9), text(CHUNK_SIZE), text(9)], many]
         {
             let encoded: Vec<Bytes> = items.iter().map(|item: &Value| item.to_string().into()).collect();
-            let (count, bytes) = (encoded.len(), encoded.iter().map(Bytes::len).sum());
+            let count = encoded.len();
+            let bytes = encoded.iter().map(Bytes::len).sum();
             let list = ChunkedList::new(&json!({"kind": "L"}), "items", encoded.into_iter());
             let size = list.size(count, bytes);
             let chunks: Vec<Bytes> = list.collect();

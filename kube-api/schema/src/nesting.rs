@@ -19,7 +19,9 @@ pub const MAX_DEPTH: usize = 120;
 
 /// Returns the nesting depth of a JSON text, which is 0 for a scalar.
 pub fn depth(json: &[u8]) -> usize {
-    let (mut current, mut deepest, mut rest) = (0_usize, 0, json);
+    let mut current = 0_usize;
+    let mut deepest = 0;
+    let mut rest = json;
     while let Some(byte) = rest.split_off_first() {
         match byte {
             b'{' | b'[' => {

@@ -49,7 +49,8 @@ pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Resul
 pub fn split_managed_fields(stored: &[u8]) -> Option<(Vec<u8>, &str)> {
     let (head, tail) = stored.split_at_checked(metadata_start(stored))?;
     let mut scanner = JsonScanner::new(tail.strip_prefix(MANAGED_FIELDS_KEY)?);
-    let (managed_fields, rest) = (str::from_utf8(scanner.value_text()?).ok()?, scanner.rest());
+    let managed_fields = str::from_utf8(scanner.value_text()?).ok()?;
+    let rest = scanner.rest();
     Some(([head, rest.strip_prefix(b",").unwrap_or(rest)].concat(), managed_fields.trim_start()))
 }
 

@@ -124,7 +124,8 @@ impl<'a> JsonScanner<'a> {
 
     fn canonical_object(&mut self, depth: u8) -> Option<()> {
         let unescaped = |key: &'a [u8]| key.iter().filter(|byte| **byte != b'\\');
-        let (mut has_more, mut previous) = (self.open(*b"{}")?, None);
+        let mut has_more = self.open(*b"{}")?;
+        let mut previous = None;
         while has_more {
             let key = self.canonical_string()?;
             if previous.is_some_and(|previous| unescaped(previous).ge(unescaped(key))) {
@@ -132,7 +133,8 @@ impl<'a> JsonScanner<'a> {
             }
             self.literal(b":")?;
             self.canonical_value(depth)?;
-            (has_more, previous) = (self.next(b'}')?, Some(key));
+            has_more = self.next(b'}')?;
+            previous = Some(key);
         }
         Some(())
     }

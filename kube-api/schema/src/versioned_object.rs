@@ -171,8 +171,10 @@ mod tests {
             (r#"{"kind":"A","apiVersion":"v1"}"#, r#"{"kind":"A","apiVersion":"v1"}"#),
         ] {
             let object = VersionedObject::new(stored.into(), 7);
-            let (length, omitted) = (object.length(), object.type_meta_length());
-            let (item, mut out) = (object.into_list_item(omitted), Vec::new());
+            let length = object.length();
+            let omitted = object.type_meta_length();
+            let item = object.into_list_item(omitted);
+            let mut out = Vec::new();
             item.write(&mut out);
             assert_eq!(out, expected.as_bytes());
             assert_eq!([item.length(), JsonListItem::length_of(length, omitted)], [expected.len(); 2]);

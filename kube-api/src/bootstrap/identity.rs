@@ -90,7 +90,8 @@ impl IdentityLease {
     }
 
     async fn run(self: Arc<Self>, registry: Weak<Registry>) {
-        let (mut outage, mut next_gc) = (Outage::default(), Instant::now());
+        let mut outage = Outage::default();
+        let mut next_gc = Instant::now();
         let mut write = LeaseWrite::Acquire;
         while let Some(registry) = registry.upgrade() {
             match self.renew(&registry, write).await {

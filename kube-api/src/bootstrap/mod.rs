@@ -209,7 +209,9 @@ fn subject(
 
 /// Returns whether an object exists according to the watch cache, after waiting for its initial list.
 async fn exists(registry: &Registry, subject: &ResourceRequestContext) -> Result<bool> {
-    let (kind, namespace, name) = (&subject.kind, &subject.namespace, &subject.name);
+    let kind = &subject.kind;
+    let namespace = &subject.namespace;
+    let name = &subject.name;
     let cache = registry.cache(kind)?;
     cache.wait_ready().await?;
     Ok(cache.get_with_own_writes(&keys::key(kind, namespace, name)).is_some())
@@ -236,7 +238,8 @@ pub(crate) async fn create_or_update(
     subject: &ResourceRequestContext,
     mutate: impl Fn(&Value) -> Value + Send + Sync,
 ) -> Result<Value> {
-    let (kind, options) = (&subject.kind, server_write_options()?);
+    let kind = &subject.kind;
+    let options = server_write_options()?;
     for _ in 0..MAX_ATTEMPTS {
         let existing =
             registry.get_cached(&kind.group, &kind.plural, &subject.namespace, &subject.name).await?;

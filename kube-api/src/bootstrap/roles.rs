@@ -47,7 +47,8 @@ pub(crate) async fn reconcile(registry: &Registry, namespaces: &SystemNamespaceI
         Some((default_object, change))
     });
     let write = async |(default_object, change): (BootstrapRbacObject, RbacReconcileAction)| {
-        let (plural, name) = (default_object.plural, default_object.name.clone());
+        let plural = default_object.plural;
+        let name = default_object.name.clone();
         match write(registry, namespaces, default_object, change).await {
             // Another server is starting concurrently and wrote the object first.
             Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. }) => {}

@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn decode_cache_decodes_each_revision_once() {
-        let (cache, kind) =
-            (DecodeCache::default(), Arc::clone(Kinds::builtin().find("", "v1", "configmaps").unwrap()));
+        let cache = DecodeCache::default();
+        let kind = Arc::clone(Kinds::builtin().find("", "v1", "configmaps").unwrap());
         let value = |revision, size| read(&cache, &kind, 1, revision, size);
         assert!(Arc::ptr_eq(&value(1, 1), &value(1, 1)));
         assert_eq!(value(2, 3)["data"]["a"], "xxx");
@@ -106,8 +106,8 @@ mod tests {
 
     #[test]
     fn decode_cache_size_is_bounded() {
-        let (cache, kind) =
-            (DecodeCache::default(), Arc::clone(Kinds::builtin().find("", "v1", "configmaps").unwrap()));
+        let cache = DecodeCache::default();
+        let kind = Arc::clone(Kinds::builtin().find("", "v1", "configmaps").unwrap());
         for name in 0..3 * MAX_OBJECTS {
             read(&cache, &kind, name, 1, 1);
             assert!(cache.0.lock().len() <= MAX_OBJECTS);

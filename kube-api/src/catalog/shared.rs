@@ -60,7 +60,8 @@ fn discovery_order(kind: &Kind) -> impl Ord + use<> {
 impl CatalogSources {
     /// Returns the served kinds of these CRDs in discovery order, and their storage versions.
     fn crd_kinds<'a>(&self, crds: impl Iterator<Item = &'a Arc<CrdKinds>>) -> [Vec<Arc<Kind>>; 2] {
-        let (mut served, mut stored) = (Vec::new(), Vec::new());
+        let mut served = Vec::new();
+        let mut stored = Vec::new();
         for crd in crds {
             served.extend(crd.served.iter().filter(|kind| self.is_conflict_free(kind)).cloned());
             stored.extend(crd.storage.iter().filter(|kind| self.is_conflict_free(kind)).cloned());
@@ -104,7 +105,8 @@ impl SharedCatalog {
             apis: AggregatedApis::default(),
             resources: SharedMap::default(),
         };
-        let (current, sources) = (RwLock::new(Arc::new(empty)), Mutex::default());
+        let current = RwLock::new(Arc::new(empty));
+        let sources = Mutex::default();
         let shared = Self { current, sources, changes: watch::Sender::default(), store, config, stop };
         shared.update_kinds(|_| Some(Kinds::clone(&kinds)));
         shared
@@ -165,7 +167,8 @@ impl SharedCatalog {
             return;
         }
         let before = self.current();
-        let (mut kinds, mut resources) = (Kinds::clone(&before.kinds), before.resources.clone());
+        let mut kinds = Kinds::clone(&before.kinds);
+        let mut resources = before.resources.clone();
         removed.iter().for_each(|kind| kinds.remove(kind));
         let first_crd = sources.builtin.iter().count();
         served.iter().for_each(|kind| kinds.insert_sorted(Arc::clone(kind), first_crd, discovery_order));
@@ -177,7 +180,8 @@ impl SharedCatalog {
 
     /// Builds and publishes a new catalog. The caller holds the lock on the sources, which serializes updates.
     fn rebuild(&self, sources: &CatalogSources) {
-        let (before, mut resources) = (self.current(), SharedMap::default());
+        let before = self.current();
+        let mut resources = SharedMap::default();
         let [served, stored] = sources.crd_kinds(sources.crds.values());
         let kinds = Kinds::new(sources.builtin.iter().cloned().chain(served));
         self.add_resources(kinds.iter().chain(&stored), &before, &mut resources);
@@ -192,7 +196,9 @@ impl SharedCatalog {
         resources: StoredResources,
         changed: impl Iterator<Item = &'a StorageResourceKey>,
     ) {
-        let (before, kinds, apis) = (self.current(), Arc::new(kinds), sources.aggregated_apis());
+        let before = self.current();
+        let kinds = Arc::new(kinds);
+        let apis = sources.aggregated_apis();
         let openapi = before.openapi.updated(Arc::clone(&kinds), apis.iter());
         let after = Arc::new(ServedApiCatalog {
             kinds,
@@ -250,7 +256,8 @@ impl SharedCatalog {
     }
 
     fn start_cache(&self, reader: Arc<Kind>) -> WatchCache {
-        let (prefix, store) = (keys::prefix(&reader, ""), Arc::clone(&self.store));
+        let prefix = keys::prefix(&reader, "");
+        let store = Arc::clone(&self.store);
         WatchCache::start(reader, prefix, store, &self.config, self.stop.child_token())
     }
 }

@@ -59,10 +59,12 @@ mod tests {
 
     #[tokio::test]
     async fn turnstile_lets_other_tasks_overtake_a_backlog() {
-        let (turnstile, passed) = (Arc::new(Turnstile::new(2)), Arc::new(AtomicUsize::new(0)));
+        let turnstile = Arc::new(Turnstile::new(2));
+        let passed = Arc::new(AtomicUsize::new(0));
         let mut backlog = tokio::task::JoinSet::new();
         for _ in 0..1000 {
-            let (turnstile, passed) = (Arc::clone(&turnstile), Arc::clone(&passed));
+            let turnstile = Arc::clone(&turnstile);
+            let passed = Arc::clone(&passed);
             backlog.spawn(async move {
                 turnstile.pass().await;
                 passed.fetch_add(1, Ordering::Relaxed);

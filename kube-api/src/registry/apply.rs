@@ -30,7 +30,8 @@ impl ApplyConfiguration {
         let Decoded { value, duplicates } = decode::yaml_or_json(body)
             .map_err(|error| Error::from_decode_error("error decoding YAML: ", &error))?;
         let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
-        let (version, kind) = (text("apiVersion"), text("kind"));
+        let version = text("apiVersion");
+        let kind = text("kind");
         if version != form.api_version() || kind != form.kind {
             let slash = if version.contains('/') { "" } else { "/" };
             return Err(Error::bad_request(format!("invalid object type: {slash}{version}, Kind={kind}")));
@@ -130,7 +131,9 @@ fn apply_error(subject: &ResourceRequestContext, config: &Value, refusal: ApplyE
         ApplyError::Conflicts(conflicts) => Error::ApplyConflict(conflicts),
         ApplyError::SchemaMismatch(_) if is_too_large(subject, config) => Error::TooComplex,
         ApplyError::SchemaMismatch(message) => {
-            let (kind, name, namespace) = (&subject.kind, meta(config, "name"), meta(config, "namespace"));
+            let kind = &subject.kind;
+            let name = meta(config, "name");
+            let namespace = meta(config, "namespace");
             Error::Untyped(format!(
                 "failed to create typed patch object ({namespace}/{name}; {}/{}, Kind={}): {message}",
                 kind.group, kind.version, kind.kind

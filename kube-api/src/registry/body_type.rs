@@ -55,7 +55,8 @@ impl<'k> ExpectedBodyKind<'k> {
             ));
         };
         let given = |key: &str| map.get(key).and_then(Value::as_str).unwrap_or_default();
-        let (version, kind) = (given("apiVersion"), given("kind"));
+        let version = given("apiVersion");
+        let kind = given("kind");
         let (group, short) = version.split_once('/').unwrap_or(("", version));
         if !version.is_empty() && (group, short) != (self.group, self.version) {
             let expected = self.api_version();
@@ -127,7 +128,8 @@ impl<'k> ExpectedBodyKind<'k> {
         if errors.is_empty() {
             return Ok(());
         }
-        let (kind, group) = (self.kind.to_owned(), self.group.to_owned());
+        let kind = self.kind.to_owned();
+        let group = self.group.to_owned();
         Err(Error::Invalid { kind, group, name: name.to_owned(), errors })
     }
 }

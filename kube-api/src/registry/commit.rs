@@ -142,7 +142,8 @@ impl Registry {
             None if subject.kind.strategy.lifecycle().expires => (0, self.event_lease().await?),
             None => (0, 0),
         };
-        let (old, new) = (old.as_ref(), new.as_ref());
+        let old = old.as_ref();
+        let new = new.as_ref();
         let revision = loop {
             let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
             let put = PutRequest::new(key, bytes.clone()).with_lease(lease);

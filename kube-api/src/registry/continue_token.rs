@@ -20,7 +20,8 @@ pub(super) struct ContinueToken {
 impl ContinueToken {
     pub(super) fn encode(&self, prefix: &[u8]) -> String {
         let after = self.after.strip_prefix(prefix).unwrap_or_default();
-        let (prefix, after) = (String::from_utf8_lossy(prefix), String::from_utf8_lossy(after));
+        let prefix = String::from_utf8_lossy(prefix);
+        let after = String::from_utf8_lossy(after);
         URL_SAFE_NO_PAD
             .encode(json!({"v": "kube-api/v1", "rv": self.revision, "p": prefix, "a": after}).to_string())
     }

@@ -77,8 +77,8 @@ impl Registry {
         if is_name_generated {
             self.generate_name(object);
         }
-        let (subject, prefix) =
-            (subject_with_name(url_subject, object), meta(object, "generateName").to_owned());
+        let subject = subject_with_name(url_subject, object);
+        let prefix = meta(object, "generateName").to_owned();
         self.init_new_object(&subject, object)?;
         deduplicate(object, AS_SUBMITTED);
         let managers =
@@ -137,7 +137,8 @@ impl Registry {
     ) -> Result<WriteResult> {
         let context = self.admit_new(url_subject, &mut object, managed_fields, options).await?;
         let subject = &subject_with_name(url_subject, &object);
-        let (kind, review) = (&subject.kind, subject.review(Operation::Create, options.dry_run));
+        let kind = &subject.kind;
+        let review = subject.review(Operation::Create, options.dry_run);
         let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;

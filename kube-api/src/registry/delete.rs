@@ -52,7 +52,8 @@ impl Registry {
         options: &DeleteOptions,
         stored: &StoredObject,
     ) -> Result<Option<WriteResult>> {
-        let (kind, dry_run) = (&subject.kind, options.dry_run);
+        let kind = &subject.kind;
+        let dry_run = options.dry_run;
         let live = stored.live(kind).map(|live| (live.object, live.managed_fields));
         let (current, managed_fields) =
             live.unwrap_or_else(|_| (stub_for_undecodable(subject), String::new()));
@@ -131,7 +132,8 @@ impl Registry {
         let deletions = stream::iter(names).map(|(namespace, name)| async move {
             self.delete(&ResourceRequestContext { namespace, name, ..subject.clone() }, options).await
         });
-        let (mut deletions, mut first_error) = (deletions.buffered(DELETE_CONCURRENCY), None);
+        let mut deletions = deletions.buffered(DELETE_CONCURRENCY);
+        let mut first_error = None;
         while let Some(deleted) = deletions.next().await {
             // One failed deletion does not stop the rest of the collection from being deleted.
             first_error = first_error.or(deleted.err().filter(|error| !matches!(error, Error::NotFound(_))));

@@ -12,7 +12,8 @@ pub(super) fn inherit_metadata(
     object: &mut Value,
     current: &Value,
 ) -> Result<()> {
-    let (given, actual) = (meta(object, "uid").to_owned(), meta(current, "uid"));
+    let given = meta(object, "uid").to_owned();
+    let actual = meta(current, "uid");
     if !given.is_empty() && given != actual {
         let detail =
             format!("Precondition failed: UID in precondition: {given}, UID in object meta: {actual}");

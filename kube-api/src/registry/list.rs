@@ -114,7 +114,8 @@ impl Registry {
         after: Option<Bytes>,
         limit: usize,
     ) -> Result<ListPage> {
-        let (started, mut fetched) = (Instant::now(), 0);
+        let started = Instant::now();
+        let mut fetched = 0;
         let page = self.scan(filter, revision, after, limit, &mut fetched).await?;
         if let Ok(cache) = self.cache(&filter.kind) {
             let activity = cache.activity();
@@ -134,7 +135,8 @@ impl Registry {
         limit: usize,
         fetched: &mut u64,
     ) -> Result<ListPage> {
-        let (mut after, mut entries) = (after, Vec::new());
+        let mut after = after;
+        let mut entries = Vec::new();
         let max_items = if limit == 0 { usize::MAX } else { limit };
         // Avoid converting more objects than the limit requires.
         let batch_size = if filter.kind.strategy.converter().is_some() {
@@ -224,7 +226,8 @@ impl ListPage {
 
     /// Returns the top-level fields of the list response other than `items`.
     pub(crate) fn fields(&self, kind: &Kind) -> serde_json::Value {
-        let (name, version) = (kind.list_kind(), kind.api_version());
+        let name = kind.list_kind();
+        let version = kind.api_version();
         json!({"kind": name, "apiVersion": version, "metadata": self.metadata()})
     }
 

@@ -101,7 +101,8 @@ pub(crate) struct ResourceRequestContext {
 
 impl ResourceRequestContext {
     pub(crate) fn new(kind: &Arc<Kind>, namespace: &str, name: &str, user: User) -> Self {
-        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        let namespace = namespace.to_owned();
+        let name = name.to_owned();
         Self { kind: Arc::clone(kind), namespace, name, subresource: String::new(), user }
     }
 

@@ -16,7 +16,8 @@ pub(super) fn deduplicate(object: &mut Value, when: &str) {
     let Some(references) = references.and_then(Value::as_array_mut).filter(|all| all.len() > 1) else {
         return;
     };
-    let (mut seen, mut repeated) = (HashSet::new(), Vec::new());
+    let mut seen = HashSet::new();
+    let mut repeated = Vec::new();
     references.retain(|reference| {
         let is_first = seen.insert(reference.clone());
         repeated.extend((!is_first).then(|| text(reference, "/uid").to_owned()));

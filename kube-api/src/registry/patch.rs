@@ -75,7 +75,8 @@ pub(crate) fn apply(
     patch: &Bytes,
 ) -> Result<SubmittedObject> {
     if patch_type == PatchType::Json {
-        let (mut object, received) = (current.clone(), patch.len());
+        let mut object = current.clone();
+        let received = patch.len();
         let patch = &decode::replace_invalid_unicode(patch).map_or_else(|| patch.clone(), Bytes::from);
         budget::with_decode_budget(received, || json_patch(&mut object, patch))?
             .map_err(|e| patch_error(body_type, name, &e))?;

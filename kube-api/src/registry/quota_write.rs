@@ -194,7 +194,8 @@ impl Registry {
     ) -> Result<Vec<(KeyValue, Bytes)>> {
         let stored = self.store.list(keys::prefix(kind, &subject.namespace)).await?;
         let extra = self.extended_resource_usage(&subject.namespace, change).await?;
-        let (mut charged, mut exceeded) = (Vec::new(), None);
+        let mut charged = Vec::new();
+        let mut exceeded = None;
         // Skip the quota that is itself being written.
         for found in stored.kvs.into_iter().filter(|found| found.key != *key) {
             let Ok(mut quota) = StoredObject::from(found.clone()).value(kind) else { continue };

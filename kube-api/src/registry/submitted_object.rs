@@ -142,7 +142,8 @@ pub(crate) fn ensure_name_matches_url(subject: &ResourceRequestContext, object: 
     } else if let Some(metadata) = meta_mut(object) {
         metadata.remove("namespace");
     }
-    let (url, name) = (&subject.name, meta(object, "name"));
+    let url = &subject.name;
+    let name = meta(object, "name");
     if name.is_empty() && !url.is_empty() {
         set_meta(object, "name", url.clone());
     } else if !url.is_empty() && name != url {

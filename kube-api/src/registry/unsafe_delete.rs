@@ -31,7 +31,8 @@ impl Registry {
             let stored =
                 StoredObject { bytes: Bytes::new(), revision, lease: 0, is_cached: false, converted: None };
             self.remove(subject, &stored, None).await?.ok_or_else(|| Error::modified(subject.target()))?;
-            let (object, namespace) = (subject.target(), &subject.namespace);
+            let object = subject.target();
+            let namespace = &subject.namespace;
             tracing::warn!(%object, namespace, user = subject.user.name, "deleted an unreadable object");
         }
         Ok(WriteResult::new(status::success(&subject.target(), "").to_string().into(), 0))

@@ -121,8 +121,8 @@ impl Registry {
         mut proposal: SubmittedObject,
     ) -> Result<Option<WriteResult>> {
         let kind = &subject.kind;
-        let (decided, given) =
-            (proposal.managed_fields.take(), proposal.take_client_managed_fields(&owners)?);
+        let decided = proposal.managed_fields.take();
+        let given = proposal.take_client_managed_fields(&owners)?;
         let NormalizedUpdate { mut object, current, mut warnings } =
             proposal.normalize_update(kind, current, options)?;
         ensure_name_matches_url(subject, &mut object)?;
@@ -134,7 +134,8 @@ impl Registry {
         let managers = match decided {
             Some(decided) => ignore_timestamp_only_change(decided, owners.clone(), (&current, &object)),
             None => {
-                let (owners, objects) = ((owners.clone(), given), (&current, &object));
+                let owners = (owners.clone(), given);
+                let objects = (&current, &object);
                 self.updated_managed_fields(subject, part, options, owners, objects).await
             }
         };
@@ -154,7 +155,8 @@ impl Registry {
         // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, Some(&current), options.dry_run).await?;
         let written = async {
-            let (reader, old) = (&*self.reader, Some(&current));
+            let reader = &*self.reader;
+            let old = Some(&current);
             allocations
                 .rollback_if_cancelled(pin!(self.admission.validate(
                     reader,
@@ -168,7 +170,9 @@ impl Registry {
             if part == ResourceOrSubresource::MainResource {
                 warnings.extend(kind.warnings(&object));
             }
-            let (stored, old, dry_run) = (Some(stored), Some(current), options.dry_run);
+            let stored = Some(stored);
+            let old = Some(current);
+            let dry_run = options.dry_run;
             let managed_fields = &context.managed_fields;
             self.commit(subject, AdmittedWrite { stored, old, new: object, managed_fields, dry_run }).await
         }

@@ -195,7 +195,8 @@ mod tests {
         let request = request.header("sec-websocket-protocol", offered).body(()).unwrap();
         let (parts, ()) = request.into_parts();
         let info = RequestInfo::parse(&parts.method, parts.uri.path(), "").unwrap();
-        let (accept, offer) = (NegotiatedEncoding::default(), SupportedEncodings::default());
+        let accept = NegotiatedEncoding::default();
+        let offer = SupportedEncodings::default();
         let request =
             in_process_request(ApiRequest { info, user: User::admin(), accept, offer, parts }, Bytes::new());
         assert_eq!(request.headers().len(), 1);

@@ -460,7 +460,8 @@ impl Builder {
         for gate in self.config.feature_gates.ignored() {
             tracing::warn!("the feature gate {gate} has no effect: the feature is locked to true in {level}");
         }
-        let (kinds, encryption) = (self.level_settings.kinds(level)?, self.encryption.as_ref());
+        let kinds = self.level_settings.kinds(level)?;
+        let encryption = self.encryption.as_ref();
         let kinds = kinds.with_gates(self.config.feature_gates.behavior());
         let survey = StartupStoreScan {
             kinds: &kinds,
@@ -500,8 +501,10 @@ impl Builder {
         self.config.validate()?;
         self.admission.config.validate()?;
         let (kinds, is_stock) = self.preflight().await?;
-        let (clock, reloads) = (self.config.clock, self.reloads());
-        let (has_rbac, bootstrap_options) = (self.has_rbac(), self.bootstrap_options());
+        let clock = self.config.clock;
+        let reloads = self.reloads();
+        let has_rbac = self.has_rbac();
+        let bootstrap_options = self.bootstrap_options();
         let (plain, calls) = InstrumentedStore::wrap(self.store);
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
@@ -511,12 +514,15 @@ impl Builder {
         let admission_plugins =
             self.admission.static_plugins(&self.config, &self.authentication.service_accounts);
         let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
-        (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);
+        registry.encrypted = encrypted;
+        registry.pool.has_bitmap = is_stock;
         let in_flight = InFlightLimiter::new(&registry.config);
         let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, bootstrap_options)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
-        let (chain, reader) = (&mut registry.admission, &registry.reader);
-        let (steps, config_file) = (&self.authorization_steps, self.authorization_config_file);
+        let chain = &mut registry.admission;
+        let reader = &registry.reader;
+        let steps = &self.authorization_steps;
+        let config_file = self.authorization_config_file;
         let authorizer = auth::start(chain, reader, steps, self.authorizer, config_file);
         let authorizer = timed_phase("authorization", authorizer).await?;
         timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;

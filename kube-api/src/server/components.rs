@@ -56,7 +56,8 @@ impl ApiServerState {
         if !subject.subresource.is_empty() {
             return Err(Error::UnknownResource);
         }
-        let (kind, mut presenter) = (&subject.kind, self.presenter(call)?);
+        let kind = &subject.kind;
+        let mut presenter = self.presenter(call)?;
         let name = |component: &Value| text(component, "/metadata/name").to_owned();
         let mut components = self.check_components().await?;
         let value = match call.info.verb {
@@ -79,7 +80,8 @@ impl ApiServerState {
     }
 
     async fn check_components(&self) -> Result<Vec<Value>> {
-        let (mut components, now) = (Vec::new(), self.registry.config.clock.now());
+        let mut components = Vec::new();
+        let now = self.registry.config.clock.now();
         components.extend(
             self.local_components.0.iter().map(|(name, check)| component_status(name, check().err())),
         );

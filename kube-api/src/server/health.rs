@@ -111,7 +111,8 @@ impl ApiServerState {
 
 /// Returns one line per check, and whether any check that is not excluded failed.
 fn report(checks: &[HealthCheckResult], excluded: &[&str]) -> (String, bool) {
-    let (mut lines, mut failed) = (String::new(), false);
+    let mut lines = String::new();
+    let mut failed = false;
     for (name, failure) in checks {
         let is_included = !excluded.contains(&name.as_str());
         failed |= is_included && failure.is_some();

@@ -55,7 +55,8 @@ impl CpuHeavyRequestPool {
     ) -> Result<T> {
         let permit = tokio::time::timeout(timeout, Arc::clone(&self.0).acquire_owned()).await;
         let permit = permit.map_err(|_| timed_out())?.map_err(Error::internal)?;
-        let (runtime, tracker) = (Handle::current(), LatencyTracker::current());
+        let runtime = Handle::current();
+        let tracker = LatencyTracker::current();
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             runtime.block_on(LatencyTracker::scope(tracker, work))

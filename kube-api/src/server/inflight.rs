@@ -28,7 +28,8 @@ pub(super) struct InFlightLimiter {
 
 impl Collector for InFlightLimiter {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let (name, help) = ("apiserver_current_inflight_requests", "Requests that are being answered");
+        let name = "apiserver_current_inflight_requests";
+        let help = "Requests that are being answered";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         let kinds =
             ["readOnly", "mutating"].into_iter().zip([&self.read_only, &self.mutating]).zip(self.limits);
@@ -106,7 +107,8 @@ mod tests {
             let (path, query) = target.split_once('?').unwrap_or((target, ""));
             limiter.admit(user, &RequestInfo::parse(&method, path, query).unwrap())
         };
-        let (user, pods) = (User::new("a", ["b"]), "/api/v1/namespaces/a/pods");
+        let user = User::new("a", ["b"]);
+        let pods = "/api/v1/namespaces/a/pods";
         let reading = admit(&user, Method::GET, pods).unwrap();
         let changing = admit(&user, Method::POST, pods).unwrap();
         assert!(reading.is_some() && changing.is_some());

@@ -52,7 +52,9 @@ impl RequestLabels {
         let dry_run = if is_dry_run { "All" } else { "" };
         let method = method_label(method);
         let plain = |resource| {
-            let (group, version, subresource) = (NONE, NONE, NONE);
+            let group = NONE;
+            let version = NONE;
+            let subresource = NONE;
             Self { verb: method, group, version, resource, subresource, scope: "", dry_run }
         };
         let Some(info) = info.filter(|info| info.is_resource) else { return plain(NONE) };
@@ -119,7 +121,8 @@ impl ApiServerMetrics {
     }
 
     fn empty() -> Self {
-        let (mut registry, requests) = (Registry::default(), RequestMetrics::default());
+        let mut registry = Registry::default();
+        let requests = RequestMetrics::default();
         registry.register_collector(Box::new(requests.clone()));
         Self { registry, requests, stored: None, series_after_prune: AtomicUsize::new(0) }
     }
@@ -217,7 +220,8 @@ mod tests {
     use super::*;
 
     fn outcome(code: StatusCode) -> RequestOutcome {
-        let (took, waited) = (Duration::from_millis(300), Duration::from_millis(200));
+        let took = Duration::from_millis(300);
+        let waited = Duration::from_millis(200);
         RequestOutcome {
             code,
             duration: took,
@@ -289,7 +293,8 @@ mod tests {
 
     #[test]
     fn security_metric_labels_never_come_from_client_input() {
-        let (metrics, mut seen) = (ApiServerMetrics::empty(), HashSet::new());
+        let metrics = ApiServerMetrics::empty();
+        let mut seen = HashSet::new();
         let mut observe = |method: &str, path: &str, code: u16| {
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             let info = RequestInfo::parse(&method, path, "").ok();

@@ -99,7 +99,8 @@ impl ApiServerState {
         upgrade: bool,
     ) -> Result<Response<Body>> {
         let ApiRequest { info, mut parts, .. } = call;
-        let (namespace, name) = (&info.namespace, &info.name);
+        let namespace = &info.namespace;
+        let name = &info.name;
         let pod = self.registry.lookup("", "pods", namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
         let path = kubelet_path(&info, &pod, &QueryParams::parse(parts.uri.query().unwrap_or_default()))?;

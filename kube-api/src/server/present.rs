@@ -94,7 +94,8 @@ impl ResponseRenderer {
         let metadata = json!({});
         let rendered = match self.form {
             ObjectRepresentation::Object => {
-                let (name, version) = (format!("{}List", kind.kind), kind.api_version());
+                let name = format!("{}List", kind.kind);
+                let version = kind.api_version();
                 let items = Value::from_iter(
                     objects.iter().map(|object| self.item_type_meta(kind).apply(object.clone())),
                 );
@@ -112,11 +113,14 @@ impl ResponseRenderer {
         if self.is_plain() && self.format == ResponseFormat::Json {
             return page.body(kind, type_meta);
         }
-        let (form, include, now) = (self.form, self.include, self.clock.now());
+        let form = self.form;
+        let include = self.include;
+        let now = self.clock.now();
         let heading = self.list_header(kind, page);
         let objects = page.entries.iter().filter_map(|entry| nesting::parse(&entry.bytes()).ok());
         let default_class = EffectiveDefaultClass::among(kind, objects);
-        let (kind, beta) = (Arc::clone(kind), self.beta);
+        let kind = Arc::clone(kind);
+        let beta = self.beta;
         let render = move |object: Value| {
             let mut rendered = match form {
                 ObjectRepresentation::Object => type_meta.apply(object),
@@ -146,7 +150,8 @@ impl ResponseRenderer {
         let (fields, items) = match self.form {
             ObjectRepresentation::Object => (page.fields(kind), "items"),
             ObjectRepresentation::Metadata => {
-                let (kind, version) = ("PartialObjectMetadataList", "meta.k8s.io/v1");
+                let kind = "PartialObjectMetadataList";
+                let version = "meta.k8s.io/v1";
                 (json!({"kind": kind, "apiVersion": version, "metadata": metadata}), "items")
             }
             ObjectRepresentation::Table => {
@@ -168,11 +173,13 @@ impl ResponseRenderer {
         event: &SharedWatchEvent,
         live: Option<&WatchFrameCache>,
     ) -> Option<Bytes> {
-        let (change, entry) = (event.kind, &event.entry);
+        let change = event.kind;
+        let entry = &event.entry;
         if self.is_plain() && self.format == ResponseFormat::Json {
             return Some(event.json_line());
         }
-        let (form, live) = ((self.form, self.format), live.filter(|_| !self.beta));
+        let form = (self.form, self.format);
+        let live = live.filter(|_| !self.beta);
         let mut encode = || {
             if form.1 == ResponseFormat::Protobuf {
                 let encoder = self.protobuf_encoder(kind)?;

@@ -18,7 +18,8 @@ use crate::registry::{PatchType, ResourceRequestContext};
 /// Rejects a path that the kind does not have, or a verb that is not allowed on it. Requests across all
 /// namespaces are read-only.
 fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
-    let (has_namespace, has_name) = (!info.object_namespace().is_empty(), !info.name.is_empty());
+    let has_namespace = !info.object_namespace().is_empty();
+    let has_name = !info.name.is_empty();
     let is_all_namespaces = kind.is_namespaced() && !has_namespace && !kind.is_virtual;
     match info.verb {
         _ if !info.rest.is_empty() || (has_namespace && !kind.is_namespaced()) => Err(Error::UnknownResource),
@@ -67,8 +68,8 @@ impl ApiServerState {
         if call.info.verb != Verb::Create || subject.namespace.is_empty() || !subject.name.is_empty() {
             return Err(Error::MethodNotAllowed);
         }
-        let (kind, name) =
-            (self.registry.kind("", "v1", "pods")?, meta(&parse(call, &body)?.value, "name").to_owned());
+        let kind = self.registry.kind("", "v1", "pods")?;
+        let name = meta(&parse(call, &body)?.value, "name").to_owned();
         self.handle_subresource(
             call,
             &ResourceRequestContext { kind, name, subresource: "binding".to_owned(), ..subject },
@@ -154,7 +155,8 @@ impl ApiServerState {
         subject: &ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
-        let (list, options) = (ListOptions::parse(&call.query(), false)?, delete_options(call, &body)?);
+        let list = ListOptions::parse(&call.query(), false)?;
+        let options = delete_options(call, &body)?;
         if self.is_unsafe_delete(&options) {
             let detail = "is not allowed with DELETECOLLECTION, try again after removing the option";
             return Err(unsafe_delete::invalid_option(detail));

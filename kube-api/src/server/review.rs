@@ -59,13 +59,15 @@ impl ApiServerState {
     }
 
     async fn token_review(&self, object: &Value) -> Result<Value> {
-        let (token, audiences) = (text(object, "/spec/token"), strings(object.at("/spec/audiences")));
+        let token = text(object, "/spec/token");
+        let audiences = strings(object.at("/spec/audiences"));
         if token.is_empty() {
             return Err(Error::bad_request("token is required for TokenReview in authentication"));
         }
         Ok(match self.authenticator.authenticate_token(token, &audiences, &*self.registry).await? {
             Ok(accepted) => {
-                let (user, audiences) = (user_info(&accepted.owner.user), accepted.owner.audiences);
+                let user = user_info(&accepted.owner.user);
+                let audiences = accepted.owner.audiences;
                 json!({"authenticated": true, "user": user, "audiences": audiences})
             }
             Err(reason) => json!({"user": {}, "error": reason}),
@@ -139,8 +141,8 @@ impl AccessReview<'_> {
 
     fn validate(&self, is_self_review: bool) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let (resource, path) =
-            (self.spec_attributes("resourceAttributes"), self.spec_attributes("nonResourceAttributes"));
+        let resource = self.spec_attributes("resourceAttributes");
+        let path = self.spec_attributes("nonResourceAttributes");
         match (resource, path) {
             (Some(_), Some(path)) => {
                 let detail = "cannot be specified in combination with resourceAttributes";

@@ -117,7 +117,9 @@ mod tests {
         let initial: Vec<Bytes> = (0..30_000).map(|n| format!("{{\"initial\":{n}}}\n").into()).collect();
         initial.iter().for_each(|event| sender.unbounded_send(event.clone()).unwrap());
         let mut chunks = compress(Response::new(Body::stream(events))).into_body().into_data_stream();
-        let (mut decoder, mut expected, mut sent) = (GzDecoder::new(Vec::new()), initial.concat(), 0);
+        let mut decoder = GzDecoder::new(Vec::new());
+        let mut expected = initial.concat();
+        let mut sent = 0;
         let mut decode_available = |decoder: &mut GzDecoder<Vec<u8>>| {
             while let Some(Some(Ok(chunk))) = chunks.next().now_or_never() {
                 sent += chunk.len();

@@ -158,7 +158,8 @@ impl ApiServerState {
         edit: &UpsertBody,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        let (whole, registry) = (ResourceOrSubresource::MainResource, &self.registry);
+        let whole = ResourceOrSubresource::MainResource;
+        let registry = &self.registry;
         let mut result = Err(Error::modified(subject.target()));
         for _ in 0..MAX_ATTEMPTS {
             result = match edit {

@@ -67,7 +67,8 @@ impl UnixGrpcClient {
     {
         let mut client = Grpc::new(self.channel);
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let (request, path) = (tonic::Request::new(requests), PathAndQuery::from_static(method));
+        let request = tonic::Request::new(requests);
+        let path = PathAndQuery::from_static(method);
         let responses = client.streaming(request, path, ProstCodec::<Q, A>::default()).await?;
         Ok(responses.into_inner().map_err(GrpcError::from).boxed())
     }

@@ -62,7 +62,8 @@ impl StoredObject {
 
 impl From<KeyValue> for StoredObject {
     fn from(kv: KeyValue) -> Self {
-        let (bytes, revision) = (kv.value, kv.mod_revision);
+        let bytes = kv.value;
+        let revision = kv.mod_revision;
         Self { bytes, revision, lease: kv.lease, is_cached: false, converted: None }
     }
 }

@@ -57,10 +57,8 @@ async fn ip_address_object_exists_while_service_holds_cluster_ip() {
 #[tokio::test]
 async fn two_servers_never_allocate_same_cluster_ip() {
     let store = Arc::new(MemoryStore::new());
-    let (one, two) = (
-        AdminFixture::with_store(Arc::clone(&store), Config::default()).await,
-        AdminFixture::with_store(Arc::clone(&store), Config::default()).await,
-    );
+    let one = AdminFixture::with_store(Arc::clone(&store), Config::default()).await;
+    let two = AdminFixture::with_store(Arc::clone(&store), Config::default()).await;
     let first = create_service(&one, "a", json!({"ports": ports()})).await;
     assert_ne!(create_service(&two, "b", json!({"ports": ports()})).await, first);
     let requested = service("c", json!({"clusterIP": first, "ports": ports()}));
@@ -119,8 +117,8 @@ fn node_port_service(name: &str, port: Value) -> Value {
 
 #[tokio::test]
 async fn two_servers_allocate_distinct_node_ports() {
-    let (store, config) =
-        (Arc::new(MemoryStore::new()), Config { node_ports: 30000..=30009, ..Config::default() });
+    let store = Arc::new(MemoryStore::new());
+    let config = Config { node_ports: 30000..=30009, ..Config::default() };
     let both = [
         AdminFixture::with_store(Arc::clone(&store), config.clone()).await,
         AdminFixture::with_store(store, config).await,

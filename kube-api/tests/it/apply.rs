@@ -214,7 +214,8 @@ async fn managed_fields_are_cleared_only_on_request() {
 
 #[tokio::test]
 async fn update_can_rewrite_managed_fields_and_reports_duplicates() {
-    let (admin, target) = (admin().await, format!("{CONFIG_MAPS}/a?fieldValidation=Strict"));
+    let admin = admin().await;
+    let target = format!("{CONFIG_MAPS}/a?fieldValidation=Strict");
     let text = apply(&admin, &format!("{CONFIG_MAPS}/a?fieldManager=one"), &config_map(json!({"k": "1"})))
         .await
         .ok()

@@ -278,8 +278,8 @@ impl kube_api::auth::TokenAuthenticator for SlowAuthenticator {
 
 #[tokio::test(start_paused = true)]
 async fn audit_annotates_the_latency_of_slow_requests() {
-    let (sink, mut authentication) =
-        (Arc::new(MemorySink::default()), kube_api::auth::Authentication::default());
+    let sink = Arc::new(MemorySink::default());
+    let mut authentication = kube_api::auth::Authentication::default();
     authentication.tokens.push(Arc::new(SlowAuthenticator));
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).authentication(authentication);
     let server = builder.audit(Policy::everything(Level::Metadata), sink.clone()).build().await.unwrap();

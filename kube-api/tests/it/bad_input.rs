@@ -94,8 +94,8 @@ async fn malformed_request_bodies_are_rejected() {
 #[tokio::test]
 async fn unknown_paths_and_invalid_write_options_are_rejected() {
     let admin = admin().await;
-    let (dry, sometimes) =
-        (format!("{CONFIG_MAPS}?dryRun=Some"), format!("{CONFIG_MAPS}?fieldValidation=Sometimes"));
+    let dry = format!("{CONFIG_MAPS}?dryRun=Some");
+    let sometimes = format!("{CONFIG_MAPS}?fieldValidation=Sometimes");
     let cases = [
         ("/api/v1/namespaces/nowhere/configmaps", (404, "NotFound", "namespaces \"nowhere\" not found")),
         (
@@ -113,7 +113,8 @@ async fn unknown_paths_and_invalid_write_options_are_rejected() {
 #[tokio::test]
 async fn wrong_method_for_collection_or_object_returns_405() {
     let admin = admin().await;
-    let (before, object) = (stored_config_maps(&admin).await, format!("{CONFIG_MAPS}/a"));
+    let before = stored_config_maps(&admin).await;
+    let object = format!("{CONFIG_MAPS}/a");
     for (method, target) in
         [(Method::POST, object.as_str()), (Method::PUT, CONFIG_MAPS), (Method::PATCH, CONFIG_MAPS)]
     {

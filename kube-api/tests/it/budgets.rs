@@ -23,7 +23,8 @@ fn pod(containers: &str) -> String {
 
 /// Encodes a length-delimited protobuf field.
 fn protobuf_field(number: u8, bytes: &[u8]) -> Vec<u8> {
-    let (mut out, mut length) = (vec![number << 3 | 2], bytes.len());
+    let mut out = vec![number << 3 | 2];
+    let mut length = bytes.len();
     while length > 127 {
         out.push(length.to_le_bytes()[0] | 128);
         length >>= 7;
@@ -32,7 +33,8 @@ fn protobuf_field(number: u8, bytes: &[u8]) -> Vec<u8> {
 }
 
 async fn server_with_crd(spec: Value) -> AdminFixture {
-    let (admin, schema) = (admin().await, json!({"type": "object", "properties": {"spec": spec}}));
+    let admin = admin().await;
+    let schema = json!({"type": "object", "properties": {"spec": spec}});
     let version =
         json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
     let names = json!({"plural": "things", "kind": "Thing"});
@@ -52,7 +54,8 @@ fn thing(spec: &str) -> String {
 
 #[tokio::test]
 async fn decode_memory_limit_rejects_million_containers_in_every_format() {
-    let (admin, containers) = (admin().await, repeated_array("{}", 1_000_000));
+    let admin = admin().await;
+    let containers = repeated_array("{}", 1_000_000);
     admin.client().await;
     admin.call(Method::POST, PODS, JSON, pod(r#"[{"name":"c","image":"i"}]"#)).await.ok();
     let names = protobuf_field(1, &[protobuf_field(1, b"v1"), protobuf_field(2, b"Pod")].concat());
@@ -112,8 +115,8 @@ async fn decode_memory_limit_accepts_objects_with_many_small_values() {
         json!({"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}]});
     let items = json!({"type": "object", "properties": {"a": either}});
     let admin = server_with_crd(json!({"type": "array", "items": items})).await;
-    let (body, apply) =
-        (thing(&repeated_array(r#"{"a":""}"#, 150_000)), format!("{THINGS}/t?fieldManager=m"));
+    let body = thing(&repeated_array(r#"{"a":""}"#, 150_000));
+    let apply = format!("{THINGS}/t?fieldManager=m");
     assert_eq!(admin.call(Method::PATCH, &apply, "application/apply-patch+yaml", body).await.code, 201);
     let full = repeated_array(r#"{"name":"v12345"}"#, (3 << 20) / 18);
     assert!(kube_api::decode::decode(full.as_bytes(), kube_api::decode::MediaType::Json).is_ok());

@@ -79,8 +79,8 @@ async fn server_works_with_only_custom_kinds() {
 #[tokio::test]
 async fn core_and_events_api_share_watch_and_field_selectors() {
     let admin = admin().await;
-    let (core, events) =
-        ("/api/v1/namespaces/default/events", "/apis/events.k8s.io/v1/namespaces/default/events");
+    let core = "/api/v1/namespaces/default/events";
+    let events = "/apis/events.k8s.io/v1/namespaces/default/events";
     let mut lines = WatchReader::start_at(&admin, events, "fieldSelector=regarding.name%3Dweb").await;
     for name in ["db", "web"] {
         let object = json!({"kind": "Pod", "name": name, "namespace": "default"});

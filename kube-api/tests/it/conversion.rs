@@ -159,7 +159,8 @@ async fn failing_conversion_webhook_affects_only_requests_needing_conversion() {
     let admin = AdminFixture::with_store(Arc::new(MemoryStore::new()), Config::default()).await;
     admin.post(CRDS, definition(&hooks, "v1")).await.ok();
     let created = admin.post(V1, custom_resource("a", "v1", json!({"hostPort": "a:1"}))).await.ok();
-    let (mut other, one) = (custom_resource("a", "v2", json!({"host": "a", "port": "2"})), format!("{V2}/a"));
+    let mut other = custom_resource("a", "v2", json!({"host": "a", "port": "2"}));
+    let one = format!("{V2}/a");
     other["metadata"] = created["metadata"].clone();
     let responses = [
         admin.get(&one).await,

@@ -106,7 +106,8 @@ async fn custom_resource_apply_merges_lists_by_schema() {
 
 #[tokio::test]
 async fn custom_resource_list_uses_crd_list_kind() {
-    let (admin, mut definition) = (admin().await, definition());
+    let admin = admin().await;
+    let mut definition = definition();
     definition["spec"]["names"]["listKind"] = json!("Widgetry");
     admin.post(CRDS, definition).await.ok();
     assert_eq!(admin.get(WIDGETS).await.ok()["kind"], "Widgetry");

@@ -34,7 +34,8 @@ async fn endpoint_octets(admin: &AdminFixture) -> Vec<u8> {
 async fn lease_endpoint_reconciler_lists_live_servers() {
     let store = Arc::new(MemoryStore::new());
     let start = async |last| start(&store, last, EndpointReconciler::Lease).await;
-    let (one, two) = (start(1).await, start(2).await);
+    let one = start(1).await;
+    let two = start(2).await;
     assert_eq!(endpoint_octets(&one).await, [1, 2]);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(endpoint_octets(&one).await, [1, 2]);

@@ -28,7 +28,8 @@ async fn builder(store: &Arc<MemoryStore>, providers: &str) -> Builder {
 
 /// Returns a store that a stopped server left behind, with the Secrets `a` and `b`.
 async fn populated_store(providers: &str) -> Arc<MemoryStore> {
-    let (first, copy) = (Arc::new(MemoryStore::new()), Arc::new(MemoryStore::new()));
+    let first = Arc::new(MemoryStore::new());
+    let copy = Arc::new(MemoryStore::new());
     let server = builder(&first, providers).await.build().await.unwrap();
     let admin = AdminFixture { service: server.as_user(User::admin()), server };
     for name in ["a", "b"] {

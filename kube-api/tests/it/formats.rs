@@ -193,8 +193,8 @@ impl ProtobufWatch {
 async fn protobuf_watch_frames_are_length_prefixed_and_shared_by_watchers() {
     let admin = admin().await;
     create_config_maps(&admin, 1).await;
-    let (mut one, mut other) =
-        (ProtobufWatch::start(&admin, PROTOBUF).await, ProtobufWatch::start(&admin, PROTOBUF).await);
+    let mut one = ProtobufWatch::start(&admin, PROTOBUF).await;
+    let mut other = ProtobufWatch::start(&admin, PROTOBUF).await;
     let mut metadata =
         ProtobufWatch::start(&admin, &format!("{PROTOBUF};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"))
             .await;

@@ -47,7 +47,8 @@ async fn authenticated_user(address: SocketAddr, ca: &str, client: Option<&Ident
 async fn security_only_front_proxies_may_set_identity_headers() {
     let dir = tempfile::tempdir().unwrap();
     let open = |name: &str| Pki::open(dir.path().join(name), Clock::system().now()).unwrap();
-    let (pki, front) = (open("cluster"), open("front"));
+    let pki = open("cluster");
+    let front = open("front");
     let same = FrontProxies::new(pki.ca_pem(), pki.ca_pem());
     assert!(matches!(same, Err(TlsError::SharedAuthority)));
     let proxies = FrontProxies::new(front.ca_pem(), pki.ca_pem()).unwrap();

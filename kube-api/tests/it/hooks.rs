@@ -46,15 +46,20 @@ impl FakeWebhookServer {
         let tls = tokio_rustls::TlsAcceptor::from(tls_config(&identity, pki.ca_pem()).unwrap());
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<FakeWebhookHandler>) =
-            (Arc::default(), Arc::new(script));
-        let (seen, bodies) = (Arc::clone(&calls), Arc::<Mutex<Vec<Value>>>::default());
-        let (sent, headers) = (Arc::clone(&bodies), Arc::<Mutex<Vec<http::HeaderMap>>>::default());
+        let calls: Arc<Mutex<Vec<_>>> = Arc::default();
+        let script: Arc<FakeWebhookHandler> = Arc::new(script);
+        let seen = Arc::clone(&calls);
+        let bodies = Arc::<Mutex<Vec<Value>>>::default();
+        let sent = Arc::clone(&bodies);
+        let headers = Arc::<Mutex<Vec<http::HeaderMap>>>::default();
         let heads = Arc::clone(&headers);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (tls, seen, script) = (tls.clone(), Arc::clone(&seen), Arc::clone(&script));
-                let (sent, heads) = (Arc::clone(&sent), Arc::clone(&heads));
+                let tls = tls.clone();
+                let seen = Arc::clone(&seen);
+                let script = Arc::clone(&script);
+                let sent = Arc::clone(&sent);
+                let heads = Arc::clone(&heads);
                 tokio::spawn(async move {
                     let Ok(stream) = tls.accept(stream).await else { return };
                     let answer = service_fn(|request: Request<_>| {

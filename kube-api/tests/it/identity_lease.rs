@@ -53,7 +53,8 @@ async fn identity_lease_is_renewed_taken_over_and_deleted_at_shutdown() {
 #[tokio::test(start_paused = true)]
 async fn shared_identity_lease_stays_with_the_last_server_and_outlives_it() {
     let store = Arc::new(MemoryStore::new());
-    let (first, second) = (start(&store, Config::default()).await, start(&store, Config::default()).await);
+    let first = start(&store, Config::default()).await;
+    let second = start(&store, Config::default()).await;
     let holder = async || leases(&first).await[0]["spec"]["holderIdentity"].clone();
     let last = holder().await;
     for _ in 0..40 {

@@ -18,7 +18,8 @@ async fn strategic_patch_ignores_kind_and_accepts_whole_floats() {
     let spec = json!({"selector": {"matchLabels": {"a": "b"}}, "template": template});
     let mut whole = admin.post(DEPLOYMENTS, json!({"metadata": {"name": "a"}, "spec": spec})).await.ok();
     whole["spec"]["replicas"] = 3.into();
-    let (target, scale) = (format!("{DEPLOYMENTS}/a"), format!("{DEPLOYMENTS}/a/scale"));
+    let target = format!("{DEPLOYMENTS}/a");
+    let scale = format!("{DEPLOYMENTS}/a/scale");
     assert_eq!(admin.patch(&scale, "merge-patch", whole.clone()).await.code, 400);
     let scaled = admin.patch(&scale, "strategic-merge-patch", whole).await.ok();
     assert_eq!((&scaled["kind"], &scaled["spec"]["replicas"]), (&json!("Scale"), &json!(3)));
@@ -30,7 +31,8 @@ async fn strategic_patch_ignores_kind_and_accepts_whole_floats() {
 
 #[tokio::test]
 async fn unpaired_surrogate_becomes_replacement_character() {
-    let (admin, map) = (admin().await, format!("{MAPS}/a"));
+    let admin = admin().await;
+    let map = format!("{MAPS}/a");
     let body = r#"{"metadata": {"name": "a"}, "data": {"a": "cut\ud83d"}}"#;
     let operations = r#"[{"op": "add", "path": "/data/a", "value": "cut\ud83d"}]"#;
     for (method, target, content_type, body) in [
@@ -46,7 +48,8 @@ async fn unpaired_surrogate_becomes_replacement_character() {
 
 #[tokio::test]
 async fn rbac_names_may_be_long_or_contain_backslashes() {
-    let (admin, roles) = (admin().await, "/apis/rbac.authorization.k8s.io/v1/clusterroles");
+    let admin = admin().await;
+    let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
     for name in [r"DOMAIN\user".to_owned(), "a".repeat(300)] {
         admin.post(roles, json!({"metadata": {"name": name}})).await.ok();
         admin.delete(&format!("{roles}/{}", name.replace('\\', "%5C"))).await.ok();

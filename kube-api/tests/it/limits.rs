@@ -48,7 +48,8 @@ async fn external_list(admin: &AdminFixture) -> Response<Body> {
 #[tokio::test]
 async fn max_in_flight_counts_request_until_response_is_read() {
     let admin = AdminFixture::with_config(Config { max_requests_inflight: 2, ..Config::default() }).await;
-    let (first, second) = (external_list(&admin).await, external_list(&admin).await);
+    let first = external_list(&admin).await;
+    let second = external_list(&admin).await;
     assert_eq!((first.status(), second.status()), (http::StatusCode::OK, http::StatusCode::OK));
     let refused = collect(external_list(&admin).await).await;
     assert_eq!(refused.headers["retry-after"], "1");

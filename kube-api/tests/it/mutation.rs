@@ -48,7 +48,8 @@ async fn mutating_webhook_can_set_generated_name() {
         400
     );
     let mut applied = config_map_with_patch("add", "name", json!("other"));
-    (applied["apiVersion"], applied["kind"]) = ("v1".into(), "ConfigMap".into());
+    applied["apiVersion"] = "v1".into();
+    applied["kind"] = "ConfigMap".into();
     let url = format!("{MAPS}/named?fieldManager=m");
     assert_eq!(
         admin.call(http::Method::PATCH, &url, "application/apply-patch+yaml", applied.to_string()).await.code,

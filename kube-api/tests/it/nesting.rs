@@ -117,9 +117,11 @@ async fn object_at_nesting_limit_is_readable_with_serde_json() {
 async fn object_over_nesting_limit_is_rejected_by_every_verb_and_format() {
     let admin = with_trees(AdminFixture::with_config(with_cbor()).await).await;
     let version = admin.post(TREES, tree("t", 2)).await.ok()["metadata"]["resourceVersion"].clone();
-    let (one, status) = (format!("{TREES}/t?fieldManager=m"), format!("{TREES}/t/status"));
+    let one = format!("{TREES}/t?fieldManager=m");
+    let status = format!("{TREES}/t/status");
     for levels in [MAX_OBJECT_DEPTH + 1, 122, 125] {
-        let (new, mut changed) = (tree("new", levels), tree("t", levels));
+        let new = tree("new", levels);
+        let mut changed = tree("t", levels);
         changed["metadata"]["resourceVersion"] = version.clone();
         let mut cbor = Vec::new();
         ciborium::into_writer(&new, &mut cbor).unwrap();

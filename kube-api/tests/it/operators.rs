@@ -9,10 +9,12 @@ use crate::raw::{AdminFixture, TestResponse, admin, collect};
 
 /// Starts a server with a Widget CRD that has these schema properties in all versions.
 async fn with_properties(properties: Value) -> AdminFixture {
-    let (admin, mut definition) = (admin().await, definition());
+    let admin = admin().await;
+    let mut definition = definition();
     for version in definition["spec"]["versions"].as_array_mut().unwrap() {
         version["schema"]["openAPIV3Schema"]["properties"] = properties.clone();
-        (version["subresources"], version["selectableFields"]) = (json!({"status": {}}), Value::Null);
+        version["subresources"] = json!({"status": {}});
+        version["selectableFields"] = Value::Null;
     }
     admin.post(CRDS, definition).await.ok();
     admin
@@ -41,7 +43,8 @@ async fn custom_resource_create_returns_status_defaults() {
 #[tokio::test]
 async fn server_side_apply_can_release_all_metadata_fields() {
     let admin = with_properties(json!({"spec": preserve_unknown_schema()})).await;
-    let (url, mut first) = (format!("{WIDGETS}/a"), widget("a", json!({"n": 1})));
+    let url = format!("{WIDGETS}/a");
+    let mut first = widget("a", json!({"n": 1}));
     first["metadata"]["finalizers"] = json!(["example.com/f"]);
     let created = apply(&admin, &url, first.to_string()).await.ok();
     let second = apply(&admin, &url, widget("a", json!({"n": 1})).to_string()).await.ok();
@@ -82,8 +85,8 @@ async fn table_and_partial_metadata_use_requested_meta_version() {
         for version in ["v1", "v1beta1"] {
             let accept = format!("application/json;as={form};v={version};g=meta.k8s.io");
             let request = Request::get(url).header("accept", accept).body(Full::default()).unwrap();
-            let (response, expected) =
-                (collect(admin.send(request).await).await.ok(), format!("meta.k8s.io/{version}"));
+            let response = collect(admin.send(request).await).await.ok();
+            let expected = format!("meta.k8s.io/{version}");
             assert_eq!(response["kind"], form);
             assert_eq!(
                 [&response["apiVersion"], &response.pointer(inner).unwrap()["apiVersion"]],
@@ -105,7 +108,8 @@ async fn openapi_v3_contains_no_empty_lists() {
 
 #[tokio::test]
 async fn admission_runs_before_resource_version_check_on_create() {
-    let (admin, map) = (admin().await, json!({"metadata": {"name": "a", "resourceVersion": "1"}}));
+    let admin = admin().await;
+    let map = json!({"metadata": {"name": "a", "resourceVersion": "1"}});
     assert_eq!(admin.post("/api/v1/namespaces/missing/configmaps", map.clone()).await.code, 404);
     assert_eq!(admin.post("/api/v1/namespaces/default/configmaps", map).await.code, 400);
 }

@@ -53,8 +53,9 @@ async fn lists_migrations(server: &ApiServer, accept: &'static str) -> bool {
 
 #[tokio::test]
 async fn request_for_resource_of_peer_is_forwarded_once() {
-    let (dir, store, stop) =
-        (tempfile::tempdir().unwrap(), Arc::new(MemoryStore::new()), CancellationToken::new());
+    let dir = tempfile::tempdir().unwrap();
+    let store = Arc::new(MemoryStore::new());
+    let stop = CancellationToken::new();
     let pkis =
         ["cluster", "front"].map(|name| Pki::open(dir.path().join(name), Clock::system().now()).unwrap());
     let newer = start(&store, &pkis, "storagemigration.k8s.io/v1beta1=true", &stop).await;

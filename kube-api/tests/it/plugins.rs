@@ -26,7 +26,8 @@ fn config(enable: &str, disable: &str) -> AdmissionConfig {
 }
 
 fn pod(mut spec: Value, mut container: Value) -> Value {
-    (container["name"], container["image"]) = ("c".into(), "i:1".into());
+    container["name"] = "c".into();
+    container["image"] = "i:1".into();
     spec["containers"] = json!([container]);
     json!({"metadata": {"name": "p"}, "spec": spec})
 }
@@ -106,7 +107,8 @@ async fn admission_plugins_can_be_enabled_and_disabled() {
 
 #[tokio::test]
 async fn priority_admission_enforces_priority_classes() {
-    let (admin, classes) = (admin().await, "/apis/scheduling.k8s.io/v1/priorityclasses");
+    let admin = admin().await;
+    let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
     for (name, code) in [("a", 201), ("b", 403)] {
         let class = json!({"metadata": {"name": name}, "value": 1, "globalDefault": true, "preemptionPolicy": "Never"});
         assert_eq!(admin.post(classes, class).await.code, code);

@@ -228,7 +228,8 @@ async fn admission_policy_can_read_request_options() {
 
 #[tokio::test]
 async fn admission_policy_sees_subresource_body_kind() {
-    let (admin, pods) = (admin().await, "/api/v1/namespaces/default/pods");
+    let admin = admin().await;
+    let pods = "/api/v1/namespaces/default/pods";
     admin.post(DEPLOYMENTS, deployment("a", 1)).await.ok();
     admin
         .post(

@@ -68,7 +68,8 @@ async fn concurrent_patches_to_one_object_all_succeed() {
 
 #[tokio::test]
 async fn job_deletion_orphans_pods_by_default() {
-    let (admin, jobs) = (admin().await, "/apis/batch/v1/namespaces/default/jobs");
+    let admin = admin().await;
+    let jobs = "/apis/batch/v1/namespaces/default/jobs";
     let pod = json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
     for (query, finalizers) in [("propagationPolicy=Background", Value::Null), ("", json!(["orphan"]))] {
         admin.post(jobs, json!({"metadata": {"name": "a"}, "spec": {"template": pod}})).await.ok();

@@ -45,7 +45,8 @@ async fn fake_pod(mut request: Request<Incoming>) -> Result<Response<Full<Bytes>
     if let Some(echoes) = echo_upgrade(&mut request) {
         return Ok(echoes);
     }
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let identity =
         request.headers().contains_key("authorization") || request.headers().contains_key("x-remote-user");
     let body = request.into_body().collect().await.unwrap().to_bytes();

@@ -65,8 +65,8 @@ async fn rotated_cas_are_published_to_aggregated_servers() {
         write(name, text);
     }
     write("front", old_front.ca_pem());
-    let (mut config, mut files) =
-        (ServeConfig::default(), TlsFiles::new(path("crt"), path("key"), path("ca")));
+    let mut config = ServeConfig::default();
+    let mut files = TlsFiles::new(path("crt"), path("key"), path("ca"));
     files.proxies_ca = Some(path("front"));
     files.follow(&mut config).unwrap();
     let proxies = config.front_proxies.as_ref().unwrap();

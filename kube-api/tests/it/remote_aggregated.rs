@@ -47,8 +47,8 @@ impl NodeConnector for FakeAggregatedServer {
 
     async fn dial(&self, _: SocketAddr, _: bool) -> std::io::Result<Box<dyn Connection>> {
         let (client_io, server_io) = duplex(64 * 1024);
-        let (tls, requested_paths) =
-            (tokio_rustls::TlsAcceptor::from(Arc::clone(&self.tls)), Arc::clone(&self.requested_paths));
+        let tls = tokio_rustls::TlsAcceptor::from(Arc::clone(&self.tls));
+        let requested_paths = Arc::clone(&self.requested_paths);
         tokio::spawn(async move {
             let Ok(stream) = tls.accept(server_io).await else { return };
             let proxy =
@@ -127,7 +127,8 @@ struct AggregationFixture {
 async fn start_fixture() -> AggregationFixture {
     let dir = tempfile::tempdir().unwrap();
     let open = |name: &str| Pki::open(dir.path().join(name), Clock::system().now()).unwrap();
-    let (theirs, front) = (open("theirs"), open("front"));
+    let theirs = open("theirs");
+    let front = open("front");
     let identity = theirs.server("things", "things", &["s.default.svc"], &[]).unwrap();
     let requested_paths = Arc::default();
     let things = FakeAggregatedServer {

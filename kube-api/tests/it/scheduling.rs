@@ -41,7 +41,8 @@ fn resources(pod: &Value) -> (Value, Value) {
 async fn limit_range_applies_defaults_and_enforces_bounds() {
     let admin = admin().await;
     admin.client().await;
-    let (max, defaults) = (resource_list("500m", "500Mi", "500Gi"), resource_list("100m", "200Mi", "200Gi"));
+    let max = resource_list("500m", "500Mi", "500Gi");
+    let defaults = resource_list("100m", "200Mi", "200Gi");
     let item = json!({"type": "Container", "min": resource_list("50m", "100Mi", "100Gi"), "max": max,
         "default": max, "defaultRequest": defaults});
     let mut stored = admin.post(LIMIT_RANGES, limit_range("limit-range", item)).await.ok();
@@ -133,7 +134,8 @@ async fn priority_class_is_mutable_except_for_value() {
         let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": value});
         admin.post(PRIORITY_CLASSES, class).await.ok();
     }
-    let (first, second) = (format!("{PRIORITY_CLASSES}/p1"), format!("{PRIORITY_CLASSES}/p2"));
+    let first = format!("{PRIORITY_CLASSES}/p1");
+    let second = format!("{PRIORITY_CLASSES}/p2");
     let mut other = admin.get(&second).await.ok();
     other["value"] = json!(20);
     for refused in

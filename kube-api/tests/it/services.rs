@@ -26,7 +26,8 @@ async fn service_type_change_releases_cluster_ip_and_node_port() {
     let admin = admin().await;
     let created = service("a", json!({"type": "NodePort", "ports": [{"port": 80}]}));
     let spec = admin.post(SERVICES, created).await.ok()["spec"].take();
-    let (port, address) = (spec["ports"][0]["nodePort"].clone(), spec["clusterIP"].clone());
+    let port = spec["ports"][0]["nodePort"].clone();
+    let address = spec["clusterIP"].clone();
     assert!(port.as_u64().is_some());
     let taken = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]});
     assert_eq!(admin.post(SERVICES, service("b", taken.clone())).await.code, 422);
@@ -49,7 +50,8 @@ async fn load_balancer_with_local_traffic_policy_allocates_health_check_node_por
     let local = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"port": 53, "name": "t"}, {"port": 53, "name": "u", "protocol": "UDP"}]});
     let spec = admin.post(SERVICES, service("a", local)).await.ok()["spec"].take();
     let check = spec["healthCheckNodePort"].clone();
-    let (tcp, udp) = (&spec["ports"][0]["nodePort"], &spec["ports"][1]["nodePort"]);
+    let tcp = &spec["ports"][0]["nodePort"];
+    let udp = &spec["ports"][1]["nodePort"];
     assert!(tcp == udp && *tcp != check, "{spec}");
     let requested = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": check}]});
     assert_eq!(admin.post(SERVICES, service("b", requested.clone())).await.code, 422);

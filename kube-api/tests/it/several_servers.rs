@@ -79,8 +79,8 @@ async fn create_fails_in_namespace_deleted_by_other_server() {
     let [one, other] = two_servers().await;
     for round in 0..10 {
         let name = format!("n{round}");
-        let (namespaces, maps) =
-            ("/api/v1/namespaces".to_owned(), format!("/api/v1/namespaces/{name}/configmaps"));
+        let namespaces = "/api/v1/namespaces".to_owned();
+        let maps = format!("/api/v1/namespaces/{name}/configmaps");
         one.post(&namespaces, json!({"metadata": {"name": name}})).await.ok();
         one.post(&maps, json!({"metadata": {"name": "a"}})).await.ok();
         other.delete(&format!("{namespaces}/{name}")).await.ok();

@@ -90,14 +90,16 @@ async fn unread_list_responses_use_bounded_memory() {
     let pki = Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
     let identity = pki.server("server", "server", &["localhost"], &[]).unwrap();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
+    let address = listener.local_addr().unwrap();
+    let stop = CancellationToken::new();
     let tls = tls_config(&identity, pki.ca_pem()).unwrap();
     tokio::spawn(serve(listener, tls, admin.server.clone(), ServeConfig::default(), stop.clone()));
     let _stop = stop.drop_guard();
     let client = pki.client("admin", &Subject::new("admin").organization("system:masters")).unwrap();
     let http1 = format!("GET {MAPS} HTTP/1.1\r\nhost: localhost\r\n\r\n").into_bytes();
     for (protocol, request) in [(&b"http/1.1"[..], http1), (b"h2", http2_list_request())] {
-        let (connector, before) = (connector(pki.ca_pem(), Some(&client), protocol), resident_bytes());
+        let connector = connector(pki.ca_pem(), Some(&client), protocol);
+        let before = resident_bytes();
         let mut readers = Vec::new();
         for _ in 0..READERS {
             readers.push(start_request(address, &connector, &request).await);

@@ -88,9 +88,13 @@ fn failing_kms((health, code): (&str, u16), method: &str, request: &[u8]) -> cra
 
 #[tokio::test]
 async fn unsafe_delete_is_refused_during_kms_outage() {
-    let (unknown, deadline_exceeded, unavailable) = (2, 4, 14);
-    let (dir, state) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(("ok", unavailable))));
-    let (socket, plugin) = (dir.path().join("kms"), Arc::clone(&state));
+    let unknown = 2;
+    let deadline_exceeded = 4;
+    let unavailable = 14;
+    let dir = tempfile::tempdir().unwrap();
+    let state = Arc::new(Mutex::new(("ok", unavailable)));
+    let socket = dir.path().join("kms");
+    let plugin = Arc::clone(&state);
     crate::grpc::serve(&socket, move |method, request| failing_kms(*plugin.lock().unwrap(), method, request));
     let endpoint = format!("unix://{}", socket.display());
     let kms = json!({"kms": {"apiVersion": "v2", "name": "a", "endpoint": endpoint, "timeout": "60s"}});

@@ -172,7 +172,8 @@ async fn security_webhook_sees_changes_and_timeout_fails_closed() {
         (&request["operation"], &request["userInfo"]["username"]),
         (&json!("UPDATE"), &json!("kubernetes-admin"))
     );
-    let (old, new) = (&request["oldObject"], &request["object"]);
+    let old = &request["oldObject"];
+    let new = &request["object"];
     assert_eq!((&old["data"]["n"], &new["data"]["n"]), (&json!("1"), &json!("2")));
     assert!(old["metadata"].get("labels").is_none() && new["metadata"]["labels"]["x"] == "y");
     let labelled_for =
@@ -302,7 +303,8 @@ async fn validating_webhook_sees_service_allocations_and_denial_releases_them() 
     let hooks =
         FakeWebhookServer::start(|_, request| Some(json!({"allowed": request["name"] != "denied"}))).await;
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps", "services"], "operations": ["CREATE"]});
-    let (admin, services) = (admin().await, "/api/v1/namespaces/default/services");
+    let admin = admin().await;
+    let services = "/api/v1/namespaces/default/services";
     register_webhooks(&admin, "Validating", vec![hooks.webhook("all", json!({"rules": [rule]}))]).await;
     let denied =
         json!({"metadata": {"name": "denied"}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}});
@@ -318,14 +320,16 @@ async fn request_cancelled_in_validating_webhook_releases_service_allocations() 
         FakeWebhookServer::start(|_, request| (request["name"] != "slow").then(|| json!({"allowed": true})))
             .await;
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps", "services"], "operations": ["CREATE"]});
-    let (admin, services) = (admin().await, "/api/v1/namespaces/default/services");
+    let admin = admin().await;
+    let services = "/api/v1/namespaces/default/services";
     register_webhooks(
         &admin,
         "Validating",
         vec![hooks.webhook("all", json!({"rules": [rule], "timeoutSeconds": 30}))],
     )
     .await;
-    let (deadline, pause) = (Deadline::start(), std::time::Duration::from_millis(5));
+    let deadline = Deadline::start();
+    let pause = std::time::Duration::from_millis(5);
     let seen_address = async {
         loop {
             let last =

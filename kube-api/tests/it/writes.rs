@@ -26,7 +26,8 @@ const EPHEMERAL: &str = "json: cannot unmarshal string into Go struct field PodS
 #[tokio::test]
 async fn malformed_subresource_body_is_rejected_with_field_name() {
     let admin = server_with_workloads().await;
-    let (pod, deployment) = (format!("{PODS}/a"), format!("{DEPLOYMENTS}/a"));
+    let pod = format!("{PODS}/a");
+    let deployment = format!("{DEPLOYMENTS}/a");
     let namespace = "/api/v1/namespaces/default".to_owned();
     let spec = |field: &str, value: Value| json!({"spec": {field: value}});
     let cases = [
@@ -190,8 +191,8 @@ async fn disabled_feature_gate_drops_fields_unless_already_set() {
     const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
     let lease =
         |name: &str| json!({"metadata": {"name": name}, "spec": {"strategy": "OldestEmulationVersion"}});
-    let (store, mut config) =
-        (std::sync::Arc::new(kube_store::MemoryStore::new()), kube_api::Config::default());
+    let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+    let mut config = kube_api::Config::default();
     config.feature_gates.set("CoordinatedLeaderElection", true).unwrap();
     let on = AdminFixture::with_store(store.clone(), config).await;
     assert_eq!(on.post(LEASES, lease("old")).await.ok()["spec"], lease("old")["spec"]);

@@ -16,7 +16,8 @@ async fn start(level: Level) -> ApiServer {
 
 #[tokio::test]
 async fn zpages_are_served_to_monitoring_group_from_1_36() {
-    let (old, server) = (start(Level::V1_35).await, start(Level::V1_36).await);
+    let old = start(Level::V1_35).await;
+    let server = start(Level::V1_36).await;
     for path in ["/statusz", "/flagz"] {
         assert_eq!(admin(&old).get(path).await.code, 404);
         assert_eq!(caller(&server, "ann", &["system:authenticated"]).get(path).await.code, 403);

@@ -23,7 +23,10 @@ impl SpanContext {
     pub(crate) fn extract(headers: &HeaderMap) -> Option<Self> {
         let mut fields = headers.get(TRACEPARENT)?.to_str().ok()?.split('-');
         let mut next = |digits| parse_hex(fields.next()?, digits);
-        let (version, trace_id, span_id, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace_id = next(32)?;
+        let span_id = next(16)?;
+        let flags = next(2)?;
         // Later versions may append fields.
         let is_known_format = version != 0xff && (version > 0 || fields.next().is_none());
         let span_id = u64::try_from(span_id).ok()?;
@@ -76,8 +79,8 @@ mod tests {
             (format!("00-{:032}-b7ad6b7169203331-01", 0), None),
             (format!("00-{:032}-{:016}-01", 1, 0), None),
         ] {
-            let (received, mut sent) =
-                (HeaderMap::from_iter([(TRACEPARENT, header.parse().unwrap())]), HeaderMap::new());
+            let received = HeaderMap::from_iter([(TRACEPARENT, header.parse().unwrap())]);
+            let mut sent = HeaderMap::new();
             if let Some(context) = SpanContext::extract(&received) {
                 context.inject(&mut sent);
             }

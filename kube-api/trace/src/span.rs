@@ -149,7 +149,8 @@ impl Span {
             start_time_unix_nano: tracer.unix_nanos(Instant::now()),
             ..otlp::Span::default()
         });
-        let (context, record) = (SpanContext { span_id, ..parent }, record.map(Mutex::new).map(Box::new));
+        let context = SpanContext { span_id, ..parent };
+        let record = record.map(Mutex::new).map(Box::new);
         Self(Some(Arc::new(ActiveSpan { tracer: Arc::clone(tracer), context, record })))
     }
 

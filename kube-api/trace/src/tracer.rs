@@ -98,7 +98,8 @@ impl Tracer {
         if !span.is_recording() {
             return span;
         }
-        let (uri, user_agent) = (&request.uri, request.headers.get(USER_AGENT));
+        let uri = &request.uri;
+        let user_agent = request.headers.get(USER_AGENT);
         // A query with a token is left out, because a collector is no place for credentials.
         let target =
             uri.path_and_query().map(|target| target.as_str()).filter(|target| !target.contains("token="));
@@ -121,7 +122,8 @@ impl TracerState {
     /// Returns the context of a trace that has no span yet.
     fn new_trace(&self) -> SpanContext {
         let mut rng = self.rng.lock();
-        let (trace_id, is_sampled) = (rng.u128(1..), rng.i32(0..ALWAYS) < self.sampling_rate);
+        let trace_id = rng.u128(1..);
+        let is_sampled = rng.i32(0..ALWAYS) < self.sampling_rate;
         SpanContext { trace_id, is_sampled, ..SpanContext::default() }
     }
 

@@ -111,7 +111,8 @@ fn parse_fields(text: &str) -> Result<CronFields, String> {
 /// Parses one range of a cron field into a bitset: `*`, `5` or `mon-fri`, each with an optional `/step`.
 fn parse_range(text: &str, field: &CronField) -> Result<u64, String> {
     let mut parts = text.split('/');
-    let (bounds, step) = (parts.next().unwrap_or_default(), parts.next());
+    let bounds = parts.next().unwrap_or_default();
+    let step = parts.next();
     if parts.next().is_some() {
         return Err(format!("too many slashes: {text}"));
     }
@@ -129,7 +130,8 @@ fn parse_range(text: &str, field: &CronField) -> Result<u64, String> {
     if text.contains('/') && high.is_none() {
         end = field.max;
     }
-    let (min, max) = (field.min, field.max);
+    let min = field.min;
+    let max = field.max;
     if start < min {
         Err(format!("beginning of range ({start}) below minimum ({min}): {text}"))
     } else if end > max {

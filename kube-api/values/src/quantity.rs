@@ -96,7 +96,8 @@ fn saturate(n: i128) -> i64 {
 
 /// Division that rounds away from zero.
 fn div_up(n: i128, by: i128) -> i128 {
-    let (quotient, rest) = (n / by, n % by);
+    let quotient = n / by;
+    let rest = n % by;
     if rest == 0 { quotient } else { quotient + n.signum() }
 }
 
@@ -213,7 +214,8 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     if base == 2 {
         // Round off trailing digits until the product fits.
         while value > i128::MAX >> exponent {
-            (value, power_of_ten) = (div_up(value, 10), power_of_ten.saturating_add(1));
+            value = div_up(value, 10);
+            power_of_ten = power_of_ten.saturating_add(1);
         }
         value <<= exponent;
     } else {

@@ -97,7 +97,8 @@ fn add_service_usage(spec: &Value, usage: &mut Amounts) {
 
 fn add_pvc_usage(object: &Value, usage: &mut Amounts) {
     let size = |list: &Value| list["storage"].as_str().and_then(|text| text.parse::<Quantity>().ok());
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     let requested = size(&spec["resources"]["requests"]);
     // A PVC whose expansion was rolled back is still charged for its `allocatedResources`.
     let charged = requested.map(|requested| {

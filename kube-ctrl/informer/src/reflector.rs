@@ -126,7 +126,8 @@ impl Reflector {
             }
             ReflectorState::Listed(version) => {
                 let version = std::mem::take(version);
-                (self.state, self.unpaginated) = (ReflectorState::Watching(version.clone()), false);
+                self.state = ReflectorState::Watching(version.clone());
+                self.unpaginated = false;
                 Ok(Some(RawEvent::Listed(version)))
             }
             ReflectorState::Watching(version) => {
@@ -165,7 +166,8 @@ impl Reflector {
         };
         let ListPage { kind, metadata, items } = ListPage::parse(&self.text)?;
         self.warnings.on_page(&kind, token.is_none());
-        (self.page, self.absent) = (items.into_iter(), false);
+        self.page = items.into_iter();
+        self.absent = false;
         self.state = match metadata.r#continue.filter(|token| !token.is_empty()) {
             Some(token) => {
                 buffer.clear();
@@ -245,7 +247,8 @@ impl Reflector {
 
     /// Decides how to continue after a list or watch has ended or failed.
     fn handle_stop(&mut self, stop: ListWatchStopReason) -> Option<RawEvent> {
-        (self.lines, self.backoff.stopped) = (None, true);
+        self.lines = None;
+        self.backoff.stopped = true;
         match stop.for_path(self.source.path()) {
             ListWatchStopReason::Closed => {}
             ListWatchStopReason::TimedOut => {

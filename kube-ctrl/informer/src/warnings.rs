@@ -60,7 +60,8 @@ impl WarningLog {
 
     /// Logs a decode failure, once per resourceVersion of the object.
     pub(crate) fn warn_undecodable(&mut self, object: &UndecodableObject, error: &dyn Error) {
-        let (key, version) = (object.key(), object.metadata.resource_version.clone());
+        let key = object.key();
+        let version = object.metadata.resource_version.clone();
         if self.record_if_new(key.clone(), version.clone()) {
             let version = version.unwrap_or_default();
             tracing::warn!(kind = self.kind, object = %key, version, %error, "failed to decode object, skipping it");

@@ -42,8 +42,10 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
     /// Creates the map, which is empty until [`WatchedMap::changed`] is awaited. Objects for which `read` returns `None` are
     /// omitted.
     pub fn of(source: Source, read: fn(&K) -> Option<V>) -> Self {
-        let (events, values) = (source.events(decode::<K>), BTreeMap::new());
-        let (pacer, paused_until) = (Pacer::new(Duration::ZERO), Instant::now());
+        let events = source.events(decode::<K>);
+        let values = BTreeMap::new();
+        let pacer = Pacer::new(Duration::ZERO);
+        let paused_until = Instant::now();
         Self {
             events,
             read,
@@ -80,7 +82,8 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
                 () = sleep_until(due.unwrap_or(began)), if self.is_synced && due.is_some() => break,
             }
         }
-        (self.has_changed, self.returned_at) = (false, Some(Instant::now()));
+        self.has_changed = false;
+        self.returned_at = Some(Instant::now());
         &self.values
     }
 
@@ -89,7 +92,8 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
         match event {
             Event::Begun => self.listed = Some(BTreeSet::new()),
             Event::Applied(object) => {
-                let (name, value) = (self.mark_seen(Key::of(&object)), (self.read)(&object));
+                let name = self.mark_seen(Key::of(&object));
+                let value = (self.read)(&object);
                 let changed = self.values.get(&name) != value.as_ref();
                 match value {
                     Some(value) => _ = self.values.insert(name, value),
@@ -102,7 +106,8 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
                 return self.values.remove(&Key::from(&*metadata).to_string()).is_some();
             }
             Event::Listed(_) => {
-                let (listed, before) = (self.listed.take().unwrap_or_default(), self.values.len());
+                let listed = self.listed.take().unwrap_or_default();
+                let before = self.values.len();
                 self.values.retain(|name, _| listed.contains(name));
                 return !std::mem::replace(&mut self.is_synced, true) || self.values.len() != before;
             }

@@ -23,7 +23,8 @@ pub(crate) struct ListPage {
 
 impl ListPage {
     pub(crate) fn parse(text: &str) -> Result<Self, ListWatchStopReason> {
-        let (mut page, mut metadata) = (Self::default(), "");
+        let mut page = Self::default();
+        let mut metadata = "";
         let read = JsonScanner::new(text).members(|scan, name| match name {
             "kind" => scan.string().map(|kind| page.kind = kind.into()),
             "metadata" => scan.value().map(|text| metadata = text),
@@ -47,7 +48,8 @@ pub(crate) struct ListPageMeta {
 
 /// Parses a watch line into the event type and the byte range of its object.
 pub(crate) fn parse_watch_event(line: &str) -> Result<(WatchEventType, Range<usize>), ListWatchStopReason> {
-    let (mut kind, mut object) = ("", None);
+    let mut kind = "";
+    let mut object = None;
     let read = JsonScanner::new(line).members(|scan, name| match name {
         "type" => scan.value().map(|text| kind = text),
         "object" => scan.skip_value().map(|at| object = Some(at)),

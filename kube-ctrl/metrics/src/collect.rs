@@ -18,7 +18,8 @@ const SECOND_SCRAPE_DELAY: Duration = Duration::from_secs(2);
 impl MetricsServer {
     /// Scrapes all nodes periodically. Never returns.
     pub(crate) async fn collect(&self, client: &Client) {
-        let (resolution, mut outages) = (self.config().resolution, ScrapeOutages::default());
+        let resolution = self.config().resolution;
+        let mut outages = ScrapeOutages::default();
         loop {
             let batches = self.scrape_all(client, &mut outages).await;
             let has_new_node = {
@@ -72,7 +73,8 @@ impl ScrapeOutages {
         &mut self,
         scrapes: Vec<(String, Result<MetricsBatch, String>)>,
     ) -> Vec<(String, MetricsBatch)> {
-        let (mut earlier, mut batches) = (std::mem::take(&mut self.nodes), Vec::new());
+        let mut earlier = std::mem::take(&mut self.nodes);
+        let mut batches = Vec::new();
         for (name, scraped) in scrapes {
             let known = earlier.remove(&name).or_else(|| scraped.is_ok().then(Outage::default));
             let Some(mut outage) = known else {

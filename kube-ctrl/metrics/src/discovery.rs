@@ -22,7 +22,8 @@ pub(crate) fn groups(versions: &[&str]) -> Value {
 /// Returns the `APIGroup` for `/apis/GROUP`.
 pub(crate) fn api_group(versions: &[&str]) -> Value {
     let mut group = group(versions);
-    (group["kind"], group["apiVersion"]) = ("APIGroup".into(), "v1".into());
+    group["kind"] = "APIGroup".into();
+    group["apiVersion"] = "v1".into();
     group
 }
 

@@ -91,7 +91,8 @@ impl ObjectUsage {
 }
 
 fn with_type_meta(mut object: Value, kind: &str, version: &str) -> Value {
-    (object["kind"], object["apiVersion"]) = (kind.into(), version.into());
+    object["kind"] = kind.into();
+    object["apiVersion"] = version.into();
     object
 }
 

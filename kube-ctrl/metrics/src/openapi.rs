@@ -160,8 +160,8 @@ mod tests {
         for (document, pointer) in
             [(v2(&["v1", "v1beta1"]), "/definitions"), (v3("v1"), "/components/schemas")]
         {
-            let (text, defined) =
-                (document.to_string(), document.pointer(pointer).unwrap().as_object().unwrap());
+            let text = document.to_string();
+            let defined = document.pointer(pointer).unwrap().as_object().unwrap();
             for reference in text.split("\"$ref\":\"#").skip(1) {
                 let name = reference.split('"').next().unwrap().rsplit('/').next().unwrap();
                 assert!(defined.contains_key(name), "{name}");

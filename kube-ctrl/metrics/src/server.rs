@@ -192,7 +192,8 @@ fn status_response(status: &Status) -> (StatusCode, Value) {
     let code =
         StatusCode::from_u16(status.code).ok().filter(|code| !code.is_success() && !code.is_informational());
     let mut value = serde_json::to_value(status).unwrap_or_default();
-    (value["kind"], value["apiVersion"]) = ("Status".into(), "v1".into());
+    value["kind"] = "Status".into();
+    value["apiVersion"] = "v1".into();
     (code.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), value)
 }
 
@@ -207,7 +208,8 @@ impl<B> Service<Request<B>> for MetricsServer {
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         // Drop the request body, since the metrics API has no requests with a body.
-        let (server, parts) = (self.clone(), request.into_parts().0);
+        let server = self.clone();
+        let parts = request.into_parts().0;
         Box::pin(async move { Ok(server.respond(parts).await) })
     }
 }

@@ -121,7 +121,9 @@ pub(crate) async fn find(
     if target.name.is_some() {
         return Ok(vec![client.request(get(path)?).await?]);
     }
-    let (selectors, mut found, mut next) = (selectors(target.kind, query), Vec::new(), String::new());
+    let selectors = selectors(target.kind, query);
+    let mut found = Vec::new();
+    let mut next = String::new();
     loop {
         let uri = format!("{path}?limit={PAGE_SIZE}&{selectors}&continue={}", url::escape(&next));
         let page: ListPage = client.request(get(uri)?).await?;

@@ -48,7 +48,8 @@ impl SamplePair {
     }
 
     fn usage(&self) -> Option<ResourceUsage> {
-        let (last, before) = (self.last, self.previous?);
+        let last = self.last;
+        let before = self.previous?;
         let window = last.at - before.at;
         let used = last.cpu_nanos.checked_sub(before.cpu_nanos).filter(|_| last.start >= before.start)?;
         let cpu = u128::from(used) * 1000 / u128::try_from(window).ok().filter(|window| *window > 0)?;

@@ -43,8 +43,8 @@ fn kubelet_metrics(second: u64) -> String {
 fn fake_api_client(scrapes: Arc<AtomicU64>) -> Client {
     let start = tokio::time::Instant::now();
     let service = tower::service_fn(move |request: Request<kube::client::Body>| {
-        let (path, query) =
-            (request.uri().path().to_owned(), request.uri().query().unwrap_or_default().to_owned());
+        let path = request.uri().path().to_owned();
+        let query = request.uri().query().unwrap_or_default().to_owned();
         let node = |name: &str| json!({"metadata": {"name": name}});
         let (status, text) = match path.as_str() {
             "/api/v1/nodes" if query.contains("continue=more") => {
@@ -107,7 +107,8 @@ async fn start_server(scrapes: Arc<AtomicU64>) -> MetricsServer {
 
 #[tokio::test(start_paused = true)]
 async fn metrics_v1_is_preferred_and_equals_v1beta1() {
-    let (server, path) = (start_server(Arc::default()).await, "/apis/metrics.k8s.io/v1/nodes");
+    let server = start_server(Arc::default()).await;
+    let path = "/apis/metrics.k8s.io/v1/nodes";
     let (_, mut expected) = get_json(&server, "/nodes", "*/*").await;
     expected["apiVersion"] = "metrics.k8s.io/v1".into();
     assert_eq!(get_path(&server, path, "*/*").await, (200, expected));

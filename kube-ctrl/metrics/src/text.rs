@@ -89,7 +89,8 @@ fn parse_labels(mut rest: &str) -> Option<(Vec<(&str, String)>, &str)> {
             return Some((labels, rest));
         }
         let (label, quoted) = rest.split_once("=\"")?;
-        let (mut text, mut chars) = (String::new(), quoted.char_indices());
+        let mut text = String::new();
+        let mut chars = quoted.char_indices();
         rest = loop {
             match chars.next()? {
                 (end, '"') => break quoted.get(end + 1..)?,

@@ -100,8 +100,8 @@ struct ActualAttachment {
 impl AttachDetachController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
-        let (pods, attachments): (Informer<Pod>, Informer<VolumeAttachment>) =
-            (informers.get(), informers.get());
+        let pods: Informer<Pod> = informers.get();
+        let attachments: Informer<VolumeAttachment> = informers.get();
         pods.index(BY_NODE, pods::node_index_keys);
         pods.index(BY_CLAIM, storage::claim_index_values);
         attachments.index(NODE_INDEX, |attachment| vec![attachment.spec.node_name.clone()]);
@@ -189,7 +189,8 @@ impl AttachDetachController {
         desired: &BTreeMap<String, DesiredAttachment>,
         state: &mut NodeAttachState,
     ) -> Vec<ActualAttachment> {
-        let (now, before) = (self.clock.steady(), std::mem::take(&mut state.detach_requested_at));
+        let now = self.clock.steady();
+        let before = std::mem::take(&mut state.detach_requested_at);
         let actual = self.attachments.by_index(NODE_INDEX, node).into_iter().map(|attachment| {
             let name = attachment.metadata.name.clone().unwrap_or_default();
             let volume = attachment.spec.source.persistent_volume_name.as_ref();
@@ -260,7 +261,8 @@ impl Reconcile for AttachDetachController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<AttachDetachReconcileInput>> {
-        let (name, node) = (key.name.clone(), self.nodes.get(key));
+        let name = key.name.clone();
+        let node = self.nodes.get(key);
         let desired = node.as_ref().map(|node| self.desired_attachments(node, &name)).unwrap_or_default();
         let mut state = self.node_states.lock().remove(&name).unwrap_or_default();
         let actual = self.actual_attachments(&name, &desired, &mut state);

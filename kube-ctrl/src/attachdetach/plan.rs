@@ -147,7 +147,9 @@ pub(super) fn is_attached(attachment: &VolumeAttachment) -> bool {
 /// Plans the attaches and detaches of a node. The node status is patched first, so that the kubelet does not
 /// mount a volume that is about to be detached.
 pub(super) fn plan(view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
-    let (mut plan, mut detaches, mut attached) = (Plan::nothing(), Vec::new(), Vec::new());
+    let mut plan = Plan::nothing();
+    let mut detaches = Vec::new();
+    let mut attached = Vec::new();
     for actual in &view.actual {
         let due = detach_time(view, actual, now).map(|(at, _)| at);
         match due {

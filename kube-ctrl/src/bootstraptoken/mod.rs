@@ -119,7 +119,8 @@ impl Reconcile for BootstrapSigner {
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let Some(map) = self.config_maps.get(key) else { return Ok(None) };
-        let (secrets, now) = (self.secrets.in_namespace(TOKEN_NAMESPACE), self.clock.now());
+        let secrets = self.secrets.in_namespace(TOKEN_NAMESPACE);
+        let now = self.clock.now();
         let tokens = secrets
             .iter()
             .filter(|secret| is_token(secret))

@@ -82,7 +82,8 @@ fn status_with_condition(request: &Csr, type_: &str, reason: &str, message: &str
 }
 
 fn patch_csr(view: &CsrUpdate) -> Plan {
-    let (meta, target) = (&view.request.metadata, Target::of(view.request.as_ref()));
+    let meta = &view.request.metadata;
+    let target = Target::of(view.request.as_ref());
     let body = json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": view.status});
     Plan::of(vec![Patch { target, subresource: Some(view.subresource), body }.amend()])
 }

@@ -45,7 +45,9 @@ pub struct ServingApprover {
 impl ServingApprover {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (requests, nodes, services) = (informers.get(), informers.get(), informers.get());
+        let requests = informers.get();
+        let nodes = informers.get();
+        let services = informers.get();
         address_owners::add_indexes(&nodes, &services);
         Self {
             informers: informers.clone(),
@@ -125,9 +127,10 @@ impl Reconcile for ServingApprover {
         let node = self.nodes.get(&Key::cluster(name));
         let node =
             node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
-        let (api_server_ips, reserved) = (self.api_server_ips().await?, self.load_reserved_names().await?);
-        let (nodes, services) =
-            (sharing_an_address(&self.nodes, &node), sharing_an_address(&self.services, &node));
+        let api_server_ips = self.api_server_ips().await?;
+        let reserved = self.load_reserved_names().await?;
+        let nodes = sharing_an_address(&self.nodes, &node);
+        let services = sharing_an_address(&self.services, &node);
         // Retry the CSR, because the node may report its addresses later.
         manual_approval_reason(
             &request,

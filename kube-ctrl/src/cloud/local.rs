@@ -154,10 +154,12 @@ impl LocalBalancers {
     }
 
     fn allocate(&self, service: &Service) -> Result<IpAddr, CloudError> {
-        let (own_uid, mut assigned) = (uid(service), self.assigned.lock());
+        let own_uid = uid(service);
+        let mut assigned = self.assigned.lock();
         let users = AddressUsers { services: &self.services, assigned: &assigned, own_uid };
         let previous = assigned.get(own_uid).map(|assignment| assignment.address);
-        let (desired, current) = (AddressUse::of(service), previous.into_iter().chain(ingress_ips(service)));
+        let desired = AddressUse::of(service);
+        let current = previous.into_iter().chain(ingress_ips(service));
         match self.choose(service, current, &desired, &users) {
             Ok(address) => {
                 // Nothing would release the IP of a Service that has already left the cache.

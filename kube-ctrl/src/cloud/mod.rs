@@ -83,17 +83,20 @@ pub fn attach(
     config: &CloudConfig,
 ) -> ControllerManager {
     if cloud.instances().is_some() {
-        let (provider, period) = (cloud.clone(), config.node_status_period);
+        let provider = cloud.clone();
+        let period = config.node_status_period;
         manager = manager.with_account(NODE_SERVICE_ACCOUNT, move |informers| {
             CloudNodeController::new(informers, provider, period)
         });
-        let (provider, period) = (cloud.clone(), config.node_monitor_period);
+        let provider = cloud.clone();
+        let period = config.node_monitor_period;
         manager = manager.with_account(NODE_SERVICE_ACCOUNT, move |informers| {
             CloudNodeLifecycleController::new(informers, provider, period)
         });
     }
     if cloud.routes().is_some() && !config.cluster_cidrs.is_empty() {
-        let (provider, config) = (cloud.clone(), config.clone());
+        let provider = cloud.clone();
+        let config = config.clone();
         manager = manager.with_account("route-controller", move |informers| {
             RouteController::new(informers, provider, &config)
         });

@@ -91,7 +91,8 @@ fn instance_labels(instance: &Instance) -> Map<String, Value> {
 }
 
 pub(super) fn plan_actions(view: &CloudNodeReconcileInput) -> Vec<Action> {
-    let (node, instance) = (view.node.as_ref(), &view.instance);
+    let node = view.node.as_ref();
+    let instance = &view.instance;
     let mut actions = Vec::new();
     let current = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
     if !instance.addresses.is_empty() && current != instance.addresses {

@@ -33,7 +33,8 @@ pub struct RoutesReconcileInput(pub(super) Vec<(Arc<Node>, Option<String>)>);
 impl RouteController {
     /// Creates a controller for routes within the configured cluster CIDRs.
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, config: &CloudConfig) -> Self {
-        let (cidrs, period) = (config.cluster_cidrs.clone(), config.route_period);
+        let cidrs = config.cluster_cidrs.clone();
+        let period = config.route_period;
         Self { nodes: informers.get(), cloud, cidrs, period }
     }
 }
@@ -87,7 +88,8 @@ impl Reconcile for RouteController {
         let pending = |error: CloudError| {
             Error::Pending(format!("failed to list routes of cloud provider {}: {error}", self.cloud.name()))
         };
-        let (existing, nodes) = (routes.list().await.map_err(pending)?, self.nodes.list());
+        let existing = routes.list().await.map_err(pending)?;
+        let nodes = self.nodes.list();
         let (new, stale) = diff_routes(&existing, &nodes, &self.cidrs);
         let mut failures = BTreeMap::new();
         // Delete stale routes first, because a destination can have only one route.
@@ -99,7 +101,8 @@ impl Reconcile for RouteController {
         for route in &new {
             let started = tokio::time::Instant::now();
             if let Err(error) = routes.create(route).await {
-                let (Route { node, destination }, elapsed) = (route, started.elapsed());
+                let Route { node, destination } = route;
+                let elapsed = started.elapsed();
                 failures.insert(
                     node.as_str(),
                     format!(

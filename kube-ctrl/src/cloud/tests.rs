@@ -129,7 +129,8 @@ async fn local_load_balancer_assigns_unique_ips() {
 #[tokio::test]
 async fn service_served_by_another_load_balancer_is_skipped() {
     let informers = Informers::unresponsive();
-    let (services, spec) = (informers.get::<Service>(), json!({"type": "LoadBalancer"}));
+    let services = informers.get::<Service>();
+    let spec = json!({"type": "LoadBalancer"});
     services.replace(
         vec![service_with_ip("theirs", spec.clone(), "198.51.100.1"), service_with_ip("new", spec, "")],
         1,

@@ -65,7 +65,8 @@ pub(super) fn plan(view: &CronJobReconcileInput, now: Timestamp) -> Plan {
 
 /// Returns the scheduled time of the Job that is due now.
 pub(super) fn due_time(view: &CronJobReconcileInput, now: Timestamp) -> Option<Timestamp> {
-    let (cron, spec) = (view.cron_job.as_ref(), view.cron_job.spec.given()?);
+    let cron = view.cron_job.as_ref();
+    let spec = view.cron_job.spec.given()?;
     let status = cron.status.clone().unwrap_or_default();
     let last_scheduled =
         status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref()).map(|time| time.0);
@@ -154,7 +155,8 @@ impl CronJobPlanner<'_> {
     }
 
     fn parse_schedule(&mut self) -> Result<(CronSchedule, TimeZone), Box<EventToRecord>> {
-        let (text, name) = (&self.spec.schedule, self.spec.time_zone.as_deref());
+        let text = &self.spec.schedule;
+        let name = self.spec.time_zone.as_deref();
         let zone = time_zone(name).map_err(|why| {
             let message = format!("invalid timeZone: {:?}: {why}", name.unwrap_or_default());
             Box::new(EventToRecord::warning(self.cron, "UnknownTimeZone", message))
@@ -210,8 +212,8 @@ impl CronJobPlanner<'_> {
             }
             _ => {}
         }
-        let (done, failed) =
-            (("SuccessfulCreate", "Created job "), ("FailedCreate", "Error creating job: ".into()));
+        let done = ("SuccessfulCreate", "Created job ");
+        let failed = ("FailedCreate", "Error creating job: ".into());
         let announce = SuccessFailureEvents { about: reference(self.cron), done: Some(done), failed };
         Some(Action::Create(self.build_job(at, zone).into(), Some(Box::new(announce))))
     }
@@ -246,7 +248,8 @@ fn delete_job(cron: &CronJob, job: &Arc<Job>) -> Option<Action> {
     if job.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let (done, failed) = (("SuccessfulDelete", "Deleted job "), ("FailedDelete", "Deleted job: ".into()));
+    let done = ("SuccessfulDelete", "Deleted job ");
+    let failed = ("FailedDelete", "Deleted job: ".into());
     let announce = Some(SuccessFailureEvents { about: reference(cron), done: Some(done), failed });
     let propagation = Some(PropagationPolicy::Background);
     Some(Delete { announce, propagation, ..Delete::of(Target::of(job.as_ref())) }.into())

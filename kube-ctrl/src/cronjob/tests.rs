@@ -96,7 +96,8 @@ fn summarize_plan(view: &CronJobReconcileInput, now: &str) -> Vec<String> {
 
 #[test]
 fn cronjob_creates_one_job_per_scheduled_time() {
-    let (none, minute) = (json!({}), "2026-01-01T00:01:05Z");
+    let none = json!({});
+    let minute = "2026-01-01T00:01:05Z";
     let first = "tick-29453761";
     assert_eq!(
         summarize_plan(&view(none.clone(), none.clone(), &[]), "2026-01-01T00:00:59Z"),

@@ -28,7 +28,8 @@ struct FailedPodBackoffEntry {
 impl FailedPodBackoff {
     /// Records a failed pod of a DaemonSet, and returns the backoff that remains before the pod may be replaced.
     pub(super) fn remaining(&self, set: &str, node: &str, pod: &str) -> Duration {
-        let (now, mut entries) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let mut entries = self.0.lock();
         if entries.len() >= MAX_ENTRIES {
             entries.retain(|_, entry| entry.replace_at + 2 * MAX_BACKOFF > now);
             if entries.len() >= MAX_ENTRIES {

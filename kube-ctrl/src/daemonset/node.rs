@@ -70,7 +70,8 @@ impl DaemonPodNodeConstraints {
 
 /// Whether a node meets all requirements of a node selector term. An empty term matches no node.
 fn matches_term(term: &NodeSelectorTerm, labels: &BTreeMap<String, String>, name: &str) -> bool {
-    let (expressions, fields) = (term.match_expressions.iter().flatten(), term.match_fields.iter().flatten());
+    let expressions = term.match_expressions.iter().flatten();
+    let fields = term.match_fields.iter().flatten();
     let names = BTreeMap::from([("metadata.name".to_owned(), name.to_owned())]);
     let has_requirements = expressions.clone().next().is_some() || fields.clone().next().is_some();
     has_requirements

@@ -51,7 +51,8 @@ impl DaemonSetPlanner<'_> {
     /// Returns the new and old pod of each node that has pods, and the number of nodes left out because they
     /// have several new or several old pods.
     fn pods_per_node(&self) -> (Vec<OldAndNewDaemonPods<'_>>, usize) {
-        let (mut pairs, mut ambiguous) = (Vec::new(), 0);
+        let mut pairs = Vec::new();
+        let mut ambiguous = 0;
         for (node, pods) in &self.pods {
             let active = pods.iter().filter(|pod| !pods::is_terminating(pod));
             let (new, old): (Vec<_>, Vec<_>) = active.partition(|pod| self.is_current(pod));
@@ -76,7 +77,8 @@ impl DaemonSetPlanner<'_> {
             **eligibility == NodeEligibility::ShouldRun && !self.pods.contains_key(**node)
         });
         let mut unavailable = ambiguous + empty.count();
-        let (mut to_delete, mut available_old) = (Vec::new(), Vec::new());
+        let mut to_delete = Vec::new();
+        let mut available_old = Vec::new();
         for pair in pairs {
             match (pair.new, pair.old) {
                 (Some(new), None) if self.is_available(new) => {}
@@ -97,8 +99,11 @@ impl DaemonSetPlanner<'_> {
     /// pod once its replacement is available.
     fn roll_with_surge(&self, desired: usize, surge: usize) -> DaemonPodChanges {
         let (pairs, ambiguous) = self.pods_per_node();
-        let (mut surging, mut available) = (ambiguous, 0);
-        let (mut changes, mut retired, mut next) = (DaemonPodChanges::default(), Vec::new(), Vec::new());
+        let mut surging = ambiguous;
+        let mut available = 0;
+        let mut changes = DaemonPodChanges::default();
+        let mut retired = Vec::new();
+        let mut next = Vec::new();
         for OldAndNewDaemonPods { node, new, old } in pairs {
             available += usize::from(old.or(new).is_some_and(|pod| self.is_available(pod)));
             let should_run = self.nodes.get(node) == Some(&NodeEligibility::ShouldRun);

@@ -42,7 +42,8 @@ fn compute_status(planner: &DaemonSetPlanner<'_>) -> DaemonSetStatus {
         conditions: old.conditions,
         ..DaemonSetStatus::default()
     };
-    let (mut available, mut updated) = (0, 0);
+    let mut available = 0;
+    let mut updated = 0;
     for (node, eligibility) in &planner.nodes {
         let pod = planner.pods.get(*node).and_then(|pods| pods.first());
         if *eligibility != NodeEligibility::ShouldRun {

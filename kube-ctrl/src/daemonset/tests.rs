@@ -106,10 +106,10 @@ fn daemonset_converges_to_one_updated_pod_per_node() {
         );
     };
     let rolling = |settings: Value| json!({"type": "RollingUpdate", "rollingUpdate": settings});
-    let (one, surge) =
-        (rolling(json!({"maxUnavailable": 1})), rolling(json!({"maxSurge": 1, "maxUnavailable": 0})));
-    let (new, old) =
-        ([("a", "new", 'r'), ("b", "new", 'r')], [("a", "old", 'r'), ("b", "old", 'r'), ("c", "old", 'r')]);
+    let one = rolling(json!({"maxUnavailable": 1}));
+    let surge = rolling(json!({"maxSurge": 1, "maxUnavailable": 0}));
+    let new = [("a", "new", 'r'), ("b", "new", 'r')];
+    let old = [("a", "old", 'r'), ("b", "old", 'r'), ("c", "old", 'r')];
     check(one.clone(), &[], &["+a", "+b", "+c"]);
     check(one.clone(), &new, &["+c"]);
     check(one.clone(), &[("", "new", 'w'), ("", "old", 'w')], &["+a"]);

@@ -51,7 +51,8 @@ pub use self::DeploymentReconcileInput as View;
 impl DeploymentController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (sets, pods): (Informer<ReplicaSet>, Informer<Pod>) = (informers.get(), informers.get());
+        let sets: Informer<ReplicaSet> = informers.get();
+        let pods: Informer<Pod> = informers.get();
         sets.index(BY_CONTROLLER, claim::controller_index_keys);
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         // Start without waiting for the pod cache: pods take longest to list, and only the `Recreate`

@@ -86,7 +86,8 @@ fn sync_revision(
     sets: &mut PlannedReplicaSets<'_>,
     now: Timestamp,
 ) -> Option<Vec<Action>> {
-    let (deployment, spec) = (sets.deployment, sets.spec);
+    let deployment = sets.deployment;
+    let spec = sets.spec;
     let paused = spec.paused == Some(true);
     let Some(newest) = sets.newest() else {
         // The new ReplicaSet is created later if the Deployment is paused, is being scaled, or uses the
@@ -94,7 +95,8 @@ fn sync_revision(
         let is_deferred = paused || !is_rolling(spec) || scale::is_scaling_event(sets);
         return (!is_deferred).then(|| create_new_replica_set(view, sets, now));
     };
-    let (name, revision) = (newest.metadata.name.clone().unwrap_or_default(), sets.next_revision());
+    let name = newest.metadata.name.clone().unwrap_or_default();
+    let revision = sets.next_revision();
     sets.modify(&name, |set| {
         history::set_new_replica_set_annotations(set, deployment, revision);
         let set_spec = set.spec.given_mut();
@@ -140,7 +142,8 @@ fn create_new_replica_set(
 }
 
 fn build_replica_set(sets: &PlannedReplicaSets<'_>) -> (ReplicaSet, i32) {
-    let (deployment, spec) = (sets.deployment, sets.spec);
+    let deployment = sets.deployment;
+    let spec = sets.spec;
     let hash = template::current_hash(deployment);
     let template = template::with_hash_label(&spec.template, &hash);
     let size = rollout::new_replica_set_replicas(sets, 0);

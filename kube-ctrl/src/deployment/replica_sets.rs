@@ -115,7 +115,8 @@ impl<'a> PlannedReplicaSets<'a> {
 
     fn update_action(&self, PlannedReplicaSet { observed, set }: &PlannedReplicaSet) -> Vec<Action> {
         let mut actions = vec![Action::Update(set.clone().into())];
-        let (from, to) = (spec_replicas(observed), spec_replicas(set));
+        let from = spec_replicas(observed);
+        let to = spec_replicas(set);
         if from != to {
             actions.push(scaling_event(
                 self.deployment,

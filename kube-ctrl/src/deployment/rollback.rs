@@ -15,7 +15,8 @@ const REVISION_NOT_FOUND: &str = "DeploymentRollbackRevisionNotFound";
 pub(super) fn plan_rollback(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Option<Vec<Action>> {
     let to_revision: i64 = deployment.metadata.annotations.as_ref()?.get(ROLLBACK_TO)?.parse().ok()?;
     let template = &deployment.spec.given()?.template;
-    let (name, mut updated) = (deployment.metadata.name.as_deref().unwrap_or_default(), deployment.clone());
+    let name = deployment.metadata.name.as_deref().unwrap_or_default();
+    let mut updated = deployment.clone();
     let previous = || sets.iter().filter(|set| !has_template(set, template)).max_by_key(|set| revision(set));
     let event = match if to_revision == 0 {
         previous()

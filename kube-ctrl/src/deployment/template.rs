@@ -67,7 +67,8 @@ pub(crate) fn is_same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -
     if !images(one).eq(images(other)) {
         return false;
     }
-    let (one, other) = (without_hash_label(one), without_hash_label(other));
+    let one = without_hash_label(one);
+    let other = without_hash_label(other);
     one == other || without_zeros(&one) == without_zeros(&other)
 }
 

@@ -55,7 +55,8 @@ impl DeviceTaintEvictionController {
     }
 
     fn from_informers(informers: &Informers) -> Self {
-        let (claims, slices) = (informers.get(), informers.get());
+        let claims = informers.get();
+        let slices = informers.get();
         Informer::index(&claims, BY_POOL, claim_pool_keys);
         Informer::index(&slices, BY_POOL, |slice| vec![slice_pool_key(slice)]);
         Self { pods: informers.get(), claims, slices, rules: informers.get() }
@@ -145,7 +146,8 @@ impl Reconcile for TaintRuleStatusController {
         let Some(rule) = self.0.rules.get(key) else { return Ok(None) };
         let mut evicting = DeviceTaintRule::clone(&rule);
         plan::NO_EXECUTE.clone_into(&mut evicting.spec.taint.effect);
-        let (evicting, mut claims) = ([Arc::new(evicting)], self.0.claims.list());
+        let evicting = [Arc::new(evicting)];
+        let mut claims = self.0.claims.list();
         claims.retain(|claim| plan::eviction_time(claim, &[], &evicting).is_some());
         let users = claims.iter().flat_map(|claim| self.0.consuming_pods(claim));
         let users: std::collections::HashSet<_> = users.map(|pod| Key::of(pod.as_ref())).collect();

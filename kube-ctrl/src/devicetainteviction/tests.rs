@@ -27,7 +27,8 @@ fn check(tolerations: Value, generations: &[Value], rule: Value) -> Option<Times
 
 #[test]
 fn device_taint_in_newest_slice_evicts_unless_tolerated() {
-    let (none, tainted) = (json!([]), json!([taint("NoExecute")]));
+    let none = json!([]);
+    let tainted = json!([taint("NoExecute")]);
     let tolerating = |key: &str, seconds: Option<i32>| json!([{"key": key, "operator": "Exists", "tolerationSeconds": seconds}]);
     for (tolerations, generations, expected) in [
         (none.clone(), vec![tainted.clone()], Some(Timestamp::MIN)),

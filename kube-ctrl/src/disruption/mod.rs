@@ -48,8 +48,8 @@ const POD_KEY_PREFIX: char = '/';
 impl DisruptionController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (budgets, pods): (Informer<PodDisruptionBudget>, Informer<Pod>) =
-            (informers.get(), informers.get());
+        let budgets: Informer<PodDisruptionBudget> = informers.get();
+        let pods: Informer<Pod> = informers.get();
         budgets
             .index(BY_SELECTOR, |budget| label_index::selector_keys(&budget.metadata, match_labels(budget)));
         label_index::index_labels(&pods);

@@ -57,7 +57,8 @@ impl ControllerFinder {
     /// Sums the desired replicas of these pods' controllers. Fails if a controller cannot be found or its
     /// scale cannot be read.
     pub(super) async fn expected_scale(&self, pods: &[Arc<Pod>]) -> Result<ExpectedScale, String> {
-        let (mut owners, mut scale) = (BTreeMap::new(), ExpectedScale::default());
+        let mut owners = BTreeMap::new();
+        let mut scale = ExpectedScale::default();
         let mut seen = BTreeMap::new();
         for pod in pods {
             let Some(owner) = controller_of(pod.as_ref()) else {

@@ -92,13 +92,16 @@ fn redistribute(mut surplus: BTreeMap<String, f64>) -> Vec<(String, String)> {
     let mut moves = Vec::new();
     loop {
         let by_size = |a: &(&String, &f64), b: &(&String, &f64)| a.1.total_cmp(b.1);
-        let (most, least) = (surplus.iter().max_by(by_size), surplus.iter().min_by(by_size));
+        let most = surplus.iter().max_by(by_size);
+        let least = surplus.iter().min_by(by_size);
         let Some(((from_zone, extra), (to_zone, missing))) = most.zip(least) else { return moves };
-        let (extra, missing) = (*extra, -*missing);
+        let extra = *extra;
+        let missing = -*missing;
         if extra.max(missing) < 1.0 || extra.min(missing) < 0.5 {
             return moves;
         }
-        let (from_zone, to_zone) = (from_zone.clone(), to_zone.clone());
+        let from_zone = from_zone.clone();
+        let to_zone = to_zone.clone();
         surplus.insert(from_zone.clone(), extra - 1.0);
         surplus.insert(to_zone.clone(), 1.0 - missing);
         moves.push((from_zone, to_zone));

@@ -185,7 +185,8 @@ fn endpoint(view: &EndpointSliceReconcileInput, pod: &Pod, address_type: &str) -
     let has_family = |ip: &IpAddr| ip.is_ipv4() == (address_type == "IPv4");
     let addresses: Vec<String> =
         backends::pod_ips(pod).into_iter().filter(has_family).map(|ip| ip.to_string()).collect();
-    let (serving, terminating) = (pods::is_ready(pod), pods::is_terminating(pod));
+    let serving = pods::is_ready(pod);
+    let terminating = pods::is_terminating(pod);
     let ready = backends::publishes_not_ready(&view.service) || (serving && !terminating);
     let node = Some(pods::node_name(pod).to_owned()).filter(|node| !node.is_empty());
     (!addresses.is_empty()).then(|| Endpoint {

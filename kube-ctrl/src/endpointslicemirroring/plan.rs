@@ -36,7 +36,8 @@ pub(super) fn plan(view: &MirroringReconcileInput, capacity: usize) -> Plan {
     let desired =
         view.endpoints.as_ref().map_or_else(Vec::new, |found| desired_slices(found, capacity, &mut skipped));
     let mut rest = view.slices.clone();
-    let (mut actions, mut unmatched) = (Vec::new(), Vec::new());
+    let mut actions = Vec::new();
+    let mut unmatched = Vec::new();
     // First match existing EndpointSlices by ports and address type, then reuse the unmatched slices for the
     // remaining endpoints.
     for desired in desired {

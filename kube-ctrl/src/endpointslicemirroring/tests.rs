@@ -12,7 +12,8 @@ fn endpoints(subsets: Value) -> Option<Arc<Endpoints>> {
 
 /// Returns the slices that the plan creates or updates, and a description of each other action, in order.
 fn writes(view: &MirroringReconcileInput) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
-    let (mut slices, mut messages) = (Vec::new(), Vec::new());
+    let mut slices = Vec::new();
+    let mut messages = Vec::new();
     for action in plan(view, 2).actions {
         let inner = if let Action::Together(inner) = action { inner } else { vec![action] };
         for action in inner {

@@ -176,7 +176,8 @@ impl DependencyGraph {
         queue: &Arc<Queue>,
         (tasks, shutdown): (&TaskTracker, &CancellationToken),
     ) -> ResourceMonitor {
-        let (stop, queue) = (shutdown.child_token(), queue.clone());
+        let stop = shutdown.child_token();
+        let queue = queue.clone();
         let shared = informers.metadata_cache(&resource.resource);
         let new_flag = Arc::<AtomicBool>::default();
         let register = |_| {

@@ -41,7 +41,9 @@ pub struct GarbageCollector {
 impl GarbageCollector {
     /// Creates a garbage collector for every resource of the client's API server.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (graph, queue, metrics) = (Arc::default(), Arc::default(), Metrics::default());
+        let graph = Arc::default();
+        let queue = Arc::default();
+        let metrics = Metrics::default();
         Self { informers: informers.clone(), graph, queue, metrics }
     }
 

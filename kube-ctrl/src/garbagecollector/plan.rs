@@ -33,7 +33,9 @@ fn invalid_namespace_event(
     object: &GraphNode,
     OwnerReference { api_version, kind, name, uid, .. }: &OwnerReference,
 ) -> EventToRecord {
-    let (resource, meta, namespace) = (&object.resource.resource, object.metadata(), object.namespace());
+    let resource = &object.resource.resource;
+    let meta = object.metadata();
+    let namespace = object.namespace();
     let about = ObjectReference {
         api_version: Some(resource.api_version.clone()),
         kind: Some(resource.kind.clone()),

@@ -93,7 +93,8 @@ async fn classify_dependents(
     informers: &Informers,
     objects: Vec<GraphNode>,
 ) -> Result<Vec<GcClassification>> {
-    let (mut owner_states, mut items) = (OwnerStateCache::new(), Vec::new());
+    let mut owner_states = OwnerStateCache::new();
+    let mut items = Vec::new();
     for object in objects.into_iter().filter(|object| !object.is_deleting()) {
         match classify_references(graph, informers, object, &mut owner_states).await {
             Err(Error::Pending(_)) => items.push(GcClassification::Unresolved),

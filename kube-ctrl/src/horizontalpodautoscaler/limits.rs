@@ -118,7 +118,8 @@ impl ScalingLimits<'_> {
     /// Clamps the desired replicas by the scaling policies and by `minReplicas` and `maxReplicas`.
     pub(super) fn limit(&self, desired: i32) -> ReplicasWithReason {
         let (lower_bound, upper_bound) = super::replica_bounds(self.spec);
-        let (up, down) = (self.scale_up_limit().max(self.current), self.scale_down_limit().min(self.current));
+        let up = self.scale_up_limit().max(self.current);
+        let down = self.scale_down_limit().min(self.current);
         if desired > self.current && desired > upper_bound.min(up) {
             return if upper_bound > up {
                 (

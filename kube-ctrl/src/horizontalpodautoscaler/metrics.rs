@@ -200,8 +200,8 @@ impl MetricsClient<'_> {
     }
 
     async fn pods_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, String> {
-        let (subpath, query) =
-            (format!("pods/*/{}", metric.name), selector_query(Some(&self.target.selector), metric));
+        let subpath = format!("pods/*/{}", metric.name);
+        let query = selector_query(Some(&self.target.selector), metric);
         let values = self
             .custom_metric_values(&subpath, &query)
             .await

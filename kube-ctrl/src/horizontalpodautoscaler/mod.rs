@@ -189,7 +189,8 @@ impl HorizontalPodAutoscalerController {
             Ok(pods) => pods,
             Err(failure) => return (vec![Err(failure)], Vec::new()),
         };
-        let (mut proposals, mut computation_times) = (Vec::new(), Vec::new());
+        let mut proposals = Vec::new();
+        let mut computation_times = Vec::new();
         for metric in spec.metrics.iter().flatten() {
             let started = Instant::now();
             let source =
@@ -210,7 +211,8 @@ impl HorizontalPodAutoscalerController {
         target: &ScaleTarget,
         proposals: &[ReplicaProposalResult],
     ) -> ScalingHistory {
-        let (now, mut histories) = (self.clock.now(), self.histories.lock());
+        let now = self.clock.now();
+        let mut histories = self.histories.lock();
         let history = histories.entry(key.clone()).or_default();
         history.adjust_for_clock_jump(self.clock.step());
         history.prune_and_seed(now, target.spec_replicas);
@@ -254,8 +256,9 @@ impl Reconcile for HorizontalPodAutoscalerController {
         };
         let Some(spec) = hpa.spec.given() else { return Ok(None) };
         let target = self.scale_target(&key.namespace, spec).await;
-        let (mut proposals, mut computation_times, mut history) =
-            (Vec::new(), Vec::new(), ScalingHistory::default());
+        let mut proposals = Vec::new();
+        let mut computation_times = Vec::new();
+        let mut history = ScalingHistory::default();
         if let Ok(target) = &target {
             if !is_paused(&hpa, target) {
                 (proposals, computation_times) = self.compute_proposals(key, spec, target).await;

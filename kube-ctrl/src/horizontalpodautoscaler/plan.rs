@@ -177,7 +177,8 @@ fn desired_replicas(
     builder: &mut HpaStatusBuilder,
     actions: &mut Vec<Action>,
 ) -> Option<(i32, String)> {
-    let ((min_replicas, max_replicas), current) = (replica_bounds(spec), target.spec_replicas);
+    let (min_replicas, max_replicas) = replica_bounds(spec);
+    let current = target.spec_replicas;
     if is_paused(&view.hpa, target) {
         let message = "scaling is disabled since the replica count of the target is zero";
         builder.set_condition("ScalingActive", false, "ScalingDisabled", message);

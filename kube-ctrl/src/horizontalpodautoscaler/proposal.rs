@@ -92,7 +92,8 @@ pub(super) fn propose(
 
 /// Returns the error prefix for a resource metric, such as `failed to get cpu utilization: `.
 fn resource_error_prefix(metric: &MetricSpec) -> String {
-    let (resource, container) = (metric.resource.as_ref(), metric.container_resource.as_ref());
+    let resource = metric.resource.as_ref();
+    let container = metric.container_resource.as_ref();
     let of_pod = resource.map(|resource| (&resource.name, &resource.target));
     let (name, target) = match of_pod.or(container.map(|resource| (&resource.name, &resource.target))) {
         Some(found) => found,
@@ -255,7 +256,8 @@ impl ReplicaCalculator<'_> {
             let value = Some(format_milli(*value, false));
             return Ok((replicas, name, MetricValueStatus { value, ..MetricValueStatus::default() }));
         }
-        let (goal, actual) = (target_average_value(target)?, self.target.status_replicas);
+        let goal = target_average_value(target)?;
+        let actual = self.target.status_replicas;
         let replicas = replicas::for_average_value_target(*value, goal, actual, self.tolerance);
         let pod_count = i64::from(actual.max(1));
         let average_value = Some(format_milli(value.saturating_add(pod_count - 1) / pod_count, false));

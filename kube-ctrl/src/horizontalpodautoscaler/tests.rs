@@ -217,7 +217,9 @@ fn hpa_rescale_updates_status_events_and_metrics() {
         (status.current_replicas, status.desired_replicas, status.last_scale_time.is_some()),
         (Some(1), 3, true)
     );
-    let (outcome, report, took) = (Ok(()), Plan::nothing(), Duration::from_secs(1));
+    let outcome = Ok(());
+    let report = Plan::nothing();
+    let took = Duration::from_secs(1);
     let reconciliation = ReconcileSummary {
         steps: ActionCounts::default(),
         outcome: &outcome,

@@ -27,7 +27,8 @@ impl CompletionIndexes {
     pub(super) fn parse(text: &str, completions: i32) -> Self {
         let run = |run: &str| {
             let (first, last) = run.split_once('-').unwrap_or((run, run));
-            let (first, last): (i32, i32) = (first.parse().ok()?, last.parse().ok()?);
+            let first: i32 = first.parse().ok()?;
+            let last: i32 = last.parse().ok()?;
             let last = last.min(completions.saturating_sub(1));
             (0 <= first && first <= last).then_some((first, last))
         };

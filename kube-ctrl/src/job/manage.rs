@@ -37,7 +37,8 @@ fn backoff_end(failures: i32, last: Option<Timestamp>) -> Option<Timestamp> {
 impl JobSyncContext<'_> {
     /// Plans the pod creations and deletions of an unfinished Job.
     pub(super) fn manage_pods(&self) -> JobPodChanges {
-        let (active, desired) = (to_i32(self.active.len()), self.desired_active());
+        let active = to_i32(self.active.len());
+        let desired = self.desired_active();
         let delete = self.pods_to_delete(usize::try_from(active - desired).unwrap_or(0));
         let terminating =
             if self.replaces_only_terminal_pods() { self.terminating + to_i32(delete.len()) } else { 0 };
@@ -122,7 +123,8 @@ impl JobSyncContext<'_> {
 
     /// Selects at least `min_count` active pods to delete, including all with a duplicate or invalid index.
     fn pods_to_delete(&self, min_count: usize) -> Vec<Arc<Pod>> {
-        let (mut surplus, mut remaining) = (Vec::new(), self.active.clone());
+        let mut surplus = Vec::new();
+        let mut remaining = self.active.clone();
         let pods_per_node = HashMap::new();
         if self.is_indexed() {
             let mut by_index: BTreeMap<Option<i32>, Vec<Arc<Pod>>> = BTreeMap::new();

@@ -41,7 +41,8 @@ pub(super) fn sync_metrics(job: &Job, reconciliation: &ReconcileSummary<'_>) -> 
 fn creation_reason(job: &Job) -> &'static str {
     let policy = job.spec.as_ref().and_then(|spec| spec.pod_replacement_policy.as_deref());
     let count = |field: fn(&JobStatus) -> Option<i32>| job.status.as_ref().and_then(field).unwrap_or(0);
-    let (failed, terminating) = (count(|status| status.failed), count(|status| status.terminating));
+    let failed = count(|status| status.failed);
+    let terminating = count(|status| status.terminating);
     match policy {
         Some("Failed") if failed > 0 => "recreate_failed",
         Some("TerminatingOrFailed") if failed + terminating > 0 => "recreate_terminating_or_failed",

@@ -86,7 +86,8 @@ impl JobSyncContext<'_> {
         let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let ready =
             |pods: &[std::sync::Arc<Pod>]| size(pods.iter().filter(|pod| pods::is_ready(pod)).count());
-        let (active, is_ready) = (size(self.active.len()), ready(&self.active));
+        let active = size(self.active.len());
+        let is_ready = ready(&self.active);
         if !plan_succeeded
             || (self.job.metadata.deletion_timestamp.is_some() && self.finish_condition.is_none())
         {

@@ -81,7 +81,8 @@ impl<'a> JobSyncContext<'a> {
     pub(super) fn new(view: &'a JobReconcileInput, now: Timestamp) -> Option<Self> {
         let (job, claim) = view.running.as_ref()?;
         let spec = job.spec.as_ref()?;
-        let (status, members) = (job.status.clone().unwrap_or_default(), claim.members());
+        let status = job.status.clone().unwrap_or_default();
+        let members = claim.members();
         let active = members.iter().filter(|pod| pods::is_active(pod)).cloned().collect();
         let terminating =
             members.iter().filter(|pod| pods::is_terminating(pod) && !pods::is_terminal(pod)).count();

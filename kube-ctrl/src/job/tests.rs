@@ -253,7 +253,8 @@ fn job_completion_is_counted_in_finished_metrics() {
         now: jiff::Timestamp::UNIX_EPOCH,
     };
     let counted = super::metrics::sync_metrics(&job(serde_json::json!({"succeeded": 1})), &reconciliation);
-    let (mode, result) = (("completion_mode", "NonIndexed"), ("result", "succeeded"));
+    let mode = ("completion_mode", "NonIndexed");
+    let result = ("result", "succeeded");
     assert!(
         counted.contains(&MetricSample::of("job_controller_job_pods_finished", [mode, result], 2.0)),
         "{counted:?}"

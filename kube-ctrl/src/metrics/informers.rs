@@ -29,8 +29,8 @@ impl InformerMetrics {
         for (kind, informer) in &self.0 {
             encode_value(&mut family, labels(kind), informer.read().0 as f64)?;
         }
-        let (name, help) =
-            ("informer_processing_latency_seconds", "Time that an informer's event handlers take");
+        let name = "informer_processing_latency_seconds";
+        let help = "Time that an informer's event handlers take";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (kind, informer) in self.0.iter().filter(|(_, informer)| informer.read().1.count() > 0) {
             informer.read().1.encode(family.encode_family(&labels(kind))?)?;

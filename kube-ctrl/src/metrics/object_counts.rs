@@ -66,7 +66,8 @@ fn encode_desired_replicas(
     hpas.list().iter().try_for_each(|hpa| {
         let Some(status) = &hpa.status else { return Ok(()) };
         let label = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (namespace, name) = (label(&hpa.metadata.namespace), label(&hpa.metadata.name));
+        let namespace = label(&hpa.metadata.namespace);
+        let name = label(&hpa.metadata.name);
         encode_value(
             &mut sizes,
             [("namespace", &namespace), ("hpa_name", &name)],

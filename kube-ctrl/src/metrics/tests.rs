@@ -7,7 +7,8 @@ use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
 async fn workqueue_metrics_use_upstream_names() {
-    let (metrics, mut registry) = (Metrics::default(), Registry::default());
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
     metrics.register(&mut registry);
     let queue = Arc::new(Queue::with_metrics(9, metrics.queue_metrics("deployment")));
     metrics.register_queue("deployment", &queue);
@@ -32,7 +33,8 @@ async fn workqueue_metrics_use_upstream_names() {
 
 #[test]
 fn controller_metrics_use_upstream_names() {
-    let (metrics, mut registry) = (Metrics::default(), Registry::default());
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
     metrics.register(&mut registry);
     let code = [("code", "200")];
     metrics.record(MetricSample::one("root_ca_cert_publisher_sync", code));
@@ -62,8 +64,9 @@ impl GaugeSource for ConstantGaugeSource {
 
 #[test]
 fn gauge_source_is_scraped_until_dropped() {
-    let (metrics, mut registry, source) =
-        (Metrics::default(), Registry::default(), Arc::new(ConstantGaugeSource));
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
+    let source = Arc::new(ConstantGaugeSource);
     metrics.register(&mut registry);
     metrics.register_gauge_source(Arc::<ConstantGaugeSource>::downgrade(&source));
     let read = || {
@@ -91,7 +94,9 @@ async fn informer_metrics_report_revision_and_handler_latency() {
     let informers = crate::runner::Informers::new(kube::Client::new(unused, "default"), 1);
     let node: Node = serde_json::from_str(r#"{"metadata": {"name": "a", "resourceVersion": "6"}}"#).unwrap();
     informers.get::<Node>().replace(vec![node], 7);
-    let (metrics, mut registry, mut text) = (Metrics::default(), Registry::default(), String::new());
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
+    let mut text = String::new();
     metrics.register(&mut registry);
     metrics.count_objects(&informers);
     encode(&mut text, &registry).unwrap();

@@ -40,7 +40,9 @@ mod tests {
 
     #[test]
     fn namespace_grace_period_starts_again_for_new_uid() {
-        let (periods, key, start) = (GracePeriods::default(), Key::cluster("team"), Instant::now());
+        let periods = GracePeriods::default();
+        let key = Key::cluster("team");
+        let start = Instant::now();
         let remaining =
             |uid, at| periods.remaining(&key, Some(uid), start + Duration::from_secs(at)).as_secs();
         assert_eq!(

@@ -79,7 +79,8 @@ impl NamespaceController {
         resource: DiscoveredResource,
     ) -> Result<RemainingResourceObjects> {
         let client = self.informers.client();
-        let (mut items, mut unlisted) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut unlisted = 0;
         let mut params = ListParams::default().limit(FIRST_PAGE_SIZE);
         loop {
             let page = match metadata::list(&client, &resource.resource, Some(namespace), &params).await {
@@ -129,7 +130,8 @@ impl Reconcile for NamespaceController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Namespace>();
-        let (namespaces, pods) = (self.namespaces.clone(), self.informers.get::<Pod>());
+        let namespaces = self.namespaces.clone();
+        let pods = self.informers.get::<Pod>();
         // Enqueue a terminating namespace only when its last pod is gone, since the remaining content is
         // deleted after the pods.
         wiring.watch::<Pod>(move |change| {

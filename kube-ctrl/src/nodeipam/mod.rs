@@ -72,7 +72,8 @@ impl NodeIpamController {
         config: &Config,
         metrics: Metrics,
     ) -> Self {
-        let (nodes, outdated) = (informers.get::<Node>(), Arc::<Mutex<BTreeSet<Key>>>::default());
+        let nodes = informers.get::<Node>();
+        let outdated = Arc::<Mutex<BTreeSet<Key>>>::default();
         nodes.index(BY_POD_CIDR, |node| {
             pod_cidrs(node.spec.as_ref()).iter().map(|cidr| cidr.trunc().to_string()).collect()
         });
@@ -150,7 +151,8 @@ impl Reconcile for NodeIpamController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let (metrics, pools) = (self.metrics.clone(), self.pools.clone());
+        let metrics = self.metrics.clone();
+        let pools = self.pools.clone();
         wiring.primary::<Node>().on_change(move |change| {
             let names = [
                 "node_ipam_controller_cidrset_cidrs_allocations",
@@ -210,7 +212,8 @@ impl Reconcile for NodeIpamController {
 
     fn measure(&self) -> Vec<MetricSample> {
         let gauges = |(pool, used): (&Pool, usize)| {
-            let (used, size) = (used as f64, f64::from(pool.size()));
+            let used = used as f64;
+            let size = f64::from(pool.size());
             [
                 pool_sample(pool, "node_ipam_controller_cirdset_max_cidrs", size),
                 pool_sample(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),

@@ -37,7 +37,8 @@ fn node_taints_follow_conditions_and_keep_unmanaged_taints() {
         let expected = expected.map(|keys| keys.iter().map(|key| (*key).to_owned()).collect::<Vec<_>>());
         assert_eq!(found, expected, "{conditions:?} {mode:?} {before:?}");
     };
-    let (unreachable, not_ready) = ("node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready");
+    let unreachable = "node.kubernetes.io/unreachable";
+    let not_ready = "node.kubernetes.io/not-ready";
     let no_schedule = "node.kubernetes.io/unreachable:NoSchedule";
     let no_execute = "node.kubernetes.io/unreachable:NoExecute";
     check(&[("Ready", "True")], NoExecuteTaintUpdate::Apply, &[], None);
@@ -139,7 +140,8 @@ fn node_eviction_rate_limit_is_per_zone() {
         node.metadata.labels = Some(labels.map(|(key, value)| (key.into(), value.into())).into());
         Arc::new(node)
     };
-    let (east, west) = (placed("east", "Unknown"), placed("west", "Unknown"));
+    let east = placed("east", "Unknown");
+    let west = placed("west", "Unknown");
     let all = [placed("east", "True"), east.clone(), east.clone(), east.clone(), west.clone()];
     let mut limiter = EvictionLimiter::new(EvictionRates { small: 3, ..EvictionRates::default() });
     assert_eq!(limiter.allow(&east, health_counter(&all), at("00:00:00")), EvictionDecision::Allowed);
@@ -190,7 +192,8 @@ fn host_network_pod_stays_ready_while_node_waits_for_pod_network() {
         let pod = json!({"metadata": {"name": "p"}, "spec": {"hostNetwork": host_network, "containers": []}});
         let node =
             json!({"status": {"conditions": [{"type": "Ready", "status": "False", "message": message}]}});
-        let (pod, node) = (serde_json::from_value(pod).unwrap(), serde_json::from_value(node).unwrap());
+        let pod = serde_json::from_value(pod).unwrap();
+        let node = serde_json::from_value(node).unwrap();
         assert_eq!(super::plan::is_affected(&pod, &node), expected, "{host_network} {message}");
     }
 }

@@ -69,7 +69,8 @@ fn claim_with_volume_name(
 /// Returns the status patch for a bound PVC. Capacity is copied from the PV only when binding, because on
 /// expansion the file system grows later than the disk.
 fn claim_status(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Value> {
-    let (status, spec) = (claim.status.clone().unwrap_or_default(), volume.spec.clone().unwrap_or_default());
+    let status = claim.status.clone().unwrap_or_default();
+    let spec = volume.spec.clone().unwrap_or_default();
     let becomes_bound = status.phase.as_deref() != Some("Bound");
     if !becomes_bound && status.access_modes == spec.access_modes {
         return None;

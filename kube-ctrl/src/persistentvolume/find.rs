@@ -36,7 +36,8 @@ pub(super) fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim)
 /// Returns why a PV cannot be bound to a PVC, ignoring their StorageClasses, as for a pre-bound PV.
 fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<String> {
     let empty = PersistentVolumeSpec::default();
-    let (offered, requested) = (volume.spec.as_ref().unwrap_or(&empty), claim.spec.as_ref());
+    let offered = volume.spec.as_ref().unwrap_or(&empty);
+    let requested = claim.spec.as_ref();
     let attributes = |name: Option<&String>| name.cloned().unwrap_or_default();
     let modes = requested.and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
     let has = |mode: &String| offered.access_modes.iter().flatten().any(|offered| offered == mode);
@@ -80,7 +81,8 @@ pub(super) fn offer_index_keys(volume: &PersistentVolume) -> Vec<String> {
 /// Returns a predicate for the PVs that a PVC's label selector matches, or `None` if the selector is invalid.
 pub(super) fn volume_selector(claim: &PersistentVolumeClaim) -> Option<impl Fn(&PersistentVolume) -> bool> {
     let selector = claim.spec.as_ref().and_then(|spec| spec.selector.clone());
-    let (selector, none) = (selector.map(Selector::try_from).transpose().ok()?, BTreeMap::new());
+    let selector = selector.map(Selector::try_from).transpose().ok()?;
+    let none = BTreeMap::new();
     Some(move |volume: &PersistentVolume| {
         selector.as_ref().is_none_or(|s| s.matches(volume.metadata.labels.as_ref().unwrap_or(&none)))
     })

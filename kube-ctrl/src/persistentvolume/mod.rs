@@ -108,7 +108,9 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 impl ClaimBinder {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (claims, volumes, pods) = (informers.get(), informers.get(), informers.get());
+        let claims = informers.get();
+        let volumes = informers.get();
+        let pods = informers.get();
         claims.index(BY_BINDING, claim_index_keys);
         volumes.index(BY_BINDING, volume_index_keys);
         volumes.index(BY_OFFER, find::offer_index_keys);
@@ -225,9 +227,8 @@ impl VolumeBinder {
         let Some(uid) = reference.uid.as_ref().filter(|uid| !uid.is_empty()) else {
             return Ok(ClaimRefState::Unbound);
         };
-        let (key, same) = (storage::key_of(reference), |claim: &PersistentVolumeClaim| {
-            claim.metadata.uid.as_ref() == Some(uid)
-        });
+        let key = storage::key_of(reference);
+        let same = |claim: &PersistentVolumeClaim| claim.metadata.uid.as_ref() == Some(uid);
         if let Some(claim) = self.claims.get(&key).filter(|claim| same(claim)) {
             return Ok(ClaimRefState::Exists(claim));
         }

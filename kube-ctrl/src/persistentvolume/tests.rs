@@ -5,9 +5,11 @@ use serde_json::{Value, json};
 /// Sets fields of a JSON object by their slash-separated paths.
 fn with_fields(mut object: Value, fields: &[(&str, Value)]) -> Value {
     for (path, value) in fields {
-        let (mut at, mut rest) = (&mut object, *path);
+        let mut at = &mut object;
+        let mut rest = *path;
         while let Some((head, tail)) = rest.split_once('/') {
-            (at, rest) = (&mut at[head], tail);
+            at = &mut at[head];
+            rest = tail;
         }
         at[rest] = value.clone();
     }
@@ -195,10 +197,8 @@ fn bound_pvc_stays_bound_or_becomes_lost() {
 
 #[tokio::test]
 async fn manually_bound_pvc_keeps_its_pv() {
-    let (version, status) = (
-        ("metadata/resourceVersion", json!("1")),
-        json!({"phase": "Bound", "accessModes": ["ReadWriteOnce"]}),
-    );
+    let version = ("metadata/resourceVersion", json!("1"));
+    let status = json!({"phase": "Bound", "accessModes": ["ReadWriteOnce"]});
     let old = [
         version.clone(),
         ("metadata/name", json!("old")),
@@ -228,7 +228,8 @@ fn pv_phase_follows_pvc_and_reclaim_policy() {
     let bound_by_controller =
         ("metadata/annotations", json!({"pv.kubernetes.io/bound-by-controller": "yes"}));
     let policy = |policy: &str| ("spec/persistentVolumeReclaimPolicy", json!(policy));
-    let (ours, bound) = (claim_ref_field("data", json!("c")), ("status/phase", json!("Bound")));
+    let ours = claim_ref_field("data", json!("c"));
+    let bound = ("status/phase", json!("Bound"));
     let on = |volume: &str| ClaimRefState::Exists(claim(&[("spec/volumeName", json!(volume))]));
     let failed = "VolumeFailedDelete: error getting deleter volume plugin for volume \"v\": no deletable volume plugin matched";
     type PvPhaseTestCase<'a> = (&'a [(&'static str, Value)], ClaimRefState, &'a [&'a str]);
@@ -279,7 +280,8 @@ async fn pending_pvcs_are_enqueued_only_for_available_pv() {
     for name in ["a", "b", "c"] {
         binder.claims.apply(Arc::unwrap_or_clone(claim(&[("metadata/name", json!(name))])));
     }
-    let (available, bound) = (volume("v", &[]), volume("v", &[claim_ref_field("a", json!("c"))]));
+    let available = volume("v", &[]);
+    let bound = volume("v", &[claim_ref_field("a", json!("c"))]);
     let enqueued = |old: &Arc<_>, new: &Arc<_>| {
         let change = Change { old: Some(Arc::clone(old)), new: Some(Arc::clone(new)) };
         let (delay, waiting) = waiting_claims(&binder.claims, &change);

@@ -94,7 +94,8 @@ fn warning_event<K: Kind>(about: &K, reason: &'static str, message: String) -> A
 /// Records `VolumeMismatch` Events for a pre-bound PV and PVC whose `volumeMode` differs, which can never be bound.
 fn volume_mode_mismatch_events(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
     let name = |name: Option<&String>| name.cloned().unwrap_or_default();
-    let (volume_name, claim_name) = (name(volume.metadata.name.as_ref()), name(claim.metadata.name.as_ref()));
+    let volume_name = name(volume.metadata.name.as_ref());
+    let claim_name = name(claim.metadata.name.as_ref());
     let to_volume = format!(
         "Cannot bind PersistentVolume to requested PersistentVolumeClaim {claim_name:?} due to incompatible volumeMode."
     );

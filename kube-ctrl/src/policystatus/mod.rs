@@ -192,7 +192,8 @@ impl Reconcile for PolicyStatusController {
         };
         let Some(policy) = self.policies.get(key).filter(|policy| !observed(policy)) else { return Ok(None) };
         let Some(spec) = &policy.spec else { return Ok(None) };
-        let (matched, params) = (self.matched_kinds(spec).await?, self.params_type(spec).await?);
+        let matched = self.matched_kinds(spec).await?;
+        let params = self.params_type(spec).await?;
         let warnings = type_check(spec, &matched, params.as_ref());
         Ok(Some(PolicyStatusReconcileInput { policy, warnings }))
     }

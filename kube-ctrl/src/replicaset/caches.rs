@@ -19,7 +19,8 @@ pub(crate) struct ReplicaSetInformers<S> {
 
 impl<S: ReplicaSetLike> ReplicaSetInformers<S> {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
-        let (sets, pods): (Informer<S>, Informer<Pod>) = (informers.get(), informers.get());
+        let sets: Informer<S> = informers.get();
+        let pods: Informer<Pod> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         sets.index(BY_CONTROLLER, claim::controller_index_keys);
         Self { informers: informers.clone(), sets, pods }

@@ -48,13 +48,15 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: T
 
 /// Configures the `SuccessfulCreate` and `FailedCreate` Events for an owner's pod creation.
 pub(crate) fn pod_create_events<O: Kind>(owner: &O) -> SuccessFailureEvents {
-    let (done, failed) = (("SuccessfulCreate", "Created pod: "), ("FailedCreate", "Error creating: ".into()));
+    let done = ("SuccessfulCreate", "Created pod: ");
+    let failed = ("FailedCreate", "Error creating: ".into());
     SuccessFailureEvents { about: reference(owner), done: Some(done), failed }
 }
 
 /// Returns the action that deletes a pod and records an Event on its owner.
 pub(crate) fn delete_pod<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
-    let (done, failed) = (("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: ".into()));
+    let done = ("SuccessfulDelete", "Deleted pod: ");
+    let failed = ("FailedDelete", "Error deleting: ".into());
     let announce = SuccessFailureEvents { about: reference(owner), done: Some(done), failed };
     Action::from(Delete { announce: Some(announce), ..Delete::of(Target::of(pod.as_ref())) })
 }

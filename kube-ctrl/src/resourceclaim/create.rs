@@ -22,7 +22,8 @@ const MAX_GENERATE_NAME_LEN: usize = 57;
 /// `reservedFor` of claims that the scheduler did not reserve.
 pub(super) fn plan(view: &PodView) -> Plan {
     let pod = view.pod.as_ref();
-    let (mut actions, mut found) = (Vec::new(), BTreeMap::new());
+    let mut actions = Vec::new();
+    let mut found = BTreeMap::new();
     for entry in references::pod_claim_entries(pod) {
         if is_settled(view, entry) {
             continue;

@@ -68,7 +68,8 @@ pub struct ClaimView {
 impl PodClaimsController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (pods, claims) = (informers.get(), informers.get());
+        let pods = informers.get();
+        let claims = informers.get();
         pods.index(BY_REFERENCE, references::reference_index_keys);
         claims.index(BY_OWNER, references::owner_index_keys);
         Self { pods, claims, templates: informers.get() }

@@ -13,7 +13,8 @@ use k8s_openapi::api::resource::v1::ResourceClaim;
 pub(super) fn plan(view: &ClaimView) -> Plan {
     let claim = view.claim.as_ref();
     let has_finalizer = claim.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == FINALIZER);
-    let (unused, is_deleting) = (view.consumers.is_empty(), claim.metadata.deletion_timestamp.is_some());
+    let unused = view.consumers.is_empty();
+    let is_deleting = claim.metadata.deletion_timestamp.is_some();
     let allocated = claim.status.as_ref().is_some_and(|status| status.allocation.is_some());
     let mut actions = Vec::new();
     if view.consumers.len() < references::reserved_for(claim).len()

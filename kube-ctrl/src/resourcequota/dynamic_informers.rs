@@ -79,7 +79,8 @@ impl DynamicInformers {
         quotas: Informer<ResourceQuota>,
     ) -> Informer<DynamicObject> {
         let informer = Informer::<DynamicObject>::default();
-        let (group, plural) = (discovered.resource.group.clone(), discovered.resource.plural.clone());
+        let group = discovered.resource.group.clone();
+        let plural = discovered.resource.plural.clone();
         let path = DynamicObject::url_path(&discovered.resource, None);
         let source = Source::new(self.informers.client(), path, seed_for(&plural));
         // The quota usage of a ResourceClaim depends on its spec and that of its DeviceClasses. Other resources
@@ -95,7 +96,8 @@ impl DynamicInformers {
                 keys.into_iter().for_each(|key| queue.add(key));
             });
         }
-        let (following, shutdown) = (informer.clone(), self.shutdown.clone());
+        let following = informer.clone();
+        let shutdown = self.shutdown.clone();
         self.tasks.spawn(async move {
             shutdown
                 .run_until_cancelled(

@@ -87,8 +87,8 @@ impl ResourceQuotaController {
     /// Returns the quota usage of one object, cached per resourceVersion.
     fn usage<K: Resource + Serialize>(&self, (group, plural): (&str, &str), object: &K) -> Arc<Amounts> {
         let meta = object.meta();
-        let (uid, version) =
-            (meta.uid.clone().unwrap_or_default(), meta.resource_version.clone().unwrap_or_default());
+        let uid = meta.uid.clone().unwrap_or_default();
+        let version = meta.resource_version.clone().unwrap_or_default();
         if let Some((_, cached)) = self.usage_cache.lock().get(&uid).filter(|(cached, _)| *cached == version)
         {
             return cached.clone();
@@ -196,7 +196,8 @@ fn affected_quotas<K: Resource + Serialize>(
         return Vec::new();
     }
     let of = |object: &Option<Arc<K>>| object.as_ref().map(|o| usage(group, plural, &to_json(o.as_ref())));
-    let (old, new) = (of(&change.old), of(&change.new));
+    let old = of(&change.old);
+    let new = of(&change.new);
     let keys = quotas.iter().map(|quota| Key::of(quota.as_ref())).filter(|_| old != new);
     if old.is_some() {
         return keys.collect();
@@ -222,11 +223,14 @@ impl Reconcile for ResourceQuotaController {
             (if is_status { ADMISSION_DELAY } else { Duration::ZERO }, keys)
         });
         self.dynamic_informers.wire(wiring.queue());
-        let (quotas, queue) = (self.quotas.clone(), wiring.queue());
+        let quotas = self.quotas.clone();
+        let queue = wiring.queue();
         wiring.watch::<Pod>(move |change| affected_quotas(&quotas, &queue, ("", "pods"), change));
-        let (quotas, queue) = (self.quotas.clone(), wiring.queue());
+        let quotas = self.quotas.clone();
+        let queue = wiring.queue();
         wiring.watch::<Service>(move |change| affected_quotas(&quotas, &queue, ("", "services"), change));
-        let (quotas, queue) = (self.quotas.clone(), wiring.queue());
+        let quotas = self.quotas.clone();
+        let queue = wiring.queue();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
             affected_quotas(&quotas, &queue, ("", "persistentvolumeclaims"), change)
         });
@@ -270,7 +274,8 @@ fn resource_lists_equal(
 }
 
 fn plan(view: &ResourceQuotaReconcileInput) -> Plan {
-    let (quota, hard) = (view.quota.as_ref(), hard(&view.quota));
+    let quota = view.quota.as_ref();
+    let hard = hard(&view.quota);
     let known = quota.status.clone().unwrap_or_default();
     // Resources that cannot be counted at the moment keep their previous usage.
     let mut used = known.used.clone().unwrap_or_default();

@@ -101,7 +101,8 @@ impl Executor {
         while !actions.is_empty() {
             let rest = actions.split_off(batch.min(actions.len()));
             self.run_concurrently(actions).await?;
-            (actions, batch) = (rest, batch * 2);
+            actions = rest;
+            batch = batch * 2;
         }
         Ok(())
     }
@@ -119,8 +120,11 @@ impl Executor {
 
     /// Writes an object and stores the response in the informers of its kind.
     async fn write(&self, object: &Object, verb: WriteVerb) -> Result<String> {
-        let (target, body, params) = (object.target(), object.json()?, PostParams::default());
-        let (path, name) = (path(&target), &target.key.name);
+        let target = object.target();
+        let body = object.json()?;
+        let params = PostParams::default();
+        let path = path(&target);
+        let name = &target.key.name;
         let request = match verb {
             WriteVerb::Create => path.create(&params, body),
             WriteVerb::Replace => path.replace(name, &params, body),
@@ -140,7 +144,9 @@ impl Executor {
     }
 
     async fn patch(&self, patch: &Patch, body: Content<&Value>) -> Result<()> {
-        let (path, name, params) = (path(&patch.target), &patch.target.key.name, PatchParams::default());
+        let path = path(&patch.target);
+        let name = &patch.target.key.name;
+        let params = PatchParams::default();
         let request = match patch.subresource {
             None => path.patch(name, &params, &body),
             Some(subresource) => path.patch_subresource(subresource, name, &params, &body),
@@ -151,7 +157,9 @@ impl Executor {
     async fn amend(&self, patch: Patch) -> Result<()> {
         let Some(mut object) = self.current(&patch).await? else { return Ok(()) };
         json_patch::merge(&mut object, &patch.body);
-        let (path, name, params) = (path(&patch.target), &patch.target.key.name, PostParams::default());
+        let path = path(&patch.target);
+        let name = &patch.target.key.name;
+        let params = PostParams::default();
         let body = object.to_string().into_bytes();
         let request = match patch.subresource {
             None => path.replace(name, &params, body),
@@ -224,7 +232,8 @@ impl Executor {
         if response.status().is_success() {
             return Ok(());
         }
-        let (code, text) = (response.status().as_u16(), response.into_body().collect_bytes().await?);
+        let code = response.status().as_u16();
+        let text = response.into_body().collect_bytes().await?;
         let plain = |_| Status::failure(String::from_utf8_lossy(&text).trim(), "").with_code(code);
         Err(kube::Error::Api(serde_json::from_slice(&text).unwrap_or_else(plain).boxed()).into())
     }

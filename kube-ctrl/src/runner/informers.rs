@@ -285,7 +285,8 @@ impl Informers {
         (tasks, shutdown): (&TaskTracker, &CancellationToken),
     ) {
         let source = self.source(DynamicObject::url_path(resource, None)).metadata_only();
-        let (informer, shutdown) = (informer.clone(), shutdown.clone());
+        let informer = informer.clone();
+        let shutdown = shutdown.clone();
         tasks.spawn(async move {
             shutdown.run_until_cancelled(informer.follow_text(source, read)).await;
         });
@@ -302,9 +303,10 @@ impl Informers {
     pub fn start(&self, tracker: &TaskTracker, shutdown: &CancellationToken) {
         let idle = std::mem::take(&mut self.shared.lock().unstarted);
         for informer in idle {
-            let (source, full_objects) =
-                (self.source(informer.path()), self.shared.lock().caches_full_objects(informer.kind_id()));
-            let (following, shutdown) = (informer.follow(source, full_objects), shutdown.clone());
+            let source = self.source(informer.path());
+            let full_objects = self.shared.lock().caches_full_objects(informer.kind_id());
+            let following = informer.follow(source, full_objects);
+            let shutdown = shutdown.clone();
             tracker.spawn(async move {
                 shutdown.run_until_cancelled(following).await;
             });

@@ -91,7 +91,8 @@ impl<K: Cached> MetadataCache for Informer<K> {
     }
 
     fn add_metadata_handler(&self, handler: MetadataHandler) {
-        let (change_handler, undecodable_handler) = (handler.clone(), handler.clone());
+        let change_handler = handler.clone();
+        let undecodable_handler = handler.clone();
         self.on_change(move |change| {
             change_handler(
                 change.old.as_ref().map(|old| old.meta()),

@@ -21,7 +21,8 @@ impl QueueOccupancy {
     /// Reserves room for a key, unless that would exceed `capacity` keys or their byte budget. An empty queue
     /// accepts any key.
     pub(super) fn try_reserve(&mut self, key: &Key, capacity: usize) -> bool {
-        let (keys, bytes) = (self.keys + 1, self.bytes + key_len(key));
+        let keys = self.keys + 1;
+        let bytes = self.bytes + key_len(key);
         let fits = keys == 1 || (keys <= capacity && bytes <= capacity.saturating_mul(MAX_KEY_LEN));
         if fits {
             *self = Self { keys, bytes };

@@ -115,8 +115,10 @@ impl Wiring {
     /// Registers a watch handler. The handler is a trait object, so that this method is monomorphized once
     /// per kind instead of once per caller.
     fn add_watch<K: Kind>(&self, keys: ChangeToKeysFn<K>) -> Informer<K> {
-        let (informer, queue) = (self.informers.get::<K>(), self.queue.clone());
-        let (objects, mapper) = (informer.clone(), keys.clone());
+        let informer = self.informers.get::<K>();
+        let queue = self.queue.clone();
+        let objects = informer.clone();
+        let mapper = keys.clone();
         self.add_key_source(move || {
             let mapper = mapper.clone();
             // Treat every cached object as newly added, as after a restart.

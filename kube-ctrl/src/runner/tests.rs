@@ -79,7 +79,8 @@ fn queue_capacity_limits_total_key_bytes() {
 #[tokio::test(start_paused = true)]
 async fn refill_requeues_keys_dropped_on_overflow() {
     let queue = Arc::new(Queue::new(3));
-    let (wiring, all) = (Wiring::new(Informers::unresponsive(), queue.clone()), 0..50);
+    let wiring = Wiring::new(Informers::unresponsive(), queue.clone());
+    let all = 0..50;
     let keys = all.clone().map(|number| key(&number.to_string()));
     let found = keys.clone();
     wiring.add_key_source(move || Box::new(found.clone()));
@@ -116,8 +117,9 @@ impl Reconcile for IdleController {
 
 #[tokio::test(start_paused = true)]
 async fn worker_yields_during_many_keys_that_need_no_action() {
-    let (queue, informers, clock) =
-        (Arc::new(Queue::new(10_000)), Informers::unresponsive(), Clock::system());
+    let queue = Arc::new(Queue::new(10_000));
+    let informers = Informers::unresponsive();
+    let clock = Clock::system();
     (0..1000).for_each(|number| queue.add(key(&number.to_string())));
     let (recorder, _writer) = Recorder::new(informers.client(), clock);
     let executor = Executor::new(informers, recorder, "idle");

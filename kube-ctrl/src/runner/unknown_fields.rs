@@ -95,8 +95,8 @@ pub(crate) fn preserve_in_template(template: &mut PodTemplateSpec, spec: &str) {
     if decoded.len() == spec.len() && sum(&decoded) == sum(spec) {
         return;
     }
-    let ([original, decoded], mut unknown_fields) =
-        ([spec, &decoded].map(|t| serde_json::from_str(t).unwrap_or_default()), Vec::new());
+    let [original, decoded] = [spec, &decoded].map(|t| serde_json::from_str(t).unwrap_or_default());
+    let mut unknown_fields = Vec::new();
     collect_unknown_fields(&original, &decoded, &mut Vec::new(), &mut unknown_fields);
     if !unknown_fields.is_empty() {
         unknown_fields.sort_by_cached_key(|one| json!(one).to_string());

@@ -71,7 +71,8 @@ impl DynWorker {
     /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
-            let (started, mut cost) = (Instant::now(), ReconcileCost::default());
+            let started = Instant::now();
+            let mut cost = ReconcileCost::default();
             let result = tokio::select! {
                 () = shutdown.cancelled() => return,
                 result = tokio::time::timeout(RECONCILE_TIMEOUT, self.reconcile(&key, &mut cost)) => result,
@@ -89,7 +90,8 @@ impl DynWorker {
     /// Reconciles a key once, and records its cost.
     async fn reconcile(&self, key: &Key, cost: &mut ReconcileCost) -> Result<Option<Duration>> {
         let ReconcileCost { busy, requested_cooldown } = cost;
-        let (started, step) = (Instant::now(), self.clock.step());
+        let started = Instant::now();
+        let step = self.clock.step();
         let Some(view) = timed(self.controller.observe(key), busy).await? else { return Ok(None) };
         let plan = timed(async { view.plan(self.clock.now()) }, busy).await;
         if self.clock.has_stepped_since(step) {

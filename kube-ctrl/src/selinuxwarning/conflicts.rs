@@ -138,7 +138,8 @@ impl Finding {
 
 /// Returns the findings for the users of one volume. Each conflict is reported on both of its pods.
 pub(super) fn find(users: &[VolumeUser]) -> BTreeSet<Finding> {
-    let (mut findings, mut by_label) = (BTreeSet::new(), BTreeMap::<&Label, BTreeSet<&Key>>::new());
+    let mut findings = BTreeSet::new();
+    let mut by_label = BTreeMap::<&Label, BTreeSet<&Key>>::new();
     for VolumeUser { pod, volume, label } in users {
         match label {
             Some(label) => by_label.entry(label).or_default().insert(pod),
@@ -181,7 +182,8 @@ mod tests {
 
     #[test]
     fn labels_and_policies_conflict_as_upstream() {
-        let (policy, label) = ("SELinuxChangePolicyConflict", "SELinuxLabelConflict");
+        let policy = "SELinuxChangePolicyConflict";
+        let label = "SELinuxLabelConflict";
         let first = json!({"seLinuxOptions": {"level": "s0:c1", "user": "u"}});
         for (second, is_supported, expected) in [
             (json!({"seLinuxOptions": {"level": "s0:c1"}}), true, vec![]),

@@ -35,7 +35,8 @@ pub(crate) struct SeLinuxWarningController {
 impl SeLinuxWarningController {
     /// Creates the controller from informers that keep whole pods.
     pub(crate) fn new(informers: &Informers) -> Self {
-        let (pods, volumes) = (informers.get::<Pod>(), informers.get::<PersistentVolume>());
+        let pods = informers.get::<Pod>();
+        let volumes = informers.get::<PersistentVolume>();
         pods.index(BY_CLAIM, |pod| claims_of(pod).map(|(_, claim)| claim.to_string()).collect());
         volumes.index(BY_HANDLE, |volume| Vec::from_iter(volume_key(volume).map(|key| key.to_string())));
         Self { pods, volumes, claims: informers.get(), drivers: informers.get(), findings: Mutex::default() }
@@ -99,7 +100,8 @@ impl Reconcile for SeLinuxWarningController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let (claims, volumes) = (self.claims.clone(), self.volumes.clone());
+        let claims = self.claims.clone();
+        let volumes = self.volumes.clone();
         wiring.watch::<Pod>(move |change| {
             let used = change.versions().flat_map(|pod| claims_of(pod));
             used.filter_map(|(_, claim)| volume_of_claim(&claims, &volumes, &claim)).collect()

@@ -119,9 +119,9 @@ pub(super) fn next_action(view: &UnreferencedToken, period: Duration, now: Times
     let before = |ago: Duration| now.checked_sub(ago).unwrap_or(Timestamp::MIN);
     let date = |time: Timestamp| time.strftime("%Y-%m-%d").to_string();
     let label = |name: &str| secret.metadata.labels.as_ref()?.get(name)?.parse::<Date>().ok();
-    let (cutoff, is_labelled) = (date(before(period)), |name: &str| {
-        secret.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(name))
-    });
+    let cutoff = date(before(period));
+    let is_labelled =
+        |name: &str| secret.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(name));
     let created = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
     // The API servers may have missed uses of the token on the first day of usage tracking.
     let too_early = view.tracked_since.to_string() > date(before(period.saturating_add(DAY)))

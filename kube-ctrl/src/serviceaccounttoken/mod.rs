@@ -91,8 +91,8 @@ impl TokenController {
     /// Creates a controller that stores the PEM bundle `root_ca` as `ca.crt` in each token Secret, unless the
     /// bundle is empty.
     pub fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
-        let (secrets, accounts): (Informer<Secret>, Informer<ServiceAccount>) =
-            (informers.get(), informers.get());
+        let secrets: Informer<Secret> = informers.get();
+        let accounts: Informer<ServiceAccount> = informers.get();
         secrets.index(TOKEN_INDEX, |secret| account_of(secret).iter().map(ToString::to_string).collect());
         accounts.index(TOKEN_INDEX, |account| secrets_of(account).iter().map(ToString::to_string).collect());
         Self { informers: informers.clone(), secrets, accounts, root_ca: root_ca.to_owned() }
@@ -113,7 +113,8 @@ impl TokenController {
 
     async fn request_token(&self, account: &Key, secret: &Secret) -> Result<String> {
         let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &account.namespace);
-        let (name, uid) = (&secret.metadata.name, &secret.metadata.uid);
+        let name = &secret.metadata.name;
+        let uid = &secret.metadata.uid;
         let bound = json!({"apiVersion": "v1", "kind": "Secret", "name": name, "uid": uid});
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
             "spec": {"audiences": [], "expirationSeconds": MAX_EXPIRATION_SECONDS, "boundObjectRef": bound}});

@@ -63,8 +63,8 @@ fn unused_legacy_token_is_invalidated_then_deleted() {
         };
         assert_eq!(found, expected, "{tracked} {labels}");
     };
-    let (used, invalid) =
-        ("kubernetes.io/legacy-token-last-used", "kubernetes.io/legacy-token-invalid-since");
+    let used = "kubernetes.io/legacy-token-last-used";
+    let invalid = "kubernetes.io/legacy-token-invalid-since";
     let marked = r#"{"kubernetes.io/legacy-token-invalid-since":"2026-06-01"}"#;
     check("2024-01-01", json!({}), marked);
     check("2025-06-01", json!({}), "kept");

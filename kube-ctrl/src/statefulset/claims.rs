@@ -67,7 +67,8 @@ fn new_claim(set: &StatefulSet, template: &PersistentVolumeClaim, ordinal: i32) 
 /// Returns the actions that create the missing PVCs for an ordinal. The error explains why the pod cannot be
 /// created yet.
 pub(super) fn create_missing(view: &StatefulSetReconcileInput, ordinal: i32) -> Result<Vec<Action>, String> {
-    let (set, pod) = (view.set.as_ref(), member::name(&view.set, ordinal));
+    let set = view.set.as_ref();
+    let pod = member::name(&view.set, ordinal);
     let mut actions = Vec::new();
     for template in templates(set) {
         let name = name(set, template, ordinal);

@@ -56,8 +56,8 @@ pub use self::StatefulSetReconcileInput as View;
 impl StatefulSetController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (pods, revisions): (Informer<Pod>, Informer<ControllerRevision>) =
-            (informers.get(), informers.get());
+        let pods: Informer<Pod> = informers.get();
+        let revisions: Informer<ControllerRevision> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         revisions.index(BY_CONTROLLER, claim::controller_index_keys);
         let informers = informers.clone();

@@ -142,7 +142,8 @@ impl<'a> StatefulSetPlanner<'a> {
     }
 
     fn create(&self, ordinal: i32) -> Vec<Action> {
-        let (set, name) = (self.view.set.as_ref(), member::name(&self.view.set, ordinal));
+        let set = self.view.set.as_ref();
+        let name = member::name(&self.view.set, ordinal);
         if claims::is_stale(self.view, ordinal) {
             return Vec::new();
         }
@@ -159,7 +160,8 @@ impl<'a> StatefulSetPlanner<'a> {
 
     /// Returns the actions that delete a pod and record the event.
     pub(super) fn delete(&self, pod: &Pod) -> Vec<Action> {
-        let (set, name) = (self.view.set.as_ref(), pod.metadata.name.as_deref().unwrap_or_default());
+        let set = self.view.set.as_ref();
+        let name = pod.metadata.name.as_deref().unwrap_or_default();
         let announce = Some(events::failure(set, DELETE, name));
         let delete = Delete { announce, ..Delete::of(Target::of(pod)) };
         vec![delete.into(), events::success(set, DELETE, name)]

@@ -104,8 +104,8 @@ impl StatefulSetPlanner<'_> {
             self.replicas.iter().filter(|(_, pod)| predicate(pod.as_deref())).count()
         };
         let limit = max_unavailable(self.rollout.strategy, self.replicas.len());
-        let (mut unavailable, mut budget) =
-            (count(&is_unavailable), limit.saturating_sub(count(&is_being_replaced)));
+        let mut unavailable = count(&is_unavailable);
+        let mut budget = limit.saturating_sub(count(&is_being_replaced));
         let mut actions = Vec::new();
         let partition = usize::try_from(self.rollout.partition()).unwrap_or(0);
         let candidates = self.replicas.iter().skip(partition).rev().filter_map(|(_, pod)| pod.as_deref());

@@ -96,7 +96,8 @@ impl Migrator {
     }
 
     async fn resolve_target(&self, migration: &StorageVersionMigration) -> Result<MigratedResourceState> {
-        let (all, group_resource) = (self.informers.resources().await?, migration.group_resource());
+        let all = self.informers.resources().await?;
+        let group_resource = migration.group_resource();
         let Some(discovered) =
             all.resources.iter().find(|discovered| discovered.group_resource() == group_resource)
         else {
@@ -130,7 +131,8 @@ impl Migrator {
     }
 
     fn set_continue_token(&self, migration: &StorageVersionMigration, token: Option<&str>) {
-        let (uid, mut tokens) = (migration.metadata.uid.clone(), self.continue_tokens.lock());
+        let uid = migration.metadata.uid.clone();
+        let mut tokens = self.continue_tokens.lock();
         match token.filter(|token| !token.is_empty()) {
             Some(token) => tokens.insert(uid, token.to_owned()),
             None => tokens.remove(&uid),

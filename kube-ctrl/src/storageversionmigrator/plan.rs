@@ -40,7 +40,8 @@ pub(super) fn plan(
             transition_to(migration, FAILED, "resource does not exist in discovery", now)
         }
         MigratedResourceState::ReadOnly(ApiResource { group, version, plural, .. }) => {
-            let (name, verbs) = (format!("{group}/{version}, Resource={plural}"), REQUIRED_VERBS.join(" "));
+            let name = format!("{group}/{version}, Resource={plural}");
+            let verbs = REQUIRED_VERBS.join(" ");
             transition_to(
                 migration,
                 FAILED,
@@ -134,7 +135,8 @@ fn transition_to(
     let conditions = &mut next.status.conditions;
     conditions.retain(|existing| existing.type_ != type_);
     for running in conditions.iter_mut().filter(|existing| existing.type_ == RUNNING.0) {
-        (running.status, running.last_transition_time) = ("False".into(), Time(now));
+        running.status = "False".into();
+        running.last_transition_time = Time(now);
         if type_ == SUCCEEDED.0 {
             running.message.clear();
         }

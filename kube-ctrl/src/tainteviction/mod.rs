@@ -75,7 +75,8 @@ impl Reconcile for TaintEvictionController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let (nodes, since) = (self.nodes.clone(), self.tainted_since.clone());
+        let nodes = self.nodes.clone();
+        let since = self.tainted_since.clone();
         wiring.watch::<Pod>(move |change| {
             let Some(pod) = change.latest() else { return Vec::new() };
             let node = nodes.get(&Key::cluster(pods::node_name(pod)));

@@ -63,7 +63,8 @@ pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 }
 
 fn evict(pod: &Pod, now: Timestamp) -> Vec<Action> {
-    let (namespace, name) = (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref());
+    let namespace = pod.metadata.namespace.as_deref();
+    let name = pod.metadata.name.as_deref();
     let event = EventToRecord {
         about: reference(pod),
         severity: Severity::Normal,

@@ -46,7 +46,8 @@ impl LiveUsage {
         let used = list_used_claims(client, key).await?;
         let mut unused = self.unused.lock();
         for claim in terminating {
-            let (other, version) = (Key::of(claim.as_ref()), claim.resource_version());
+            let other = Key::of(claim.as_ref());
+            let version = claim.resource_version();
             // A PVC that has changed meanwhile may have been reconciled for the last time.
             if other != *key && !used.contains(&other) && self.is_cached(&other, version.as_deref()) {
                 unused.insert(other, version);
@@ -63,7 +64,8 @@ impl LiveUsage {
 /// Returns the PVCs that the pods in the namespace of the PVC `key` use.
 async fn list_used_claims(client: Client, key: &Key) -> Result<HashSet<Key>> {
     let source = Source::new(client, Pod::url_path(&(), Some(&key.namespace)), seed_for(&key.name));
-    let (mut pods, mut used) = (source.events(decode::<Pod>), HashSet::new());
+    let mut pods = source.events(decode::<Pod>);
+    let mut used = HashSet::new();
     while let Some(event) = pods.next().await {
         match event {
             Event::Applied(pod) => used.extend(claims_of(&pod)),

@@ -87,7 +87,8 @@ impl VolumeProtectionController {
 impl ClassProtectionController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        let (volumes, claims) = (informers.get(), informers.get());
+        let volumes = informers.get();
+        let claims = informers.get();
         Informer::index(&volumes, BY_CLASS, classes_of_volume);
         Informer::index(&claims, BY_CLASS, classes_of_claim);
         Self { classes: informers.get(), volumes, claims }
@@ -101,7 +102,8 @@ fn classes_of_volume(volume: &PersistentVolume) -> Vec<String> {
 
 /// Returns the VolumeAttributesClasses that a PVC requests, currently has, or is being modified to.
 fn classes_of_claim(claim: &PersistentVolumeClaim) -> Vec<String> {
-    let (spec, status) = (claim.spec.as_ref(), claim.status.as_ref());
+    let spec = claim.spec.as_ref();
+    let status = claim.status.as_ref();
     let changing = status.and_then(|status| status.modify_volume_status.as_ref());
     let named = [
         spec.and_then(|spec| spec.volume_attributes_class_name.clone()),

@@ -59,8 +59,8 @@ fn pvc_finalizer_is_added_when_missing() {
 #[tokio::test]
 async fn terminating_pvcs_share_one_pod_list() {
     let lists = Arc::new(AtomicUsize::new(0));
-    let (counted, body) =
-        (lists.clone(), json!({"metadata": {"resourceVersion": "1"}, "items": [pod("node")]}));
+    let counted = lists.clone();
+    let body = json!({"metadata": {"resourceVersion": "1"}, "items": [pod("node")]});
     let server = tower::service_fn(move |request: http::Request<Body>| {
         counted.fetch_add(usize::from(!request.uri().to_string().contains("watch=")), Ordering::Relaxed);
         std::future::ready(http::Response::builder().body(Body::from(body.to_string().into_bytes())))

@@ -35,11 +35,13 @@ impl ControllerClients {
     }
 
     fn recording_client(&self, user: User) -> kube::Client {
-        let (name, denied) = (user.name.clone(), self.denied.clone());
+        let name = user.name.clone();
+        let denied = self.denied.clone();
         let client = kube::Client::new(self.server.as_user(user), "default");
         let service = tower::service_fn(move |request: http::Request<Body>| {
             let description = format!("{name} {} {}", request.method(), request.uri());
-            let (client, denied) = (client.clone(), denied.clone());
+            let client = client.clone();
+            let denied = denied.clone();
             async move {
                 let response = client.send(request).await?;
                 if response.status() != http::StatusCode::FORBIDDEN || description.contains("/events") {

@@ -28,7 +28,8 @@ async fn pod_metrics(client: &kube::Client, load: usize) -> String {
 /// Wraps a client so that it also serves the `metrics.k8s.io` API.
 fn with_metrics_api(client: kube::Client, load: Arc<AtomicUsize>) -> kube::Client {
     let serve = move |request: Request<Body>| {
-        let (client, load) = (client.clone(), load.clone());
+        let client = client.clone();
+        let load = load.clone();
         async move {
             if request.uri().path().starts_with("/apis/metrics.k8s.io/v1beta1/") {
                 let usage = pod_metrics(&client, load.load(Ordering::Relaxed)).await;
@@ -43,7 +44,8 @@ fn with_metrics_api(client: kube::Client, load: Arc<AtomicUsize>) -> kube::Clien
 #[tokio::test(start_paused = true)]
 async fn hpa_scales_up_on_load_and_down_after_stabilization() {
     let cluster = TestCluster::bare(ApiServerVariant::Real).await;
-    let (load, shutdown) = (Arc::new(AtomicUsize::new(300)), CancellationToken::new());
+    let load = Arc::new(AtomicUsize::new(300));
+    let shutdown = CancellationToken::new();
     let _stop = shutdown.clone().drop_guard();
     let names = ["deployment-controller", "replicaset-controller", "horizontal-pod-autoscaler-controller"];
     cluster.run_controllers(with_metrics_api(cluster.client.clone(), load.clone()), &names, shutdown).await;

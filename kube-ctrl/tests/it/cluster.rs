@@ -42,7 +42,8 @@ pub(crate) struct PreloadedObject {
 impl PreloadedObject {
     /// Returns the storage key under which kube-api keeps the object.
     fn key(&self) -> String {
-        let (name, namespace) = (&self.object["metadata"]["name"], &self.object["metadata"]["namespace"]);
+        let name = &self.object["metadata"]["name"];
+        let namespace = &self.object["metadata"]["namespace"];
         let namespace = namespace.as_str().map(|namespace| format!("{namespace}/")).unwrap_or_default();
         format!("/registry/{}/{}/{namespace}{}", self.group, self.plural, name.as_str().unwrap())
     }
@@ -242,7 +243,8 @@ impl TestCluster {
     /// removed once terminating. The annotation `ends` makes a running pod succeed (`well`), fail (`badly`),
     /// or fail only for an odd completion index (`evenly`). A pod annotated `stuck` never starts.
     pub(crate) fn run_pods(&self) -> tokio::task::AbortHandle {
-        let (client, shutdown) = (self.client.clone(), self.shutdown.clone());
+        let client = self.client.clone();
+        let shutdown = self.shutdown.clone();
         let kubelet = tokio::spawn(async move {
             while !shutdown.is_cancelled() {
                 tokio::time::sleep(Duration::from_secs(1)).await;
@@ -279,7 +281,9 @@ impl TestCluster {
 
     /// Renews a node's Lease every ten seconds.
     pub(crate) fn keep_node_alive(&self, name: &'static str) {
-        let (leases, clock, shutdown) = (self.leases(), self.clock, self.shutdown.clone());
+        let leases = self.leases();
+        let clock = self.clock;
+        let shutdown = self.shutdown.clone();
         tokio::spawn(async move {
             while !shutdown.is_cancelled() {
                 let renew = json!({"spec": {"renewTime": MicroTime(clock.now())}});

@@ -64,7 +64,8 @@ async fn daemonset_converges_under_fault_injection() {
 async fn finished_job_summary(cluster: &TestCluster) -> String {
     cluster.wait_until("it is over", || async { jobs::terminal_condition(cluster).await.is_some() }).await;
     settle().await;
-    let (end, status) = (jobs::terminal_condition(cluster).await, jobs::status(cluster).await);
+    let end = jobs::terminal_condition(cluster).await;
+    let status = jobs::status(cluster).await;
     let pods: Vec<Pod> = cluster.list().await;
     let held =
         pods.iter().filter(|pod| pod.metadata.finalizers.as_ref().is_some_and(|known| !known.is_empty()));

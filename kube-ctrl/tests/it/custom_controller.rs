@@ -108,7 +108,8 @@ fn widget(size: u32) -> Widget {
 #[tokio::test(start_paused = true)]
 async fn custom_controller_reconciles_custom_resource() {
     let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
-    let (client, shutdown) = (FakeApiServer::new(clock).client(), CancellationToken::new());
+    let client = FakeApiServer::new(clock).client();
+    let shutdown = CancellationToken::new();
     let config = Config { controllers: Vec::new(), clock, ..Config::default() };
     let manager = ControllerManager::new(client.clone(), config).with(WidgetController::new);
     let mut ready = manager.ready();
@@ -132,7 +133,8 @@ async fn custom_controller_reconciles_custom_resource() {
 
 #[test]
 fn custom_kind_objects_compare_and_downcast() {
-    let (one, other) = (Object::from(widget(1)), Object::from(widget(2)));
+    let one = Object::from(widget(1));
+    let other = Object::from(widget(2));
     assert_eq!(one, widget(1).into());
     assert_ne!(one, other);
     assert_eq!(one.get::<Widget>(), Some(&widget(1)));

@@ -23,9 +23,11 @@ impl LeaderElectionFixture {
     }
 
     fn add(&self, identity: &'static str) -> (CancellationToken, tokio::task::JoinHandle<LeadershipEnd>) {
-        let (shutdown, leading) = (CancellationToken::new(), self.leaders.clone());
+        let shutdown = CancellationToken::new();
+        let leading = self.leaders.clone();
         let config = LeaderConfig { identity: identity.into(), clock: self.clock, ..LeaderConfig::default() };
-        let (client, token) = (self.client.clone(), shutdown.clone());
+        let client = self.client.clone();
+        let token = shutdown.clone();
         let task = tokio::spawn(async move {
             let lead = |token: CancellationToken| async move {
                 leading.lock().push(identity);

@@ -24,7 +24,8 @@ pub(crate) struct FakeCloudAndVolumes {
 
 impl FakeCloudAndVolumes {
     pub(crate) fn attach(&self, manager: ControllerManager) -> ControllerManager {
-        let (mut config, volume_dirs) = (CloudConfig::default(), self.volume_dirs.clone());
+        let mut config = CloudConfig::default();
+        let volume_dirs = self.volume_dirs.clone();
         config.cluster_cidrs = vec!["10.244.0.0/16".parse().unwrap(), "fd00::/48".parse().unwrap()];
         cloud::attach(manager, self.cloud.clone(), &config)
             .with(move |informers| LocalPathProvisioner::new(informers, ["a".to_owned()], volume_dirs))
@@ -35,8 +36,10 @@ impl FakeCloudAndVolumes {
 async fn dual_stack_cloud_controllers_converge_under_fault_injection() {
     assert_converges_under_faults(ApiServerVariant::Real, &[EXTERNAL_CONTROLLERS], |cluster| {
         async move {
-            let (cloud, mut instance) = (&cluster.outside.cloud, Instance::default());
-            let (nodes, services) = (Api::<Node>::all(cluster.client.clone()), cluster.api::<Service>());
+            let cloud = &cluster.outside.cloud;
+            let mut instance = Instance::default();
+            let nodes = Api::<Node>::all(cluster.client.clone());
+            let services = cluster.api::<Service>();
             instance.provider_id = "memory://a".into();
             cloud.start("a", instance);
             let taint =
@@ -69,7 +72,8 @@ async fn dual_stack_cloud_controllers_converge_under_fault_injection() {
 async fn local_path_provisioner_converges_under_fault_injection() {
     assert_converges_under_faults(ApiServerVariant::Real, &[EXTERNAL_CONTROLLERS, "persistentvolume-binder-controller"], |cluster| {
         async move {
-            let (volume_dirs, claims) = (&cluster.outside.volume_dirs, cluster.api::<PersistentVolumeClaim>());
+            let volume_dirs = &cluster.outside.volume_dirs;
+            let claims = cluster.api::<PersistentVolumeClaim>();
             cluster.outside.cloud.start("a", Instance::default());
             cluster.create_node("a").await;
             create_cluster_scoped::<StorageClass>(&cluster, json!({"metadata": {"name": "local"}, "provisioner": PROVISIONER})).await;

@@ -127,10 +127,12 @@ impl FakeApiServer {
     }
 
     fn watch(&self, path: ParsedRequestPath, from: u64) -> Response<ResponseBody> {
-        let (state, log_len) = (self.state.clone(), self.log_len.subscribe());
+        let state = self.state.clone();
+        let log_len = self.log_len.subscribe();
         let begin = state.lock().log.partition_point(|(revision, ..)| *revision <= from);
         let frames = stream::unfold((begin, log_len), move |(at, mut log_len)| {
-            let (state, plural) = (state.clone(), path.plural.clone());
+            let state = state.clone();
+            let plural = path.plural.clone();
             async move {
                 loop {
                     let (lines, next) = watch_events_since(&state.lock(), &plural, from, at);
@@ -183,7 +185,9 @@ impl FakeApiServer {
 impl Clone for ParsedRequestPath {
     fn clone(&self) -> Self {
         let Self { group_version, plural, namespace, name, subresource } = self;
-        let (group_version, plural, namespace) = (group_version.clone(), plural.clone(), namespace.clone());
+        let group_version = group_version.clone();
+        let plural = plural.clone();
+        let namespace = namespace.clone();
         Self { group_version, plural, namespace, name: name.clone(), subresource: subresource.clone() }
     }
 }

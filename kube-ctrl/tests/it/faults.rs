@@ -118,7 +118,8 @@ async fn run(
 ) -> (String, usize) {
     let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
     let client = server.admin(clock).await;
-    let (writes, crashed) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
+    let writes = Arc::new(AtomicUsize::new(0));
+    let crashed = CancellationToken::new();
     let mut cluster = TestCluster::idle(client.clone(), clock);
     if matches!(fault, Some(InjectedFault::TinyQueues)) {
         cluster.queue_capacity = 1;
@@ -133,7 +134,8 @@ async fn run(
     };
     let first = kube::Client::new(tower::service_fn(move |request| line.clone().send(request)), "default");
     cluster.create_defaults(&[]).await;
-    let (successor, last) = (cluster.clone(), CancellationToken::new());
+    let successor = cluster.clone();
+    let last = CancellationToken::new();
     let stop = last.clone().drop_guard();
     tokio::spawn(async move {
         successor.run_controllers(first, controllers, crashed.clone()).await;

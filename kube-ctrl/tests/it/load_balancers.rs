@@ -58,7 +58,8 @@ async fn load_balancer_sync_retries_after_cloud_error() {
     let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
     let memory = Arc::new(MemoryCloud::default());
     memory.fail([CloudError::Failed("no money".into()), CloudError::Failed("no money".into())]);
-    let (provider, config) = (memory.clone(), CloudConfig::default());
+    let provider = memory.clone();
+    let config = CloudConfig::default();
     let _stop = run(&cluster, |manager| cloud::attach(manager, provider, &config));
     cluster.create::<Service>(service("a")).await;
     cluster.wait_until("an address", || async { address(&cluster, "a").await.is_some() }).await;

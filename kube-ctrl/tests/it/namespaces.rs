@@ -29,8 +29,8 @@ async fn default_service_account_and_root_ca_are_recreated(server: ApiServerVari
 async fn namespace_deletion_removes_pods_before_other_content(server: ApiServerVariant) {
     let cluster = TestCluster::start(server, &NAMESPACES).await;
     cluster.namespace("team").await;
-    let (pods, maps): (Api<Pod>, Api<ConfigMap>) =
-        (Api::namespaced(cluster.client.clone(), "team"), Api::namespaced(cluster.client.clone(), "team"));
+    let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "team");
+    let maps: Api<ConfigMap> = Api::namespaced(cluster.client.clone(), "team");
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client.clone(), "team");
     cluster
         .wait_until("the account", || async { accounts.get_opt("default").await.unwrap().is_some() })

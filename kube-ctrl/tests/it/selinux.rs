@@ -9,13 +9,12 @@ use std::time::Duration;
 
 /// Runs two pods with different levels on one volume, and returns the messages of the conflict events.
 async fn conflict_messages(controllers: &[&str]) -> Vec<String> {
-    let (cluster, post) =
-        (TestCluster::start(ApiServerVariant::Recent, controllers).await, PostParams::default());
-    let (size, modes) = (json!({"storage": "1Gi"}), json!(["ReadWriteMany"]));
-    let (source, claim) = (
-        json!({"driver": "d.example", "volumeHandle": "a/b"}),
-        json!({"namespace": "default", "name": "data"}),
-    );
+    let cluster = TestCluster::start(ApiServerVariant::Recent, controllers).await;
+    let post = PostParams::default();
+    let size = json!({"storage": "1Gi"});
+    let modes = json!(["ReadWriteMany"]);
+    let source = json!({"driver": "d.example", "volumeHandle": "a/b"});
+    let claim = json!({"namespace": "default", "name": "data"});
     let spec = json!({"csi": source, "capacity": size, "accessModes": modes, "claimRef": claim});
     let volume = from(json!({"metadata": {"name": "pv"}, "spec": spec}));
     Api::<PersistentVolume>::all(cluster.client.clone()).create(&post, &volume).await.unwrap();

@@ -64,7 +64,8 @@ async fn start_provisioner(cluster: &TestCluster) -> (Arc<MemoryFolders>, Cancel
     let class = json!({"metadata": {"name": "local-path"}, "provisioner": PROVISIONER, "reclaimPolicy": "Delete",
         "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true});
     classes.create(&PostParams::default(), &from(class)).await.unwrap();
-    let (volume_dirs, shutdown) = (Arc::new(MemoryFolders::default()), CancellationToken::new());
+    let volume_dirs = Arc::new(MemoryFolders::default());
+    let shutdown = CancellationToken::new();
     let provisioner_dirs = volume_dirs.clone();
     let config = Config { controllers: Vec::new(), clock: cluster.clock, ..Config::default() };
     let manager = ControllerManager::new(cluster.client.clone(), config)

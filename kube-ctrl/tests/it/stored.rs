@@ -139,7 +139,8 @@ fn with_zeros() -> Vec<PreloadedObject> {
         object["metadata"]["generation"] = 1.into();
         object
     };
-    let (labels, hashed) = (json!({"a": "roll"}), json!({"a": "roll", "pod-template-hash": "old"}));
+    let labels = json!({"a": "roll"});
+    let hashed = json!({"a": "roll", "pod-template-hash": "old"});
     let spec = with_fields(pod_spec(), json!({"hostNetwork": false, "tolerations": []}));
     let spec = with_fields(
         spec,

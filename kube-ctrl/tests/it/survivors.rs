@@ -315,7 +315,8 @@ async fn token_controllers_converge_under_fault_injection() {
             cluster.create::<ServiceAccount>(json!({"metadata": {"name": "bot"}})).await;
             let annotations = json!({"kubernetes.io/service-account.name": "bot"});
             cluster.create::<Secret>(json!({"metadata": {"name": "tok", "annotations": annotations}, "type": "kubernetes.io/service-account-token"})).await;
-            let (secrets, public) = (Api::<Secret>::namespaced(cluster.client.clone(), "kube-system"), Api::<ConfigMap>::namespaced(cluster.client.clone(), "kube-public"));
+            let secrets = Api::<Secret>::namespaced(cluster.client.clone(), "kube-system");
+            let public = Api::<ConfigMap>::namespaced(cluster.client.clone(), "kube-public");
             public.create(&PostParams::default(), &from(json!({"metadata": {"name": "cluster-info"}, "data": {"kubeconfig": "k"}}))).await.unwrap();
             for (id, end) in [("aaaaaa", "2026-01-01T00:00:20Z"), ("bbbbbb", "2027-01-01T00:00:00Z")] {
                 let data = json!({"token-id": id, "token-secret": "0123456789abcdef", "usage-bootstrap-signing": "true", "expiration": end});

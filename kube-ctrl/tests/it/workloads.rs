@@ -243,14 +243,16 @@ async fn only_recreate_deployment_waits_for_pod_cache_sync() {
     let cluster = TestCluster::bare(ApiServerVariant::Real).await;
     cluster.create_defaults(&[]).await;
     let mut recreating = web_deployment(1);
-    (recreating["metadata"]["name"], recreating["spec"]["strategy"]) =
-        ("anew".into(), json!({"type": "Recreate"}));
+    recreating["metadata"]["name"] = "anew".into();
+    recreating["spec"]["strategy"] = json!({"type": "Recreate"});
     cluster.create::<Deployment>(web_deployment(1)).await;
     cluster.create::<Deployment>(recreating).await;
-    let (client, listing) = (cluster.client.clone(), CancellationToken::new());
+    let client = cluster.client.clone();
+    let listing = CancellationToken::new();
     let listed = listing.clone();
     let slow = tower::service_fn(move |request: http::Request<kube::client::Body>| {
-        let (client, listed) = (client.clone(), listed.clone());
+        let client = client.clone();
+        let listed = listed.clone();
         async move {
             if request.uri().path() == "/api/v1/pods" {
                 listed.cancelled().await;

@@ -79,7 +79,8 @@ impl CertificateResolver {
     }
 
     fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
-        let (name, source) = (normalize_host(name.unwrap_or_default()), self.source.read());
+        let name = normalize_host(name.unwrap_or_default());
+        let source = self.source.read();
         let named = source.as_ref().and_then(|source| match source {
             CertificateSource::Shared(owners) => owners.certificate(&name),
             CertificateSource::Gateway(hosts) => matching_host_keys(&name).find_map(|name| hosts.get(name)),

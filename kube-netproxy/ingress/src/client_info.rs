@@ -67,7 +67,8 @@ impl ClientConnectionState {
     /// Returns 32 hexadecimal digits, like nginx's `$request_id`. They are unique, but not unpredictable.
     pub(crate) fn next_request_id(&self) -> HeaderValue {
         let request = self.activity.request_count.fetch_add(1, Ordering::Relaxed);
-        let (id, mut digits) = (self.activity.slot.random_id.wrapping_add(request.into()), [0; 32]);
+        let id = self.activity.slot.random_id.wrapping_add(request.into());
+        let mut digits = [0; 32];
         hex::encode_to_slice(id.to_le_bytes(), &mut digits).expect("16 bytes have 32 digits");
         HeaderValue::from_bytes(&digits).expect("digits are plain text")
     }

@@ -148,8 +148,8 @@ impl IngressInformers {
         }
         let used = RefCell::new(BTreeSet::new());
         cache.patterns.next_generation();
-        let (certificates, patterns) =
-            (RefCell::new(&mut cache.certificates), RefCell::new(&mut cache.patterns));
+        let certificates = RefCell::new(&mut cache.certificates);
+        let patterns = RefCell::new(&mut cache.patterns);
         let gateways = &self.gateways;
         let plan = build_plan(&GatewayReconcileInput {
             controller: &config.controller,

@@ -115,14 +115,17 @@ impl ClientConnection {
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> Result<(), BoxError> {
-        let (http, this) = (http_builder(&self.forwarder.config), self.clone());
+        let http = http_builder(&self.forwarder.config);
+        let this = self.clone();
         let is_trusted_proxy = self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies);
         let service = service_fn(move |request: Request<Incoming>| {
-            let (this, activity) = (this.clone(), &this.client_info.activity);
+            let activity = &this.client_info.activity;
+            let this = this.clone();
             activity.has_sent_request.store(true, Ordering::Relaxed);
             activity.last_request_has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
             async move {
-                let (peer, trusted) = (&this.client_info, &this.forwarder.config.trusted_proxies);
+                let peer = &this.client_info;
+                let trusted = &this.forwarder.config.trusted_proxies;
                 let forwarded =
                     is_trusted_proxy.then(|| Arc::new(peer.forwarded(request.headers(), trusted)));
                 Ok::<_, Infallible>(this.forwarder.handle(forwarded.as_ref().unwrap_or(peer), request).await)

@@ -161,7 +161,8 @@ impl IngressProxy {
             http: http.map(|socket| open(socket, SocketProtocol::Http)),
             https: https.map(|socket| open(socket, SocketProtocol::Tls)),
         };
-        let (state, changed) = (IngressInformers::default(), Arc::new(Notify::new()));
+        let state = IngressInformers::default();
+        let changed = Arc::new(Notify::new());
         let watches = state.run_informers(&self.client, &self.config, &changed);
         ports.https.inspect(|port| server.forwarder.https_port.store(*port, Ordering::Relaxed));
         let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());

@@ -138,12 +138,14 @@ impl RequestForwarder {
         if is_head {
             omit_generated_body(&mut response);
         }
-        let (status, took) = (response.status().as_u16(), started.elapsed());
+        let status = response.status().as_u16();
+        let took = started.elapsed();
         client_info.activity.metrics.record_response(status, took);
         if let Some((method, uri)) = logged {
             let host =
                 requested.as_ref().ok().and_then(|requested| requested.authority.header().to_str().ok());
-            let (path, backend) = (uri.path(), backend.as_ref().map_or("", |backend| &backend.name));
+            let path = uri.path();
+            let backend = backend.as_ref().map_or("", |backend| &backend.name);
             tracing::info!(target: "ingress::access", peer = %client_info.origin.peer, %method, host, path, status, ?took, backend);
         }
         response
@@ -222,14 +224,17 @@ impl RequestForwarder {
         request: &mut Request<Incoming>,
     ) -> Result<HeaderMap, Box<ProxyResponse>> {
         let host = requested.authority.host();
-        let (client, is_https) = (client_info.origin.peer.ip(), client_info.origin.is_https);
+        let client = client_info.origin.peer.ip();
+        let is_https = client_info.origin.is_https;
         let is_preflight = target.tuning.as_ref().is_some_and(|tuning| tuning.is_preflight(request));
         let is_challenge = target.is_challenge_rule && acme::is_challenge_request(request);
-        let (authorization, mut cookies) = (request.headers().get(AUTHORIZATION).cloned(), HeaderMap::new());
+        let authorization = request.headers().get(AUTHORIZATION).cloned();
+        let mut cookies = HeaderMap::new();
         for guard in guards {
             // A rule in another namespace must not lift this namespace's protection.
             let is_exempt = is_challenge && *guard.namespace == *target.namespace;
-            let (is_encrypted, authorization) = (is_https || is_exempt, authorization.as_ref());
+            let is_encrypted = is_https || is_exempt;
+            let authorization = authorization.as_ref();
             match guard.admit(access::AccessRequest { client, host, is_encrypted, authorization }).await {
                 Ok(()) | Err(AccessDenied::Unauthorized(_)) if is_preflight => continue,
                 Err(AccessDenied::Unauthorized(_)) if is_exempt => {}

@@ -190,7 +190,8 @@ impl GatewayListeners {
             return Ok(socket.port);
         }
         let addresses: Vec<_> = ports.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
-        let (shutdown, certificates) = (CancellationToken::new(), Arc::<CertificateResolver>::default());
+        let shutdown = CancellationToken::new();
+        let certificates = Arc::<CertificateResolver>::default();
         certificates.replace(CertificateSource::Gateway(hosts.clone()));
         let port = if listener_key.protocol == SocketProtocol::Udp {
             let socket = UdpSocket::bind(&addresses[..]).await?;

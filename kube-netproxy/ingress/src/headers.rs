@@ -115,7 +115,8 @@ pub(crate) fn set_forwarding_headers(
     authority: &RequestAuthority,
 ) {
     let host = authority.header();
-    let (origin, mut was_forwarded) = (&client_info.origin, false);
+    let origin = &client_info.origin;
+    let mut was_forwarded = false;
     strip(headers, |name| {
         was_forwarded |= name == "x-forwarded-for";
         is_hop_by_hop(name) || is_misleading(name)
@@ -125,7 +126,8 @@ pub(crate) fn set_forwarding_headers(
         let lines: Vec<_> = headers.get_all(&FORWARDED_FOR).iter().cloned().collect();
         lines.into_iter().for_each(|line| _ = headers.append(&ORIGINAL_FORWARDED_FOR, line));
     }
-    let (address, scheme) = (&origin.address_header, &HeaderValue::from_static(origin.scheme()));
+    let address = &origin.address_header;
+    let scheme = &HeaderValue::from_static(origin.scheme());
     let forwarded_host = origin.forwarded_host.as_ref().unwrap_or(host);
     let values = [address, address, forwarded_host, &origin.port_header, scheme, scheme, scheme];
     for (name, value) in FORWARDING_HEADERS.iter().zip(values) {

@@ -43,7 +43,8 @@ impl Default for IngressMetrics {
 impl Metrics {
     /// Registers all metrics with the prefix `ingress_`. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
-        let (registry, all) = (registry.sub_registry_with_prefix("ingress"), &*self.0);
+        let registry = registry.sub_registry_with_prefix("ingress");
+        let all = &*self.0;
         registry.register("requests", "Requests answered, by status", all.requests.clone());
         let durations = "Seconds from a request to the beginning of its answer";
         registry.register("request_duration_seconds", durations, all.durations.clone());

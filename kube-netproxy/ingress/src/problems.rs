@@ -52,7 +52,8 @@ impl WarningEventReporter {
     pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, WarningEvent)>) {
         let mut previous = std::mem::take(&mut self.reported);
         if self.since.elapsed() >= REPORT_INTERVAL {
-            (previous, self.since) = (HashSet::new(), Instant::now());
+            previous = HashSet::new();
+            self.since = Instant::now();
         }
         for (object, problem) in problems {
             let key = (object.uid.clone(), problem.clone());

@@ -36,7 +36,8 @@ impl CertificateCache {
         ingresses: &[Arc<Ingress>],
         find: &dyn Fn(&Key) -> Option<Arc<Secret>>,
     ) -> Vec<HostClaimCertificate> {
-        let (mut hosts, mut in_use) = (Vec::new(), HashMap::new());
+        let mut hosts = Vec::new();
+        let mut in_use = HashMap::new();
         for ingress in ingresses {
             let Some(spec) = &ingress.spec else { continue };
             for tls in spec.tls.iter().flatten() {

@@ -133,10 +133,8 @@ fn ingress_backend_resolves_port_by_number_or_name() {
 #[test]
 fn default_backend_beside_rules_takes_unknown_hosts_unless_restricted() {
     let spec = json!({"defaultBackend": service_backend("rest"), "rules": [rule("a.test", &[("Prefix", "/a", "a")])]});
-    let (mut open, other) = (
-        ingress("i", 1, spec),
-        ingress("j", 2, json!({"rules": [rule("b.test", &[("Prefix", "/b", "b")])]})),
-    );
+    let mut open = ingress("i", 1, spec);
+    let other = ingress("j", 2, json!({"rules": [rule("b.test", &[("Prefix", "/b", "b")])]}));
     let both = routes(&[open.clone(), other]);
     for (host, expected) in [("a.test", "rest"), ("unknown.test", "rest"), ("b.test", "")] {
         assert_routes_to(&both, host, "/", expected);

@@ -55,7 +55,8 @@ impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> Name
 
     /// Calls `read` with an object and its cache, which is reset whenever the object changes.
     fn with_parsed<T>(&self, key: &Key, read: impl FnOnce(&K, &mut P) -> T) -> Option<T> {
-        let (object, mut parsed) = (self.get(key)?, self.0.get(key)?.parsed.lock());
+        let object = self.get(key)?;
+        let mut parsed = self.0.get(key)?.parsed.lock();
         parsed.take_if(|(source, _)| !Arc::ptr_eq(source, &object));
         Some(read(&object, &mut parsed.get_or_insert_with(|| (object.clone(), P::default())).1))
     }

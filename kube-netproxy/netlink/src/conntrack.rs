@@ -33,7 +33,8 @@ pub fn delete_flows(
     family: ProtocolFamily,
     mut is_stale: impl FnMut(&Flow) -> bool,
 ) -> Result<(), NetlinkError> {
-    let (mut dump, mut tuples) = (NetlinkBatch::non_atomic(Ack::Last), Vec::new());
+    let mut dump = NetlinkBatch::non_atomic(Ack::Last);
+    let mut tuples = Vec::new();
     dump.message(header(GET, family, flags::DUMP), |_| {});
     socket.request(dump, |entry| {
         let stale = parse_entry(entry.attributes()).filter(|(_, flow)| is_stale(flow));
@@ -61,13 +62,15 @@ fn parse_entry(entry: &[u8]) -> Option<(&[u8], Flow)> {
     let (encoded, original) = find_attribute(entry, 1)?;
     let (_, reply) = find_attribute(entry, 2)?;
     let protocol = *find_attribute(find_attribute(original, 2)?.1, 1)?.1.first()?;
-    let (destination, backend) = (parse_end(original, [2, 4, 3])?, parse_end(reply, [1, 3, 2])?);
+    let destination = parse_end(original, [2, 4, 3])?;
+    let backend = parse_end(reply, [1, 3, 2])?;
     Some((encoded, Flow { protocol, destination, backend }))
 }
 
 /// Parses one end of a tuple, given the attribute types of its IPv4 address, IPv6 address and port.
 fn parse_end(tuple: &[u8], [ipv4, ipv6, port]: [u16; 3]) -> Option<SocketAddr> {
-    let ((_, ip), (_, protocol)) = (find_attribute(tuple, 1)?, find_attribute(tuple, 2)?);
+    let (_, ip) = find_attribute(tuple, 1)?;
+    let (_, protocol) = find_attribute(tuple, 2)?;
     let (_, address) = find_attribute(ip, ipv4).or_else(|| find_attribute(ip, ipv6))?;
     let port = find_attribute(protocol, port)?.1.first_chunk()?;
     Some(SocketAddr::new(parse_address(address)?, u16::from_be_bytes(*port)))

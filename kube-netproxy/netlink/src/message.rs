@@ -114,7 +114,8 @@ impl NetlinkBatch {
     fn open(&mut self, kind: u16, extra_flags: u16) -> usize {
         self.last = self.buffer.len();
         self.count += 1;
-        let (ack, sequence) = (if self.ack == Ack::Each { flags::ACK } else { 0 }, self.sequence());
+        let ack = if self.ack == Ack::Each { flags::ACK } else { 0 };
+        let sequence = self.sequence();
         self.buffer.extend_from_slice(&[0; 4]);
         self.buffer.extend_from_slice(&kind.to_ne_bytes());
         self.buffer.extend_from_slice(&(flags::REQUEST | ack | extra_flags).to_ne_bytes());

@@ -93,7 +93,8 @@ impl NetlinkSocket {
         mut on_reply: impl FnMut(NetlinkMessage<'_>),
     ) -> Result<(), NetlinkError> {
         // Zeroing the buffer would take longer than most requests.
-        let ((bytes, last), mut buffer) = (batch.finish(), Vec::with_capacity(128 * 1024));
+        let (bytes, last) = batch.finish();
+        let mut buffer = Vec::with_capacity(128 * 1024);
         let mut receive = |on_message: &mut dyn FnMut(NetlinkMessage<'_>)| {
             drain(|| {
                 buffer.clear();

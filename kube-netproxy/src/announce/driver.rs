@@ -32,11 +32,14 @@ const MAX_FRAMES_PER_TICK: usize = 4096;
 pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: CancellationToken) -> Result<()> {
     let sockets = VirtualIpSockets::open().map_err(Error::io("open a packet socket"))?;
     let mut announcer = VirtualIpAnnouncer { sockets, addresses: BTreeMap::new() };
-    let (mut interfaces, mut links_refreshed, mut claimed) = (Vec::new(), None::<Instant>, Instant::now());
+    let mut interfaces = Vec::new();
+    let mut links_refreshed = None::<Instant>;
+    let mut claimed = Instant::now();
     let mut last_error = None;
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         if links_refreshed.is_none_or(|at| at.elapsed() >= LINK_REFRESH_INTERVAL) {
-            (interfaces, links_refreshed) = (links().unwrap_or(interfaces), Some(Instant::now()));
+            interfaces = links().unwrap_or(interfaces);
+            links_refreshed = Some(Instant::now());
         }
         announcer.offer(&offered.borrow(), &interfaces);
         if announcer.elect(Instant::now()) || claimed.elapsed() >= CLAIM_INTERVAL {
@@ -113,8 +116,8 @@ impl VirtualIpAnnouncer {
     /// Renews the lifetime of the virtual IPs that this machine holds, and broadcasts claims for them. A
     /// failure for one address does not affect the others.
     fn claim(&self, now: Instant) -> io::Result<()> {
-        let (mut result, mut by_link) =
-            (Ok(()), BTreeMap::<MacAddress, (&EthernetSubnet, Vec<IpAddr>)>::new());
+        let mut result = Ok(());
+        let mut by_link = BTreeMap::<MacAddress, (&EthernetSubnet, Vec<IpAddr>)>::new();
         for (address, (link, state)) in self.addresses.iter().filter(|(_, (_, state))| state.is_holding()) {
             if let Err(error) = self.sockets.add(link, *address) {
                 result = Err(error);

@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn unclaimed_vip_is_taken_over_and_conflict_has_one_winner() {
-        let (start, [one, two]) = (Instant::now(), MACHINES);
+        let start = Instant::now();
+        let [one, two] = MACHINES;
         let mut winners = Vec::new();
         for address in (0..32).map(|n| IpAddr::from([192, 0, 2, n])) {
             let after = |millis| {

@@ -36,7 +36,8 @@ pub(super) fn claim(from: MacAddress, addresses: &[IpAddr]) -> Vec<u8> {
 /// Parses a claim frame into its sender and addresses. Padding parses as the unspecified address, which no
 /// machine holds.
 pub(super) fn parse_claim(frame: &[u8]) -> Option<(MacAddress, impl Iterator<Item = IpAddr>)> {
-    let (from, listed) = (frame.get(6..12)?.try_into().ok()?, frame.get(14..)?.strip_prefix(MAGIC)?);
+    let from = frame.get(6..12)?.try_into().ok()?;
+    let listed = frame.get(14..)?.strip_prefix(MAGIC)?;
     Some((from, listed.as_chunks::<16>().0.iter().map(|octets| IpAddr::from(*octets).to_canonical())))
 }
 
@@ -55,7 +56,8 @@ fn gratuitous_arp(from: MacAddress, address: Ipv4Addr) -> Vec<u8> {
 
 fn neighbor_advertisement(from: MacAddress, address: Ipv6Addr) -> Vec<u8> {
     const OVERRIDE: [u8; 4] = [0x20, 0, 0, 0];
-    let (source, target) = (address.octets(), ALL_NODES.octets());
+    let source = address.octets();
+    let target = ALL_NODES.octets();
     let body = [&OVERRIDE[..], &source, &[2, 1], &from].concat();
     let sum = checksum(&[&source[..], &target, &[0, 32, 0, ICMPV6, 136, 0], &body].concat());
     let header = [0x60, 0, 0, 0, 0, 32, ICMPV6, 255];
@@ -77,7 +79,8 @@ mod tests {
 
     #[test]
     fn virtual_ip_claim_frame_round_trips_and_other_frames_are_ignored() {
-        let (from, addresses) = ([2; 6], ["192.0.2.7", "2001:db8::7"].map(|text| text.parse().unwrap()));
+        let from = [2; 6];
+        let addresses = ["192.0.2.7", "2001:db8::7"].map(|text| text.parse().unwrap());
         let frame = claim(from, &addresses);
         let (sender, read) = parse_claim(&frame).unwrap();
         assert_eq!((sender, read.collect::<Vec<_>>()), (from, addresses.to_vec()));

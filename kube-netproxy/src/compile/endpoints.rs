@@ -145,7 +145,8 @@ fn family_of(slice: &EndpointSlice) -> Option<Family> {
 
 /// Reads an endpoint's state. Unset `ready` and `serving` conditions default to true, and `terminating` to false.
 fn state_of(endpoint: &Endpoint, config: &Config) -> EndpointState {
-    let (conditions, hints) = (endpoint.conditions.as_ref(), endpoint.hints.as_ref());
+    let conditions = endpoint.conditions.as_ref();
+    let hints = endpoint.hints.as_ref();
     let node = &config.node_name;
     let nodes = hints.and_then(|hints| hints.for_nodes.as_ref());
     let zones = hints.and_then(|hints| hints.for_zones.as_ref());

@@ -101,8 +101,8 @@ impl ServiceTestCase {
             cluster_cidrs: vec!["10.0.0.0/16".parse().unwrap()],
             ..Config::default()
         };
-        let (service, slice) =
-            (serde_json::from_value(service).unwrap(), serde_json::from_value(slice).unwrap());
+        let service = serde_json::from_value(service).unwrap();
+        let slice = serde_json::from_value(slice).unwrap();
         compile([&service], [&slice], &config)
     }
 

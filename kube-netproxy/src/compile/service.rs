@@ -53,7 +53,8 @@ pub(super) fn compile_all(
         return None;
     }
     let mut out = CompiledService::default();
-    let (mut local, mut ready) = (BTreeSet::new(), BTreeSet::new());
+    let mut local = BTreeSet::new();
+    let mut ready = BTreeSet::new();
     for port in spec.ports.iter().flatten() {
         let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else {
             continue;

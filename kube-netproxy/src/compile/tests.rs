@@ -111,8 +111,9 @@ fn ready_endpoints_are_preferred_over_serving_terminating() {
         json!({"addresses": [format!("10.0.0.{n}")],
             "conditions": {"ready": ready, "serving": serving, "terminating": terminating}})
     };
-    let (ready, draining, dead) =
-        (endpoint(1, true, true, false), endpoint(2, false, true, true), endpoint(3, false, false, true));
+    let ready = endpoint(1, true, true, false);
+    let draining = endpoint(2, false, true, true);
+    let dead = endpoint(3, false, false, true);
     let not_yet = endpoint(4, false, true, false);
     let check = |endpoints: Value, target: &str| {
         check(http(json!({})), endpoints, &[&format!("10.96.0.1 Tcp 80 {target}")])

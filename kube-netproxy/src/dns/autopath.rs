@@ -39,7 +39,8 @@ pub(super) enum SearchPathResult {
 /// Returns a pod's namespace and IPs, if it uses the default search path and owns those IPs (not on the host
 /// network, not terminated).
 pub(super) fn autopath_client(pod: &Pod) -> Option<(String, Vec<IpAddr>)> {
-    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
+    let spec = pod.spec.as_ref()?;
+    let status = pod.status.as_ref()?;
     let is_eligible = spec.dns_policy.as_deref().is_none_or(|policy| policy.starts_with("ClusterFirst"))
         && spec.dns_config.as_ref().is_none_or(|config| config.searches.is_none())
         && spec.host_network != Some(true)

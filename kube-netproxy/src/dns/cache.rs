@@ -86,16 +86,16 @@ mod tests {
     #[test]
     fn dns_cache_keeps_answers_and_nxdomain_for_at_most_30_seconds() {
         let record = |data| Record::from_rdata(Name::root(), 3600, data);
-        let (mut found, mut missing) =
-            (Message::response(1, OpCode::Query), Message::response(1, OpCode::Query));
+        let mut found = Message::response(1, OpCode::Query);
+        let mut missing = Message::response(1, OpCode::Query);
         found.add_answer(record(RData::A(A([192, 0, 2, 1].into()))));
         missing.add_authority(record(RData::SOA(SOA::new(Name::root(), Name::root(), 1, 1, 1, 1, 1800))));
         missing.metadata.response_code = ResponseCode::NXDomain;
         let key = CacheKey { query: Query::query(Name::root(), RecordType::A), dnssec_ok: false, rule: None };
         let ttl = |mut response: Message| records_mut(&mut response).map(|record| record.ttl).sum::<u32>();
         for mut response in [found, missing] {
-            let (mut cache, now) =
-                (ResponseCache::new(1, crate::dns::Config::default().cache_ttl), Instant::now());
+            let mut cache = ResponseCache::new(1, crate::dns::Config::default().cache_ttl);
+            let now = Instant::now();
             cache.put(key.clone(), &mut response, now);
             let later = |seconds| cache.get(&key, now + Duration::from_secs(seconds)).map(ttl);
             assert_eq!((ttl(response), later(29), later(30)), (30, Some(1), None));

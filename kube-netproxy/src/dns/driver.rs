@@ -132,8 +132,8 @@ impl Dns {
     }
 
     fn config_map_source(&self, namespace: &str, name: &str) -> Source {
-        let (path, seed) =
-            (format!("/api/v1/namespaces/{namespace}/configmaps"), self.resolver.random.lock().u64(..));
+        let path = format!("/api/v1/namespaces/{namespace}/configmaps");
+        let seed = self.resolver.random.lock().u64(..);
         Source::new(self.client.clone(), path, seed).fields(format!("metadata.name={name}"))
     }
 
@@ -182,10 +182,12 @@ impl Dns {
     }
 
     async fn serve(mut self, udp: UdpSocket, tcp: TcpListener, shutdown: CancellationToken) -> Result<()> {
-        let (pods, sources) = (self.pods.take(), std::mem::take(&mut self.settings));
+        let pods = self.pods.take();
+        let sources = std::mem::take(&mut self.settings);
         let (recorder, events) =
             self.event_clock.take().map(|clock| Recorder::new(self.client.clone(), clock)).unzip();
-        let (has_records, has_settings) = (watch::Sender::default(), watch::Sender::default());
+        let has_records = watch::Sender::default();
+        let has_settings = watch::Sender::default();
         let background = futures::future::join5(
             watches::watch_pods(pods, &self.resolver),
             watch_settings(sources, &self.resolver, recorder.as_ref(), &has_settings),
@@ -227,10 +229,12 @@ impl Dns {
 
     /// Returns only if the watch streams end.
     async fn sync_records(&self, has_records: &watch::Sender<bool>) {
-        let (records, seed) = (&self.resolver.records, self.resolver.random.lock().get_seed());
-        let (mut feed, mut serial) =
-            (ServiceWatcher::new(&self.client, ServiceWatchScope::Everything, seed), 0);
-        let (mut pacer, mut next_refresh) = (Pacer::new(MAX_REFRESH_PAUSE), Instant::now());
+        let records = &self.resolver.records;
+        let seed = self.resolver.random.lock().get_seed();
+        let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::Everything, seed);
+        let mut serial = 0;
+        let mut pacer = Pacer::new(MAX_REFRESH_PAUSE);
+        let mut next_refresh = Instant::now();
         loop {
             let is_outdated = !records.read().outdated.is_empty();
             let is_synced = feed.has_synced() && !is_outdated;

@@ -114,8 +114,8 @@ impl ServiceDnsEntry {
 
     /// Returns the addresses of the Service and its endpoints, each with its name.
     pub(super) fn ptr_targets(&self, namespace: &str, service: &str) -> Vec<(IpAddr, PtrTarget)> {
-        let (is_headless, name) =
-            (self.kind == ServiceDnsTarget::Headless, format!("{service}.{namespace}.svc"));
+        let is_headless = self.kind == ServiceDnsTarget::Headless;
+        let name = format!("{service}.{namespace}.svc");
         let mut targets = Vec::new();
         for (host, addresses) in self.hosts.iter().filter(|_| is_headless || self.has_selector) {
             let target = PtrTarget { name: format!("{host}.{name}"), is_fallback: !is_headless };

@@ -165,7 +165,8 @@ impl DnsForwarder {
         edns.set_max_payload(UDP_LIMIT);
         edns.set_dnssec_ok(query.dnssec_ok);
         request.set_edns(edns);
-        let (bytes, limit) = (request.to_vec().ok()?, self.config.upstream_timeout);
+        let bytes = request.to_vec().ok()?;
+        let limit = self.config.upstream_timeout;
         let mut partial = None;
         if !query.rule.as_ref().is_some_and(|rule| rule.force_tcp) {
             match timeout(limit, exchange_udp(upstream, &bytes, &request)).await.ok()?? {
@@ -248,7 +249,8 @@ mod tests {
         request.add_query(Query::query(Name::from_ascii("a.example.").unwrap(), RecordType::A));
         let read = |id: u8, flags: u8, length: usize| {
             let mut bytes = request.to_vec().unwrap();
-            (bytes[1], bytes[2]) = (id, flags);
+            bytes[1] = id;
+            bytes[2] = flags;
             // Make the DNS header announce one answer record, although the record is missing or consists of
             // `0xff` bytes.
             bytes[7] = 1;

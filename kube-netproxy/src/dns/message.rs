@@ -136,7 +136,8 @@ pub(super) fn encode_response(mut response: Message, limit: u16) -> Option<Vec<u
     let mut best = truncated.to_vec().ok()?;
     // Binary search for the number of answer records that fit the size limit: `low` records are known to fit,
     // and `high` records are known not to.
-    let (mut low, mut high) = (0, response.answers.len() + 1);
+    let mut low = 0;
+    let mut high = response.answers.len() + 1;
     while low + 1 < high {
         let middle = usize::midpoint(low, high);
         truncated.answers = response.answers.iter().take(middle).cloned().collect();

@@ -317,7 +317,9 @@ impl Records {
         entry: &ServiceDnsEntry,
         is_match: &dyn Fn(&SrvPort) -> bool,
     ) -> Answer {
-        let (mut answers, mut additionals, mut seen_hosts) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut answers = Vec::new();
+        let mut additionals = Vec::new();
+        let mut seen_hosts = HashSet::new();
         let ports = || entry.ports.iter().filter(|port| is_match(port));
         let weight = u16::try_from(100 / ports().count().clamp(1, 100)).unwrap_or(1);
         for port in ports() {

@@ -151,7 +151,8 @@ impl Lookup<'_> {
             _ => return self.server_failure(),
         }
         let dnssec_ok = self.request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
-        let (query, request) = (UpstreamQuery { query, dnssec_ok, rule }, self.request);
+        let query = UpstreamQuery { query, dnssec_ok, rule };
+        let request = self.request;
         if let Some(response) = self.forwarder.cached(&query) {
             return QueryResolution::Ready(relay(&request, response));
         }
@@ -175,7 +176,8 @@ impl Lookup<'_> {
     /// Responds with `NXDOMAIN`, unless the name is the first step of a pod's search path and autopath finds
     /// the target.
     fn resolve_missing_name(self, query: Query) -> QueryResolution {
-        let (nxdomain, kind) = (self.cluster_response(ResponseCode::NXDomain, vec![]), query.query_type);
+        let nxdomain = self.cluster_response(ResponseCode::NXDomain, vec![]);
+        let kind = query.query_type;
         match self.search_cluster(&query) {
             Some(SearchPathResult::Cluster(name)) if !self.forwarder.is_customized(&name, kind) => {
                 let answer = self.resolver.records.read().lookup(&name, kind);
@@ -186,7 +188,8 @@ impl Lookup<'_> {
             Some(SearchPathResult::External(relative_name))
                 if self.forwarder.config.shortcuts == AutopathMode::All =>
             {
-                let (forwarder, request) = (self.forwarder.clone(), self.request);
+                let forwarder = self.forwarder.clone();
+                let request = self.request;
                 QueryResolution::Pending(Box::pin(async move {
                     let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
                     found.map_or(nxdomain, |(name, found)| {

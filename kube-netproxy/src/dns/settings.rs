@@ -86,7 +86,8 @@ pub(super) async fn watch_settings(
     loaded: &watch::Sender<bool>,
 ) {
     let SettingsSources { overrides, custom, mut upstreams } = sources;
-    let (mut overrides, mut custom) = (ConfigMapWatch::new(overrides), ConfigMapWatch::new(custom));
+    let mut overrides = ConfigMapWatch::new(overrides);
+    let mut custom = ConfigMapWatch::new(custom);
     let (mut config, mut valid_overrides) = (resolver.forwarder.read().config.clone(), ConfigMapData::new());
     let mut report_timer = tokio::time::interval(REPORT_INTERVAL);
     loop {
@@ -130,7 +131,8 @@ fn install_forwarder(
     custom: &ConfigMapData,
     resolver: &DnsResolver,
 ) -> crate::Result<Vec<String>> {
-    let (config, random) = (config.clone().with_overrides(overrides)?, resolver.random.lock().fork());
+    let config = config.clone().with_overrides(overrides)?;
+    let random = resolver.random.lock().fork();
     let (forwarder, problems) = DnsForwarder::new(config, custom.clone(), random)?;
     *resolver.forwarder.write() = Arc::new(forwarder);
     resolver.changed.notify_one();

@@ -40,7 +40,8 @@ pub(super) fn encode(resolver: &DnsResolver) -> Vec<u8> {
     if let Some(extra) = resolver.extra_clients.as_ref().filter(|_| !clients.is_empty()) {
         clients.extend(extra.borrow().iter().copied().map(IpNet::from));
     }
-    let (custom, records) = (forwarder.custom_data.clone(), resolver.records.read());
+    let custom = forwarder.custom_data.clone();
+    let records = resolver.records.read();
     let snapshot =
         Snapshot { cluster_domain, ttl, clients, upstreams, stub_domains, custom, entries: &records.entries };
     serde_json::to_vec(&snapshot).unwrap_or_default()

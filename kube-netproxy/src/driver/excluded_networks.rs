@@ -7,7 +7,8 @@ use tokio::sync::watch;
 
 /// Subtracts the `excluded` networks from `ranges`, and returns the remaining CIDRs, sorted.
 pub(super) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[IpNet]) -> Vec<IpNet> {
-    let (mut pending, mut remaining): (Vec<_>, _) = (ranges.collect(), BTreeSet::new());
+    let mut pending: Vec<_> = ranges.collect();
+    let mut remaining = BTreeSet::new();
     while let Some(range) = pending.pop() {
         if excluded.iter().any(|network| network.contains(&range)) {
             continue;

@@ -74,7 +74,8 @@ impl NftablesMonitor {
 
     /// Drains the queued events, and returns whether any is an external change to one of `tables`.
     fn drain_events(&self, own_port_id: u32, tables: &[&str]) -> bool {
-        let (mut buffer, mut external) = (vec![0; 64 * 1024], false);
+        let mut buffer = vec![0; 64 * 1024];
+        let mut external = false;
         let overflowed = self.socket.receive(&mut buffer, |message| {
             external |= message.sender != own_port_id
                 && message.kind != NEW_GENERATION

@@ -23,7 +23,8 @@ impl MapCapacity {
     /// Computes the map sizes for a new table with the given contents. Returns `None` if the table has too
     /// few Service addresses and ports to need fixed sizes.
     pub(super) fn for_changes(changes: &[ServiceTableChange]) -> Option<Self> {
-        let (mut frontends, mut endpoints) = (0, 0);
+        let mut frontends = 0;
+        let mut endpoints = 0;
         for change in changes {
             let ServiceTableChange::Frontend(_, Some(desired)) = change else { continue };
             let targets = std::iter::once(&desired.frontend.target).chain(&desired.frontend.local);

@@ -145,7 +145,8 @@ impl BalancingChainSpec {
     /// Service, or the ID remembered for session affinity.
     fn dnat_to_endpoint(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
-        let (address, port) = (registers.slot + 1, registers.slot + 1 + registers.width);
+        let address = registers.slot + 1;
+        let port = registers.slot + 1 + registers.width;
         let mut rule = vec![Expr::Lookup(registers.address, map::ENDPOINTS, address)];
         rule.extend(remember.map(|seconds| {
             let update = DynsetOp::Update { data: registers.slot, seconds };

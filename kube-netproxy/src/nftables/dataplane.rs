@@ -101,7 +101,8 @@ impl Nftables {
     /// [`Error::Unsupported`] without kernel support.
     pub fn new(config: Config) -> Result<Self> {
         config.validate()?;
-        let (socket, monitor) = (NetfilterSocket::open()?, Arc::new(NftablesMonitor::open()?));
+        let socket = NetfilterSocket::open()?;
+        let monitor = Arc::new(NftablesMonitor::open()?);
         let port_id = socket.port_id()?;
         let inner = NftablesState {
             socket,
@@ -276,7 +277,8 @@ impl NftablesState {
         let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         let empty = batch.count();
         // An IP family's table is touched only when needed, because the kernel may lack IPv6.
-        let (mut cost, mut stale) = (ElementChangeCount::default(), StaleConntrackEntries::default());
+        let mut cost = ElementChangeCount::default();
+        let mut stale = StaleConntrackEntries::default();
         for (family, table) in FAMILIES.into_iter().zip(&mut self.state.tables) {
             let mut changes: Vec<_> =
                 job.changes.extract_if(.., |change| change.family() == family).collect();
@@ -309,7 +311,8 @@ impl NftablesState {
 
     fn apply_policies(&mut self, rules: &PolicyRules) -> Result<SyncStats> {
         let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
-        let (empty, mut applied) = (batch.count(), SyncStats::default());
+        let empty = batch.count();
+        let mut applied = SyncStats::default();
         // The policy tables' contents are unknown until the kernel commits the transaction, so after a panic
         // or an error in between they are recreated.
         let mut tables = std::mem::take(&mut self.policies);
@@ -336,8 +339,8 @@ impl NftablesState {
             return Ok(());
         }
         for (family, cached) in FAMILIES.into_iter().zip(&mut self.state.tables) {
-            let (mut table, mut batch) =
-                (ServiceTable::new(family, &self.config), NetlinkBatch::transaction(SUBSYSTEM, Ack::Last));
+            let mut table = ServiceTable::new(family, &self.config);
+            let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
             if !table.create_empty(&mut batch) {
                 continue;
             }

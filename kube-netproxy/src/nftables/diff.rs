@@ -36,7 +36,8 @@ struct EndpointIds(BTreeMap<Backend, u32>, u32);
 impl EndpointIds {
     /// Assigns IDs to `backends`. Endpoints that are in `old` keep their IDs.
     fn assign<'a>(old: &Self, backends: impl Iterator<Item = &'a Backend>) -> Self {
-        let (mut numbers, mut next) = (BTreeMap::new(), old.1);
+        let mut numbers = BTreeMap::new();
+        let mut next = old.1;
         for backend in backends {
             numbers.entry(*backend).or_insert_with(|| {
                 old.0.get(backend).copied().unwrap_or_else(|| {
@@ -314,7 +315,9 @@ impl ServiceTable {
             [map::CHAINS, map::TARGETS].into_iter().any(|map| self.chains.contains_key(&(map, target)))
         };
         let (kept, unused_classes) = std::mem::take(&mut self.classes).into_iter().partition(used);
-        (self.classes, plan.unused_classes, self.idle_chains) = (kept, unused_classes, 0);
+        self.classes = kept;
+        plan.unused_classes = unused_classes;
+        self.idle_chains = 0;
     }
 
     /// Returns a deletion for each Service address and local endpoint in the table that is missing from `desired`.

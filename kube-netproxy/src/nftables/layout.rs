@@ -300,7 +300,8 @@ impl TableLayout {
 
 /// Matches if the address is in `net`, or, when `is_member` is false, if it is not.
 pub(super) fn match_cidr(family: Family, side: AddressField, net: &IpNet, is_member: bool) -> Vec<Expr> {
-    let (mask, value) = (address_bytes(net.netmask()), address_bytes(net.network()));
+    let mask = address_bytes(net.netmask());
+    let value = address_bytes(net.network());
     let xor = vec![0; mask.len()];
     let compare = if is_member { Expr::Equal(0, value) } else { Expr::NotEqual(0, value) };
     vec![Expr::Address(0, family, side), Expr::Bitwise(0, mask, xor), compare]

@@ -212,7 +212,8 @@ fn change(
     new: &PolicyTableContents,
     writer: &mut TableWriter<'_>,
 ) -> ElementChangeCount {
-    let (mut removed, mut added) = (ElementsBySet::default(), ElementsBySet::default());
+    let mut removed = ElementsBySet::default();
+    let mut added = ElementsBySet::default();
     for (map, old, new) in
         [(SENDERS, &old.senders, &new.senders), (RECEIVERS, &old.receivers, &new.receivers)]
     {
@@ -223,7 +224,8 @@ fn change(
             added.for_set(map).push(|out| encode_address_verdict(*address, chain, out));
         }
     }
-    let (pods_before, pods_now) = (old.pods(), new.pods());
+    let pods_before = old.pods();
+    let pods_now = new.pods();
     pods_before
         .difference(&pods_now)
         .for_each(|pod| removed.for_set(SELF_TRAFFIC_SET).push(|out| encode_hairpin(*pod, out)));

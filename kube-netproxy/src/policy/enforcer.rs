@@ -141,8 +141,10 @@ impl Enforcer {
     async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
         let mut events = self.events();
         let mut state = EnforcerState::default();
-        let (mut dirty, mut next_sync) = (true, Instant::now());
-        let (dataplane, mut pacer) = (self.dataplane.clone(), Pacer::new(MAX_SYNC_PAUSE));
+        let mut dirty = true;
+        let mut next_sync = Instant::now();
+        let dataplane = self.dataplane.clone();
+        let mut pacer = Pacer::new(MAX_SYNC_PAUSE);
         match dataplane.honours_egress_to_node() {
             true => state.policies.restrict_egress_to_node(),
             false => tracing::warn!(
@@ -180,7 +182,8 @@ impl Enforcer {
     }
 
     fn events(&self) -> BoxStream<'static, (ResourceKind, Event<WatchedObject>)> {
-        let (client, seed) = (&self.client, seed_for(&self.config.node_name));
+        let client = &self.client;
+        let seed = seed_for(&self.config.node_name);
         let pods = Source::all::<Pod>(client.clone(), seed ^ 3)
             .events(|text| Ok(WatchedObject::Pod(decode(text)?)))
             .map(|event| (ResourceKind::Pod, event));

@@ -27,7 +27,8 @@ impl PodInfo {
     /// Extracts the data that NetworkPolicies need from a pod. Returns `None` for a pod without its own
     /// network: a `hostNetwork` pod or a terminated pod.
     pub(super) fn from_pod(pod: &Pod) -> Option<Self> {
-        let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
+        let spec = pod.spec.as_ref();
+        let status = pod.status.as_ref();
         let terminated =
             matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"));
         if terminated || spec.is_some_and(|spec| spec.host_network == Some(true)) {

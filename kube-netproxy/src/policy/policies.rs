@@ -71,7 +71,8 @@ impl Policies {
         // Keep the IPs that were reported locally during the pod's network setup until they appear in the
         // pod's status.
         if let Some(cached) = self.pods.get(&name).filter(|cached| cached.admitted && member.ips.is_empty()) {
-            (member.ips, member.admitted) = (cached.ips.clone(), true);
+            member.ips = cached.ips.clone();
+            member.admitted = true;
             if member.node.is_empty() {
                 member.node.clone_from(&cached.node);
             }
@@ -84,9 +85,11 @@ impl Policies {
         let name = format!("{}/{}", pod.namespace, pod.name);
         let mut member = self.pods.get(&name).cloned().unwrap_or_default();
         if !member.listed {
-            (member.namespace, member.labels) = (pod.namespace, pod.labels);
+            member.namespace = pod.namespace;
+            member.labels = pod.labels;
         }
-        (member.ips, member.admitted) = (pod.ips, true);
+        member.ips = pod.ips;
+        member.admitted = true;
         node.clone_into(&mut member.node);
         self.insert_pod(name, member);
     }
@@ -219,7 +222,8 @@ impl Policies {
     #[must_use]
     pub fn decide(&self, flow: &Flow) -> Verdict {
         let pod_by_ip = |ip: &IpAddr| self.ip_owners.get(ip).and_then(|name| self.pods.get_key_value(name));
-        let (sender, receiver) = (pod_by_ip(&flow.from), pod_by_ip(&flow.to));
+        let sender = pod_by_ip(&flow.from);
+        let receiver = pod_by_ip(&flow.to);
         let name = |pod: Option<(&String, &PodInfo)>| pod.map(|(name, _)| name.clone());
         Verdict {
             egress: self.decide_direction(

@@ -50,7 +50,8 @@ fn assert_ingress(ingress: Value, port: u16, expected: [bool; 3]) {
 
 #[test]
 fn ingress_peers_and_ports_match_documented_semantics() {
-    let (any, web) = (json!({}), json!({"matchLabels": {"app": "web"}}));
+    let any = json!({});
+    let web = json!({"matchLabels": {"app": "web"}});
     assert_ingress(json!([]), 80, [false, true, false]);
     assert_ingress(json!([{}]), 80, [true, true, true]);
     assert_ingress(json!([{"from": []}]), 80, [true, true, true]);

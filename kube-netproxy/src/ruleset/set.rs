@@ -50,7 +50,8 @@ impl Ruleset {
             None => self.services.remove(&name),
         };
         let empty = Arc::new(ServiceRules::default());
-        let (old, new) = (old.unwrap_or_else(|| empty.clone()), new.unwrap_or(empty));
+        let old = old.unwrap_or_else(|| empty.clone());
+        let new = new.unwrap_or(empty);
         if old == new {
             return;
         }

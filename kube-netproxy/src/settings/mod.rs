@@ -222,7 +222,8 @@ fn build_settings(document: KubeProxyConfiguration, errors: &mut ValidationError
         ..Config::default()
     };
     let non_empty = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let (healthz, metrics) = (&document.healthz_bind_address, &document.metrics_bind_address);
+    let healthz = &document.healthz_bind_address;
+    let metrics = &document.metrics_bind_address;
     Settings {
         proxy,
         mode,

@@ -77,7 +77,8 @@ mod tests {
 
     fn frontend(hosts: &[u8], affinity: Option<u32>) -> Arc<Frontend> {
         let backends = hosts.iter().map(|host| backend(*host)).collect();
-        let (service, masquerade) = ("default/web:".into(), Masquerade::Outside);
+        let service = "default/web:".into();
+        let masquerade = Masquerade::Outside;
         Arc::new(Frontend {
             service,
             target: FrontendAction::Balance(backends),

@@ -85,7 +85,8 @@ async fn open_session(
     };
     let socket = Arc::new(UdpSocket::bind(any).await.ok()?);
     socket.connect((backend.address, backend.port)).await.ok()?;
-    let (last_active, shutdown) = (Arc::new(Mutex::new(now)), CancellationToken::new());
+    let last_active = Arc::new(Mutex::new(now));
+    let shutdown = CancellationToken::new();
     let relay =
         relay_replies(listener.clone(), client, socket.clone(), last_active.clone(), config.udp_timeout);
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(relay));

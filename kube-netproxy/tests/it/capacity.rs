@@ -11,8 +11,8 @@ async fn as_root_fixed_size_table_is_rebuilt_only_when_full() {
     let Some(network) = TestNetwork::new(5) else { return };
     network.serve(8080);
     let config = Config { service_cidrs: vec!["10.96.0.0/12".parse().unwrap()], ..config() };
-    let (mut compiler, dataplane) =
-        (Compiler::new(config.clone()), network.node.run(|| Nftables::new(config).unwrap()));
+    let mut compiler = Compiler::new(config.clone());
+    let dataplane = network.node.run(|| Nftables::new(config).unwrap());
     dataplane.prepare().await.unwrap();
     let ports: Vec<_> = (1..=4096).map(|port| json!({"port": port})).collect();
     compiler.set_service(service(json!({"clusterIP": "10.96.0.10", "ports": ports})));

@@ -76,8 +76,10 @@ async fn as_root_new_connections_succeed_during_endpoint_removal() {
     let dataplane = dataplane(&network.node);
     dataplane.apply(compiler.refresh()).await.expect("applied");
     // A background client connects continuously.
-    let (network, ended) = (Arc::new(network), Arc::new(AtomicBool::new(false)));
-    let (busy, stop) = (network.clone(), ended.clone());
+    let network = Arc::new(network);
+    let ended = Arc::new(AtomicBool::new(false));
+    let busy = network.clone();
+    let stop = ended.clone();
     let others = std::thread::spawn(move || {
         while !stop.load(Ordering::Relaxed) {
             probe_tcp(&busy.pods[2], VIP).expect("an answer, whatever changes");

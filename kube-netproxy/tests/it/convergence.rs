@@ -81,8 +81,8 @@ impl RandomizedServicesFixture {
     fn apply_random_change(&mut self) {
         let n = self.random.u8(1..=SERVICES);
         let is_ipv6 = self.random.u8(0..3) == 0;
-        let (service, slice) =
-            (format!("default/s{n}"), format!("default/s{n}-{}", if is_ipv6 { "IPv6" } else { "IPv4" }));
+        let service = format!("default/s{n}");
+        let slice = format!("default/s{n}-{}", if is_ipv6 { "IPv6" } else { "IPv4" });
         match self.random.u8(0..10) {
             0 => {
                 self.services.remove(&service);
@@ -120,7 +120,8 @@ async fn as_root_incremental_syncs_match_full_rebuild() {
     if !has_nft() {
         return;
     }
-    let (mut model, old) = (RandomizedServicesFixture::new(), dataplane(&network.node));
+    let mut model = RandomizedServicesFixture::new();
+    let old = dataplane(&network.node);
     for change in 1..=CHANGES {
         model.apply_random_change();
         old.apply(model.compiler.refresh()).await.expect("applied");
@@ -135,7 +136,8 @@ async fn as_root_incremental_syncs_match_full_rebuild() {
             let fresh_node = NetNs::new();
             let fresh = compile(model.services.values(), model.slices.values(), &config_with_service_cidrs());
             dataplane(&fresh_node).apply(&fresh).await.expect("applied");
-            let (actual, expected) = (normalized_rules(&network.node), normalized_rules(&fresh_node));
+            let actual = normalized_rules(&network.node);
+            let expected = normalized_rules(&fresh_node);
             assert!(expected.len() > 100, "{expected:#?}");
             let differs = actual.iter().filter(|line| !expected.contains(line));
             let differs: Vec<_> =
@@ -152,7 +154,8 @@ async fn as_root_unused_chains_are_garbage_collected() {
     if !has_nft() {
         return;
     }
-    let (mut compiler, dataplane) = (Compiler::new(config()), dataplane(&network.node));
+    let mut compiler = Compiler::new(config());
+    let dataplane = dataplane(&network.node);
     compiler.set_slice(slice("TCP", 8080, &["10.0.1.2"]));
     let mut max_chains = 0;
     for seconds in 1..=300 {
@@ -188,7 +191,8 @@ async fn as_root_proxy_restores_flushed_rules_and_follows_service_cidrs() {
     let dataplane = Arc::new(network.node.run(|| Nftables::new(config()).expect("netlink")));
     let cluster = apiserver_with_service_cidr(json!("10.96.0.0/12"));
     let proxy = Proxy::new(cluster.client(), dataplane, config()).with_service_cidrs();
-    let (mut status, shutdown) = (proxy.status(), CancellationToken::new());
+    let mut status = proxy.status();
+    let shutdown = CancellationToken::new();
     let task = tokio::spawn(proxy.run(shutdown.clone()));
     let mut synced = async |syncs: u64| {
         let wait = status.wait_for(|status| status.syncs >= syncs);

@@ -42,12 +42,13 @@ async fn start_with(config: Config, configure: impl FnOnce(Dns) -> Dns) -> DnsFi
         vec![with_resource_version(&web, 1), with_resource_version(&out, 1), with_resource_version(&many, 1)],
         vec![with_resource_version(&hosts, 1)],
     );
-    let (udp, tcp) =
-        (UdpSocket::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addresses = (udp.local_addr().unwrap(), tcp.local_addr().unwrap());
     let dns = Dns::with_random(cluster.client(), config, fastrand::Rng::with_seed(7)).unwrap();
     let dns = configure(dns.with_pods_of("here"));
-    let (mut ready, shutdown) = (dns.ready(), CancellationToken::new());
+    let mut ready = dns.ready();
+    let shutdown = CancellationToken::new();
     tokio::spawn(dns.run(udp, tcp, shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
     DnsFixture { cluster, udp: addresses.0, tcp: addresses.1, _shutdown: shutdown.drop_guard() }
@@ -111,12 +112,14 @@ async fn dns_refuses_clients_outside_allowed_cidrs() {
 #[tokio::test]
 async fn dns_follows_updates_to_allowed_clients() {
     let cluster = FakeApiServer::new(vec![], vec![]);
-    let (udp, tcp) =
-        (UdpSocket::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let (address, (others, more)) = (udp.local_addr().unwrap(), tokio::sync::watch::channel(vec![]));
+    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = udp.local_addr().unwrap();
+    let (others, more) = tokio::sync::watch::channel(vec![]);
     let config = Config { clients: vec!["10.244.0.0/16".parse().unwrap()], ..Config::default() };
     let dns = Dns::new(cluster.client(), config).unwrap().with_clients(more);
-    let (mut ready, shutdown) = (dns.ready(), CancellationToken::new());
+    let mut ready = dns.ready();
+    let shutdown = CancellationToken::new();
     tokio::spawn(dns.run(udp, tcp, shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
     for (is_allowed, code) in

@@ -37,7 +37,9 @@ fn start_with_objects(dataplane: Arc<FakeDataplane>, others: &[Value]) -> ProxyF
     let cluster =
         FakeApiServer::new(with(with_resource_version(&web, 1)), with(with_resource_version(&both, 1)));
     let proxy = Proxy::new(cluster.client(), dataplane.clone(), config());
-    let (status, metrics, shutdown) = (proxy.status(), proxy.metrics(), CancellationToken::new());
+    let status = proxy.status();
+    let metrics = proxy.metrics();
+    let shutdown = CancellationToken::new();
     let task = tokio::spawn(proxy.run(shutdown.clone()));
     ProxyFixture { cluster, dataplane, status, metrics, shutdown, task }
 }
@@ -131,7 +133,8 @@ async fn health_check_node_port_reports_local_endpoints() {
     let ports = HealthPorts::new(vec![free.ip()], Duration::from_secs(60));
     let proxy =
         Proxy::new(cluster.client(), Arc::<FakeDataplane>::default(), config()).with_health_checks(ports);
-    let (mut status, shutdown) = (proxy.status(), CancellationToken::new());
+    let mut status = proxy.status();
+    let shutdown = CancellationToken::new();
     tokio::spawn(proxy.run(shutdown.clone()));
     let probe = async || {
         let mut stream = tokio::net::TcpStream::connect(free).await.ok()?;
@@ -220,7 +223,8 @@ impl Dataplane for FailingPrepareDataplane {
 async fn proxy_continues_after_prepare_fails() {
     let cluster = FakeApiServer::new(vec![], vec![]);
     let proxy = Proxy::new(cluster.client(), Arc::new(FailingPrepareDataplane), config());
-    let (mut status, shutdown) = (proxy.status(), CancellationToken::new());
+    let mut status = proxy.status();
+    let shutdown = CancellationToken::new();
     let task = tokio::spawn(proxy.run(shutdown.clone()));
     let wait = status.wait_for(|status| status.ready);
     tokio::time::timeout(Duration::from_secs(60), wait).await.expect("in time").expect("running");

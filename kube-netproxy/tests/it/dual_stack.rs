@@ -38,8 +38,8 @@ async fn apply_dual_stack_service(
 async fn as_root_network_policy_applies_to_both_dual_stack_cluster_ips() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
-    let ((_, dataplane), mut policies) =
-        (apply_dual_stack_service(&network, "TCP", config()).await, Policies::default());
+    let (_, dataplane) = apply_dual_stack_service(&network, "TCP", config()).await;
+    let mut policies = Policies::default();
     for n in ["1", "2", "3"] {
         let pod = json!({"metadata": {"name": n, "namespace": "a", "labels": {"n": n}}, "spec": {"nodeName": "here", "containers": []},
             "status": {"podIPs": [{"ip": format!("10.0.{n}.2")}, {"ip": format!("fd00:10:{n}::2")}]}});

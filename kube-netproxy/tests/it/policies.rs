@@ -95,10 +95,9 @@ fn random_policy(random: &mut Rng, index: usize, is_ipv6: bool) -> Value {
 }
 
 fn random_cluster(random: &mut Rng, is_ipv6: bool) -> (Policies, Value) {
-    let (pods, policies): (Vec<_>, Vec<_>) = (
-        (0..3).map(|index| random_pod(random, index, is_ipv6)).collect(),
-        (0..random.usize(0..5)).map(|index| random_policy(random, index, is_ipv6)).collect(),
-    );
+    let pods: Vec<_> = (0..3).map(|index| random_pod(random, index, is_ipv6)).collect();
+    let policies: Vec<_> =
+        (0..random.usize(0..5)).map(|index| random_policy(random, index, is_ipv6)).collect();
     let mut state = Policies::default();
     for namespace in ["a", "b"] {
         let object = json!({"metadata": {"name": namespace, "labels": {"team": namespace}}});
@@ -260,7 +259,8 @@ async fn as_root_egress_policy_restricts_pod_to_node_traffic() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     network.node.run(|| [8081, 8082].map(|port| serve(9, port)));
-    let (dataplane, mut state) = (dataplane(&network.node), deny_all(json!(["Ingress", "Egress"])));
+    let dataplane = dataplane(&network.node);
+    let mut state = deny_all(json!(["Ingress", "Egress"]));
     dataplane.apply_policies(&state.rules_for("here")).await.expect("applied");
     state.restrict_egress_to_node();
     let rule = json!({"to": [{"ipBlock": {"cidr": "192.168.9.1/32"}}], "ports": [{"port": 8081}]});
@@ -338,7 +338,8 @@ async fn security_policies_cover_pod_from_startup_to_deletion() {
     let recorder = Arc::<RecordingDataplane>::default();
     let config = EnforcerConfig { node_name: "here".into(), ..EnforcerConfig::default() };
     let enforcer = Enforcer::new(client, recorder.clone(), config);
-    let (gate, shutdown) = (enforcer.gate(), CancellationToken::new());
+    let gate = enforcer.gate();
+    let shutdown = CancellationToken::new();
     let task = tokio::spawn(enforcer.run(shutdown.clone()));
     let pod = |name: &str, host: u8| NewPod {
         namespace: "a".into(),

@@ -67,7 +67,8 @@ async fn as_root_sctp_service_is_translated_in_both_directions() {
     let dataplane = network.node.run(|| Nftables::new(config()).expect("netlink"));
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80, "protocol": "SCTP"}]}));
     dataplane.apply(&rules(&web, Some(&slice("SCTP", 8080, &["10.0.1.2"])))).await.expect("applied");
-    let (client, pod) = (network.client.run(SctpPeer::new), network.pods[0].run(SctpPeer::new));
+    let client = network.client.run(SctpPeer::new);
+    let pod = network.pods[0].run(SctpPeer::new);
     client.send([10, 96, 0, 10].into(), &packet(5000, 80, 0, INIT));
     let (sender, [source, port], chunk) = pod.receive();
     assert_eq!(

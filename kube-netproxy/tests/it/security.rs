@@ -60,14 +60,17 @@ async fn as_root_security_object_names_cannot_inject_rules() {
     if !has_nft() {
         return;
     }
-    let (dataplane, mut random) = (dataplane(&network.node), Rng::with_seed(38));
+    let dataplane = dataplane(&network.node);
+    let mut random = Rng::with_seed(38);
     let mut plain = None;
     for case in 0..50 {
         let mut name = |plain: &str| match case {
             0 => plain.to_owned(),
             _ => (0..random.usize(1..40)).map(|_| *random.choice(&PARTS).expect("one")).collect(),
         };
-        let (namespace, service, port) = (name("a"), name("b"), name("c"));
+        let namespace = name("a");
+        let service = name("b");
+        let port = name("c");
         let object = json!({"metadata": {"name": service, "namespace": namespace},
             "spec": {"clusterIP": "10.96.0.10", "ports": [{"name": port, "port": 80}]}});
         let endpoints = json!({"metadata": {"name": "x", "namespace": namespace, "labels": {"kubernetes.io/service-name": service}},
@@ -98,7 +101,8 @@ async fn as_root_security_reused_pod_ip_gets_no_stale_traffic() {
     let ports = json!([{"port": 53, "protocol": "UDP"}]);
     let old = service(json!({"clusterIP": "10.96.0.10", "ports": ports}));
     let new = named_service("new", json!({"clusterIP": "10.96.0.11", "ports": ports}));
-    let (mut compiler, dataplane) = (Compiler::new(config()), dataplane(&network.node));
+    let mut compiler = Compiler::new(config());
+    let dataplane = dataplane(&network.node);
     [old, new].into_iter().for_each(|service| compiler.set_service(service));
     compiler.set_slice(slice("UDP", 5353, &["10.0.1.2"]));
     dataplane.apply(compiler.refresh()).await.expect("applied");

@@ -21,7 +21,8 @@ struct ParsedTable {
 
 impl ParsedTable {
     fn new(text: &str) -> Self {
-        let (mut table_dump, mut block) = (Self::default(), None::<(&str, &str, String)>);
+        let mut table_dump = Self::default();
+        let mut block = None::<(&str, &str, String)>;
         for line in text.lines() {
             let words: Vec<_> = line.split_whitespace().collect();
             match (&mut block, words.as_slice()) {
@@ -72,7 +73,8 @@ impl ParsedTable {
         let plain =
             self.elements_of("endpoints").filter(|(key, _)| !sticky.contains(service_and_slot(key).0));
         let numbered = self.elements_of("members").map(|(key, number)| {
-            let (service, number) = (service_and_slot(key).0, parse_hex(number).swap_bytes());
+            let service = service_and_slot(key).0;
+            let number = parse_hex(number).swap_bytes();
             (key, self.elements["endpoints"][&format!("{service} . 0x{number:08x}")].as_str())
         });
         for (key, endpoint) in plain.chain(numbered) {

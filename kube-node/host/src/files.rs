@@ -40,7 +40,8 @@ pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 /// Renames a corrupt file to `NAME.damaged` (or `NAME.damaged-2` and so on) and logs the new path, so that an
 /// operator can still recover data from it.
 pub(crate) fn quarantine(path: &Path, why: &dyn std::fmt::Display) -> io::Result<()> {
-    let (mut aside, mut number) = (with_suffix(path, ".damaged"), 1);
+    let mut aside = with_suffix(path, ".damaged");
+    let mut number = 1;
     while aside.exists() {
         number += 1;
         aside = with_suffix(path, &format!(".damaged-{number}"));

@@ -55,7 +55,8 @@ fn parse_line(line: &[u8]) -> Option<MountEntry> {
 
 /// Decodes the octal escapes that mountinfo uses for whitespace and backslashes.
 fn unescape(point: &[u8]) -> PathBuf {
-    let (mut out, mut rest) = (Vec::new(), point);
+    let mut out = Vec::new();
+    let mut rest = point;
     while let Some((first, after)) = rest.split_first() {
         let code = after.get(..3).filter(|_| *first == b'\\').and_then(|d| std::str::from_utf8(d).ok());
         match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {

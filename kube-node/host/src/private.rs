@@ -40,7 +40,8 @@ mod tests {
     #[test]
     fn security_existing_paths_get_owner_only_permissions() {
         let dir = tempfile::tempdir().unwrap();
-        let (subdir, file) = (dir.path().join("a/b"), dir.path().join("a/b/c.json"));
+        let subdir = dir.path().join("a/b");
+        let file = dir.path().join("a/b/c.json");
         fs::create_dir_all(&subdir).unwrap();
         create_private_dir(&subdir).unwrap();
         for replace in [replace, replace_unsynced] {

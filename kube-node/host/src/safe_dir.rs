@@ -137,7 +137,8 @@ impl SafeDir {
 
     /// Creates a directory. Fails if it already exists or its parent is missing.
     pub fn create_dir(&self, path: &Path, access: FileModeAndOwner) -> io::Result<Self> {
-        let (parent, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default());
+        let parent = path.parent().unwrap_or(path);
+        let name = path.file_name().unwrap_or_default();
         let parent = self.open_dir(parent)?;
         mkdirat(&parent, name, Mode::from_raw_mode(0o700))?;
         let created = parent.open_dir(Path::new(name))?;

@@ -39,7 +39,8 @@ pub fn measure_dir(path: &Path) -> io::Result<DirUsage> {
     let root = SafeDir::open(path)?;
     let top = fstat(&root)?;
     let mut total = DirUsage { bytes: allocated_bytes(&top), files: 1 };
-    let (mut pending, mut names) = (vec![PathBuf::new()], 0);
+    let mut pending = vec![PathBuf::new()];
+    let mut names = 0;
     while let Some(dir_path) = pending.pop() {
         names -= dir_path.as_os_str().len();
         // The directory may have been removed or replaced concurrently.
@@ -82,7 +83,8 @@ mod tests {
     #[test]
     fn dir_usage_skips_symlink_targets_and_counts_hard_links_once() {
         let root = tempfile::tempdir().unwrap();
-        let (volume, outside) = (root.path().join("volume"), root.path().join("outside"));
+        let volume = root.path().join("volume");
+        let outside = root.path().join("outside");
         fs::create_dir_all(volume.join("a/b")).unwrap();
         fs::create_dir(&outside).unwrap();
         let empty = measure_dir(&volume).unwrap();

@@ -28,7 +28,8 @@ impl UserNamespace {
     /// Reads the user namespace of the process with this `/proc` directory.
     pub fn read(process: &Path) -> Option<Self> {
         let read = |file| fs::read_to_string(process.join(file)).ok();
-        let (uids, gids) = (IdMap::parse(&read("uid_map")?), IdMap::parse(&read("gid_map")?));
+        let uids = IdMap::parse(&read("uid_map")?);
+        let gids = IdMap::parse(&read("gid_map")?);
         let allows_setgroups = read("setgroups").is_none_or(|text| text.trim() != "deny");
         (uids.last() < u32::MAX - 1).then_some(Self { uids, gids, allows_setgroups })
     }
@@ -43,7 +44,8 @@ impl IdMap {
     pub fn parse(text: &str) -> Self {
         let range = |line: &str| {
             let mut numbers = line.split_whitespace().map(|number| number.parse::<u32>().ok());
-            let (first, count) = (numbers.next()??, numbers.nth(1)??);
+            let first = numbers.next()??;
+            let count = numbers.nth(1)??;
             Some(first..first.saturating_add(count))
         };
         Self(text.lines().filter_map(range).collect())

@@ -24,7 +24,8 @@ impl CgroupDriver {
         match self {
             Self::Cgroupfs => path.to_owned(),
             Self::Systemd => {
-                let (mut name, mut slices) = (String::new(), String::new());
+                let mut name = String::new();
+                let mut slices = String::new();
                 for part in parts {
                     // In a slice name, a hyphen separates hierarchy levels.
                     name.push_str(if name.is_empty() { "" } else { "-" });

@@ -87,8 +87,11 @@ impl PodDispatcher {
         mirrors: MirrorPodManager,
         unclaimed: PodUidSet,
     ) -> Self {
-        let (workers, tasks, statics) = (BTreeMap::new(), JoinSet::new(), StaticPods::new());
-        let (unreadable, allocations) = (BTreeSet::new(), PodResourceAllocations::default());
+        let workers = BTreeMap::new();
+        let tasks = JoinSet::new();
+        let statics = StaticPods::new();
+        let unreadable = BTreeSet::new();
+        let allocations = PodResourceAllocations::default();
         Self {
             context,
             table,
@@ -235,8 +238,10 @@ impl PodDispatcher {
         }
         let wakeup = Arc::new(Notify::new());
         self.context.stages.set(uid, PodTerminationStage::Running);
-        let (uid, ended) = (uid.to_owned(), uid.to_owned());
-        let (context, pod_now) = (Arc::clone(&self.context), Arc::clone(pod));
+        let ended = uid.to_owned();
+        let uid = uid.to_owned();
+        let context = Arc::clone(&self.context);
+        let pod_now = Arc::clone(pod);
         let run = supervise(context, pod_now, admission, receiver, Arc::clone(&wakeup));
         self.tasks.spawn(futures::FutureExt::map(run, |()| ended));
         let static_name = is_static(pod).then(|| name_of(pod));

@@ -74,7 +74,8 @@ impl MirrorPodManager {
 
     /// Forgets a mirror pod that was deleted from the API server.
     pub(super) fn remove(&self, pod: &Pod) {
-        let (mut state, name) = (self.state.lock(), name_of(pod));
+        let mut state = self.state.lock();
+        let name = name_of(pod);
         if state.mirrors.get(&name).is_some_and(|cached| cached.metadata.uid == pod.metadata.uid) {
             state.mirrors.remove(&name);
         }

@@ -205,7 +205,8 @@ impl Kubelet {
 
     async fn run_components(self, shutdown: CancellationToken) {
         shutdown.run_until_cancelled(crate::volumes::keep_private(&self.config)).await;
-        let (client, node) = (self.client.clone(), self.config.node_name.clone());
+        let client = self.client.clone();
+        let node = self.config.node_name.clone();
         let (events, write_events) = KubeletEventRecorder::new(client, self.clock, node, shutdown.clone());
         let machine = self.read_machine().await;
         let (pressures, pressures_rx) = watch::channel([false; 3]);
@@ -237,7 +238,8 @@ impl Kubelet {
             };
             let context = Arc::new(self.worker_context(&machine, events, name, shared, &shutdown).await);
             let collector = self.image_gc_manager(&context);
-            let (table, mirrors) = (self.table.clone(), MirrorPodManager::default());
+            let table = self.table.clone();
+            let mirrors = MirrorPodManager::default();
             let dispatcher = PodDispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
             let housekeeping = self.run_housekeeping(&context, mirrors, &machine, &shutdown);
             let (images, requests) = ImageReclaimer::new();
@@ -300,7 +302,8 @@ impl Kubelet {
             root,
             [("DevicePlugin", plugins), ("DRAPlugin", self.claims.plugin_handler()), ("CSIPlugin", csi)],
         );
-        let (pods, claims) = (self.table.clone(), Arc::clone(&self.claims));
+        let pods = self.table.clone();
+        let claims = Arc::clone(&self.claims);
         let resources = podresources::PodResourcesProviders {
             pods,
             devices: Arc::clone(devices),
@@ -337,7 +340,8 @@ impl Kubelet {
         evictions_tx: mpsc::Sender<eviction::EvictionRequest>,
         pressures: watch::Sender<[bool; 3]>,
     ) -> EvictionManager {
-        let (config, table) = (Arc::clone(&self.config), self.table.clone());
+        let config = Arc::clone(&self.config);
+        let table = self.table.clone();
         let readings = eviction::HostStatsProvider::new(
             Arc::clone(&self.runtime),
             self.clock,
@@ -444,7 +448,9 @@ impl Kubelet {
         events: KubeletEventRecorder,
         shutdown: CancellationToken,
     ) {
-        let (config, clock, given) = (Arc::clone(&self.config), self.clock, self.static_pods.clone());
+        let config = Arc::clone(&self.config);
+        let clock = self.clock;
+        let given = self.static_pods.clone();
         let mut source =
             StaticPodSource { config, clock, events, embedded: given, cache: Default::default() };
         let (statics, mut manifests) = watch::channel(source.load().await);
@@ -469,8 +475,9 @@ impl Kubelet {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
         let source = source.fields(format!("spec.nodeName={}", self.config.node_name));
         let watch_pods = || source.clone().events_from_text(crate::pod::read::decode_pod);
-        let (mut pods, mut reconnected, mut devices) =
-            (watch_pods(), self.reconnected.subscribe(), dispatcher.device_changes());
+        let mut pods = watch_pods();
+        let mut reconnected = self.reconnected.subscribe();
+        let mut devices = dispatcher.device_changes();
         let mut claims = self.claims.health_changes();
         let mut runtime_events = self.runtime.events();
         let mut stages = dispatcher.stage_changes();

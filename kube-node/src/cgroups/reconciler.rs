@@ -39,7 +39,8 @@ struct CgroupReconciler<'a> {
 pub(crate) async fn run_reconciler(context: &PodWorkerContext, table: &PodTable, capacity: Capacity) {
     let Some(tree) = open_cgroup_tree(context).await else { return };
     set_oom_score_adj(context.config.oom_score_adj);
-    let (reconciler, mut last_outcome) = (CgroupReconciler { context, table, tree, capacity }, None);
+    let reconciler = CgroupReconciler { context, table, tree, capacity };
+    let mut last_outcome = None;
     loop {
         let outcome = reconciler.reconcile_node_cgroups().await.map_err(|error| error.to_string());
         if last_outcome.as_ref() != Some(&outcome) {
@@ -155,12 +156,15 @@ impl CgroupReconciler<'_> {
     }
 
     async fn update_weights_until(&self, deadline: Instant) {
-        let (mut applied, mut protected) = (None, None);
+        let mut applied = None;
+        let mut protected = None;
         while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
-            let (pods, requests) = (self.burstable_pods(), self.protected_memory());
+            let pods = self.burstable_pods();
+            let requests = self.protected_memory();
             // Ignore errors, since the next full cgroup reconciliation reports them.
             if protected != Some(requests) && self.update_kubepods(requests).await.is_ok() {
-                (applied, protected) = (None, Some(requests));
+                applied = None;
+                protected = Some(requests);
             }
             if applied.as_ref() != Some(&pods) && self.update_burstable(&pods, requests).await.is_ok() {
                 applied = Some(pods);

@@ -16,10 +16,12 @@ type UnitProperties = Vec<(&'static str, Variant<'static>)>;
 
 /// Creates a transient slice at this path, or updates an existing one. The settings last until reboot.
 pub(super) async fn configure(path: &str, resources: &Resources, unified: bool) -> Result<()> {
-    let (unit, values) = (unit_name(path), unit_properties(resources, unified));
+    let unit = unit_name(path);
+    let values = unit_properties(resources, unified);
     let properties: UnitProperties = values.into_iter().map(|(name, number)| (name, number.into())).collect();
     with_timeout(unit, async {
-        let (systemd, others) = (manager().await?, Vec::<(&str, UnitProperties)>::new());
+        let systemd = manager().await?;
+        let others = Vec::<(&str, UnitProperties)>::new();
         match systemd.call_method("StartTransientUnit", &(unit, "replace", &properties, others)).await {
             Err(error) if is_dbus_error(&error, "UnitExists") => {
                 systemd.call_method("SetUnitProperties", &(unit, true, &properties)).await.map(drop)
@@ -45,7 +47,8 @@ pub(super) async fn stop(path: &str) -> Result<()> {
 /// Connects to the systemd manager. Each call opens a new connection, because slices rarely change and the
 /// bus may have restarted.
 async fn manager() -> zbus::Result<Proxy<'static>> {
-    let (service, object) = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1");
+    let service = "org.freedesktop.systemd1";
+    let object = "/org/freedesktop/systemd1";
     Proxy::new_owned(Connection::system().await?, service, object, "org.freedesktop.systemd1.Manager").await
 }
 
@@ -67,7 +70,8 @@ fn unit_name(path: &str) -> &str {
 /// Converts the resources that are set to systemd unit properties.
 fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u64)> {
     let limit = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
-    let (shares, memory) = (resources.cpu_shares, resources.memory_limit.map(limit));
+    let shares = resources.cpu_shares;
+    let memory = resources.memory_limit.map(limit);
     // systemd stores the quota in whole percents of a CPU. Round up, so that it is not below the containers'
     // quotas.
     let per_second = |quota: i64| match u64::try_from(quota) {
@@ -105,7 +109,8 @@ mod tests {
             pids_limit: Some(7),
             ..Resources::default()
         };
-        let (quota, tasks) = (("CPUQuotaPerSecUSec", 130_000), ("TasksMax", 7));
+        let quota = ("CPUQuotaPerSecUSec", 130_000);
+        let tasks = ("TasksMax", 7);
         assert_eq!(
             unit_properties(&resources, true),
             [("CPUWeight", 39), quota, ("MemoryMax", 4096), ("MemorySwapMax", 0), tasks]

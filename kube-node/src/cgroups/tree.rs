@@ -30,7 +30,8 @@ impl CgroupTree {
 
     /// Creates a cgroup if it is missing, and applies these resources unless they are already set.
     pub(crate) async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
-        let (desired, to_apply) = (limits(resources), limits(resources));
+        let desired = limits(resources);
+        let to_apply = limits(resources);
         if self
             .with_cgroup(group, move |all, name| Ok(all.exists(name) && all.has_limits(name, &desired)))
             .await?
@@ -85,7 +86,8 @@ impl CgroupTree {
         group: &str,
         work: impl FnOnce(&CgroupHierarchies, &str) -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (hierarchies, name) = (Arc::clone(&self.hierarchies), self.driver.parent(group));
+        let hierarchies = Arc::clone(&self.hierarchies);
+        let name = self.driver.parent(group);
         blocking(move || work(&hierarchies, &name).map_err(Error::io(format!("cgroup {name}")))).await
     }
 }
@@ -94,7 +96,8 @@ impl CgroupTree {
 pub(crate) fn find_cgroup(hierarchies: &CgroupHierarchies, group: &str) -> Option<String> {
     let names = [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| driver.parent(group));
     let mut existing = names.into_iter().filter(|name| hierarchies.exists(name));
-    let (first, second) = (existing.next()?, existing.next());
+    let first = existing.next()?;
+    let second = existing.next();
     // The other driver's cgroup may be a leftover, so prefer the one that has processes.
     second.filter(|_| hierarchies.procs(&first).is_empty()).or(Some(first))
 }

@@ -50,7 +50,8 @@ impl ClaimInfoCache {
         let mut entries = self.read(Clone::clone);
         let result = f(&mut entries)?;
         if self.read(|current| *current != entries) {
-            let (path, written) = (self.path.clone(), entries.clone());
+            let path = self.path.clone();
+            let written = entries.clone();
             let saved = blocking(move || checkpoint::write(&path, written.values())).await;
             saved.map_err(|error| Error::Failed(format!("checkpoint ResourceClaim state: {error}")))?;
             *self.entries.lock() = entries;

@@ -174,7 +174,8 @@ mod tests {
             health_check_timeout_seconds: seconds,
             message: message.into(),
         };
-        let (mut reports, start) = (HealthReports::default(), Instant::now());
+        let mut reports = HealthReports::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         assert!(reports.update(vec![device("a", 0, ""), device("b", i64::MAX, "")], at(0)));
         assert!(!reports.update(vec![device("a", -1, "")], at(10)), "a repeated report is no change");

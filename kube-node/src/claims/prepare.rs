@@ -72,7 +72,8 @@ impl DraManager {
             Ok(claims) => self.prepare_all(cache, pod, &claims).await,
             Err(error) => Err(error),
         };
-        let (uid, mut failures) = (pod_ref(pod).uid, self.failures.lock());
+        let uid = pod_ref(pod).uid;
+        let mut failures = self.failures.lock();
         match &prepared {
             Ok(()) => {
                 failures.remove(&uid);

@@ -72,7 +72,8 @@ pub(super) fn validate_claim(
     reference: &ClaimReference,
     claim: &ResourceClaim,
 ) -> Result<ClaimInfo> {
-    let (pod_id, (namespace, name)) = (pod_ref(pod), reference.key.clone());
+    let pod_id = pod_ref(pod);
+    let (namespace, name) = reference.key.clone();
     let uid = claim.metadata.uid.clone().unwrap_or_default();
     let mut owners = claim.metadata.owner_references.iter().flatten();
     if reference.is_generated
@@ -164,7 +165,8 @@ mod tests {
     #[test]
     fn claim_must_be_owned_reserved_and_allocated() {
         let check = |reference: usize, claim: Value, expected: &str| {
-            let (pod, claim) = (pod(), from_value(claim).unwrap());
+            let pod = pod();
+            let claim = from_value(claim).unwrap();
             let found = validate_claim(&pod, &claim_references(&pod).unwrap()[reference], &claim);
             let found =
                 found.map_or_else(|error| error.to_string(), |entry| format!("{:?}", entry.drivers.keys()));

@@ -48,7 +48,8 @@ impl ResourceSliceDeletionSchedule {
 
 /// Deletes the node's ResourceSlices at startup, then those of each driver that stays disconnected. Never returns.
 pub(super) async fn run_cleanup(client: &Client, node: &str, drivers: &DraDriverRegistry) {
-    let (mut changes, mut wipes) = (drivers.changes(), ResourceSliceDeletionSchedule::default());
+    let mut changes = drivers.changes();
+    let mut wipes = ResourceSliceDeletionSchedule::default();
     delete_slices(client, &format!("spec.nodeName={node}"), || true).await;
     loop {
         let (due, next) = wipes.take_due(&drivers.connection_states(), Instant::now());
@@ -73,7 +74,8 @@ pub(super) async fn run_cleanup(client: &Client, node: &str, drivers: &DraDriver
 /// Deletes the ResourceSlices that match a field selector, retrying until it succeeds or `should_delete`
 /// returns false.
 async fn delete_slices(client: &Client, fields: &str, should_delete: impl Fn() -> bool) {
-    let (slices, params) = (Api::<ResourceSlice>::all(client.clone()), ListParams::default().fields(fields));
+    let slices = Api::<ResourceSlice>::all(client.clone());
+    let params = ListParams::default().fields(fields);
     let mut backoff = INITIAL_BACKOFF;
     while should_delete() {
         match slices.delete_collection(&DeleteParams::default(), &params).await {
@@ -93,7 +95,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn resource_slices_of_disconnected_driver_are_deleted_after_delay() {
-        let (mut wipes, start) = (ResourceSliceDeletionSchedule::default(), Instant::now());
+        let mut wipes = ResourceSliceDeletionSchedule::default();
+        let start = Instant::now();
         let mut check = |seconds, is_connected, due: &[&str], next: Option<u64>| {
             let connected = [("a".to_owned(), true), ("b".to_owned(), is_connected)].into();
             let at = |seconds| start + Duration::from_secs(seconds);

@@ -46,7 +46,8 @@ pub(super) fn decode(
     let mut options = VolumeOptions::default();
     options.access_mode = mode.ok_or_else(|| Status::invalid_argument("access_mode is required"))?.0;
     options.block = capability.block.is_some();
-    (options.publish_context, options.secrets) = (publish_context, Secrets(secrets));
+    options.publish_context = publish_context;
+    options.secrets = Secrets(secrets);
     Ok((options, capability.mount.unwrap_or_default()))
 }
 

@@ -163,8 +163,8 @@ impl StoragePlugin for CsiPlugin {
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
         let PublishVolume { volume, options, .. } = request;
-        let (kubelet_side, driver_side) =
-            (request.target_path.clone(), self.driver_path(&request.target_path));
+        let kubelet_side = request.target_path.clone();
+        let driver_side = self.driver_path(&request.target_path);
         let publish = m::NodePublishVolumeRequest {
             volume_id: volume.id.clone(),
             publish_context: options.publish_context.clone(),
@@ -230,8 +230,8 @@ impl StoragePlugin for CsiPlugin {
     async fn node_info(&self) -> Result<NodeInfo> {
         let response: m::NodeGetInfoResponse = self.rpc("/csi.v1.Node/NodeGetInfo", Empty {}).await?;
         let mut info = NodeInfo::default();
-        (info.id, info.topology) =
-            (response.node_id, response.accessible_topology.unwrap_or_default().segments);
+        info.id = response.node_id;
+        info.topology = response.accessible_topology.unwrap_or_default().segments;
         let max_volumes = response.max_volumes_per_node.clamp(0, i32::MAX.into());
         info.max_volumes = u32::try_from(max_volumes).ok().filter(|max_volumes| *max_volumes > 0);
         Ok(info)
@@ -249,7 +249,8 @@ fn check_mount_propagated(driver_side: &Path, kubelet_side: &Path) -> Result<()>
     if driver_side == kubelet_side || !driver_side.exists() || is_same_file(driver_side, kubelet_side) {
         return Ok(());
     }
-    let (driver_side, kubelet_side) = (driver_side.display(), kubelet_side.display());
+    let driver_side = driver_side.display();
+    let kubelet_side = kubelet_side.display();
     Err(Error::Failed(format!(
         "the mount at {driver_side} does not propagate to {kubelet_side}: both must be on a shared mount"
     )))

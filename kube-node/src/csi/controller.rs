@@ -70,7 +70,8 @@ impl ControllerService {
         &self,
         req: m::ValidateVolumeCapabilitiesRequest,
     ) -> RpcResult<m::ValidateVolumeCapabilitiesResponse> {
-        let (name, capabilities) = (required("volume_id", req.volume_id)?, req.capabilities);
+        let name = required("volume_id", req.volume_id)?;
+        let capabilities = req.capabilities;
         capabilities.first().ok_or_else(|| Status::invalid_argument("volume_capabilities are required"))?;
         self.provisioner.capacity(&name).await.map_err(status_from_error)?;
         Ok(match capabilities.iter().find_map(|capability| self.access_type(Some(capability)).err()) {

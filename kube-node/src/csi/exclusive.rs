@@ -28,7 +28,8 @@ impl SingleWriterVolumes {
         if mode.is_none_or(|mode| mode.value != SINGLE_NODE_SINGLE_WRITER) {
             return node::publish(plugin, request).await;
         }
-        let (id, target) = (request.volume_id.clone(), request.target_path.clone());
+        let id = request.volume_id.clone();
+        let target = request.target_path.clone();
         let is_first = self.acquire(&id, &target)?;
         let published = node::publish(plugin, request).await;
         if published.is_err() && is_first {
@@ -42,7 +43,8 @@ impl SingleWriterVolumes {
         plugin: &dyn StoragePlugin,
         request: m::VolumePathRequest,
     ) -> RpcResult<Empty> {
-        let (id, target) = (request.volume_id.clone(), request.path.clone());
+        let id = request.volume_id.clone();
+        let target = request.path.clone();
         node::unpublish(plugin, request).await.inspect(|_| self.release(&id, &target))
     }
 

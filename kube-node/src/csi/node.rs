@@ -90,7 +90,8 @@ pub(super) async fn expand(plugin: &dyn StoragePlugin, req: m::NodeExpandVolumeR
     // The volume capability is optional in `NodeExpandVolume`.
     if req.capability.is_some() {
         let (options, mount) = decode(req.capability, Default::default(), Default::default())?;
-        (request.options, request.fs_type) = (options, mount.fs_type);
+        request.options = options;
+        request.fs_type = mount.fs_type;
     }
     request.options.secrets.0 = req.secrets;
     empty_response(plugin.expand(&request).await)

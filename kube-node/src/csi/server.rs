@@ -59,7 +59,9 @@ impl CsiServer {
     }
 
     async fn handle(self, request: http::Request<Incoming>) -> http::Response<Body> {
-        let (this, plugin, method) = (&self, &*self.plugin, request.uri().path().to_owned());
+        let this = &self;
+        let plugin = &*self.plugin;
+        let method = request.uri().path().to_owned();
         match method.as_str() {
             "/pluginregistration.Registration/GetInfo" => reply_with(request, self.registration()).await,
             "/pluginregistration.Registration/NotifyRegistrationStatus" => {
@@ -67,7 +69,8 @@ impl CsiServer {
             }
             "/csi.v1.Identity/Probe" => reply_with(request, Empty {}).await,
             "/csi.v1.Identity/GetPluginInfo" => {
-                let (name, vendor_version) = (plugin.name().to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+                let name = plugin.name().to_owned();
+                let vendor_version = env!("CARGO_PKG_VERSION").to_owned();
                 reply_with(request, m::PluginInfo { name, vendor_version }).await
             }
             "/csi.v1.Identity/GetPluginCapabilities" => {
@@ -93,7 +96,8 @@ impl CsiServer {
     }
 
     fn registration(&self) -> plugins::GetInfoResponse {
-        let (kind, name) = ("CSIPlugin".to_owned(), self.plugin.name().to_owned());
+        let kind = "CSIPlugin".to_owned();
+        let name = self.plugin.name().to_owned();
         plugins::GetInfoResponse { kind, name, endpoint: String::new(), versions: vec!["1.0.0".to_owned()] }
     }
 

@@ -73,7 +73,8 @@ impl ContainerDevices {
     pub(crate) fn apply(&self, config: &mut ContainerConfig) {
         use std::mem::take;
         let all = || self.0.iter();
-        let (mounts, devices) = (all().flat_map(|it| &it.mounts), all().flat_map(|it| &it.devices));
+        let mounts = all().flat_map(|it| &it.mounts);
+        let devices = all().flat_map(|it| &it.devices);
         config.mounts = prepend(mounts, take(&mut config.mounts), |mount| mount.container_path.clone());
         config.devices = prepend(devices, take(&mut config.devices), |device| {
             let has_path = !device.container_path.as_os_str().is_empty();

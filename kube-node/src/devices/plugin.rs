@@ -50,7 +50,8 @@ impl DevicePluginClient {
         let mut grpc = self.0.clone();
         let response = async {
             grpc.ready().await.map_err(|error| Error::Failed(format!("device plugin: {error}")))?;
-            let (request, path) = (Request::new(rpc::encode(&request)), PathAndQuery::from_static(method));
+            let request = Request::new(rpc::encode(&request));
+            let path = PathAndQuery::from_static(method);
             let response = grpc.unary(request, path, rpc::BytesCodec).await;
             response
                 .and_then(|response| rpc::decode(response.into_inner()))

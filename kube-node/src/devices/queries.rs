@@ -38,7 +38,8 @@ impl DeviceManager {
                 let label = device
                     .map_or("Unknown", |device| if device.is_healthy { "Healthy" } else { "Unhealthy" });
                 let mut health = ResourceHealth::default();
-                (health.resource_id, health.health) = (id.clone(), Some(label.to_owned()));
+                health.resource_id = id.clone();
+                health.health = Some(label.to_owned());
                 health
             };
             ResourceStatus {

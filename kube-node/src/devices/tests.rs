@@ -106,7 +106,8 @@ impl FakeDevicePlugin {
         let socket = dir.join("device-plugins/gpu.sock");
         let _none = std::fs::remove_file(&socket);
         std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
-        let (listener, this) = (UnixListener::bind(&socket).unwrap(), self.clone());
+        let listener = UnixListener::bind(&socket).unwrap();
+        let this = self.clone();
         let serving = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
@@ -338,7 +339,8 @@ async fn devices_come_from_the_containers_numa_nodes() {
     use crate::resource_managers::NodeSet;
     let dir = tempfile::tempdir().unwrap();
     let devices = Arc::new(DeviceManager::open(dir.path()));
-    let (plugin, mut list) = (FakeDevicePlugin::new(&[]), device_list(&["a", "b", "c", "d"], &[]));
+    let plugin = FakeDevicePlugin::new(&[]);
+    let mut list = device_list(&["a", "b", "c", "d"], &[]);
     for (device, id) in list.devices.iter_mut().zip([0, 0, 1, 1]) {
         device.topology = Some(TopologyInfo { nodes: vec![NumaNode { id }] });
     }

@@ -22,7 +22,8 @@ impl DeviceInfo {
 impl DeviceManager {
     /// Returns a pod's requests for the resources whose plugin reports NUMA nodes, and the devices of those.
     pub(crate) fn numa_inventory(&self, pod: &Pod) -> DeviceInventory {
-        let (mut inventory, uid) = (DeviceInventory::default(), pod_ref(pod).uid);
+        let mut inventory = DeviceInventory::default();
+        let uid = pod_ref(pod).uid;
         for (container, _, resource, count) in self.device_requests(pod) {
             let units = units(&self.state.lock(), &uid, &resource);
             if units.all.iter().any(|nodes| !nodes.is_empty()) {

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn env_file_must_be_small_regular_file_inside_volume() {
-        let (volume, other) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let volume = tempfile::tempdir().unwrap();
+        let other = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(volume.path().join("env"), "A='1'").unwrap();
         std::fs::write(volume.path().join("large"), vec![b'#'; MAX_FILE_BYTES + 1]).unwrap();
         std::os::unix::fs::symlink(other.path(), volume.path().join("link")).unwrap();

@@ -35,7 +35,8 @@ impl NodeCertificate {
     /// # Errors
     /// Returns [`Error::Invalid`] if `cert_pem` holds no valid certificate.
     pub fn new(cert_pem: impl Into<String>, key_pem: impl Into<String>) -> Result<Self> {
-        let (cert_pem, key_pem) = (cert_pem.into(), key_pem.into());
+        let cert_pem = cert_pem.into();
+        let key_pem = key_pem.into();
         let invalid = || Error::Invalid("not a PEM certificate".to_owned());
         let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
         let (_, certificate) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
@@ -43,7 +44,8 @@ impl NodeCertificate {
         let names = names.iter().flat_map(|names| &names.value.general_names).filter_map(format_san);
         let common_name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         let time = |seconds| Timestamp::from_second(seconds).map_err(|_| invalid());
-        let (begins, ends) = (certificate.validity().not_before, certificate.validity().not_after);
+        let begins = certificate.validity().not_before;
+        let ends = certificate.validity().not_after;
         Ok(Self {
             common_name: common_name.unwrap_or_default().to_owned(),
             subject_alt_names: names.collect(),

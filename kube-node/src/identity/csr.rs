@@ -34,7 +34,8 @@ pub(super) async fn request_certificate(
 }
 
 async fn wait_for_certificate(requests: &Api<CertificateSigningRequest>, name: &str) -> Result<String> {
-    let (submitted_at, [mut interval, max_interval]) = (Instant::now(), POLL_INTERVAL_RANGE);
+    let submitted_at = Instant::now();
+    let [mut interval, max_interval] = POLL_INTERVAL_RANGE;
     let mut has_warned = false;
     loop {
         sleep(interval).await;

@@ -118,7 +118,8 @@ impl<T> CertificateManager<T> {
                 tokio::join!(sleep(MIN_ROTATION_INTERVAL), self.config.clock.sleep_until(deadline));
             }
             let [mut backoff, max_backoff] = RETRY_BACKOFF_RANGE;
-            let (mut outage, action) = (Outage::default(), format!("renew {}", self.purpose.file_name()));
+            let mut outage = Outage::default();
+            let action = format!("renew {}", self.purpose.file_name());
             while let Err(error) = self.renew(&client).await {
                 outage::record_failure(&mut outage, &action, &error);
                 metrics.count_error();

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn rotation_metrics_report_lifetime_and_errors_while_rotation_runs() {
-        let (node, now) = ("rotation-metrics", Timestamp::UNIX_EPOCH);
+        let node = "rotation-metrics";
+        let now = Timestamp::UNIX_EPOCH;
         let metrics = RotationMetrics::new(node, CertificateKind::Serving);
         metrics.count_error();
         assert!(render(node, now).contains("\nkubelet_certificate_manager_server_ttl_seconds +Inf\n"));

@@ -72,7 +72,8 @@ fn signed_cluster_info(info: &ClusterInfo, token: &str) -> BTreeMap<String, Stri
 #[test]
 fn security_discovery_verifies_token_signature_and_ca_hash() {
     const TOKEN: &str = "abcdef.0123456789abcdef";
-    let (ca, other) = (generate_ca().0, generate_ca().0);
+    let ca = generate_ca().0;
+    let other = generate_ca().0;
     let info = ClusterInfo::new("https://192.0.2.1:6443", &ca);
     let verify = |data: &BTreeMap<String, String>, token: &str, ca: &str| {
         ClusterInfo::verified(data, &token.parse().unwrap(), &KeyHash::of_certificate(ca).unwrap())
@@ -137,11 +138,14 @@ async fn run_signer(client: Client, issuer: Issuer<'static, KeyPair>, clock: Clo
 async fn certificates_are_stored_and_rotated_without_restart() {
     let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await.unwrap();
     let admin = Client::new(server.as_user(User::admin()), "default");
-    let (dir, clock) = (tempfile::tempdir().unwrap(), Clock::system());
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Clock::system();
     let signer = tokio::spawn(run_signer(admin.clone(), generate_ca().1, clock));
     let mut config = IdentityConfig::new("n1", dir.path().join("pki"));
-    (config.clock, config.ips) = (clock, vec!["192.0.2.7".parse().unwrap()]);
-    let (connects, client) = (Arc::new(AtomicUsize::new(0)), admin.clone());
+    config.clock = clock;
+    config.ips = vec!["192.0.2.7".parse().unwrap()];
+    let connects = Arc::new(AtomicUsize::new(0));
+    let client = admin.clone();
     let count = connects.clone();
     let connect = move |certificate: &NodeCertificate| {
         assert_eq!(certificate.common_name(), "system:node:n1");
@@ -151,7 +155,8 @@ async fn certificates_are_stored_and_rotated_without_restart() {
     assert!(ClientIdentity::load(&config, connect.clone()).unwrap().is_none());
     ClientIdentity::request(&config, &admin, connect.clone()).await.unwrap();
     let identity = ClientIdentity::load(&config, connect.clone()).unwrap().expect("it was kept");
-    let (client, serving) = (identity.client(), ServingIdentity::open(&config).unwrap());
+    let client = identity.client();
+    let serving = ServingIdentity::open(&config).unwrap();
     assert_eq!(connects.load(Ordering::Relaxed), 2);
 
     let stop = CancellationToken::new();

@@ -28,7 +28,8 @@ impl BootstrapToken {
     /// # Errors
     /// Returns [`Error::Unavailable`] if the system's random number generator fails.
     pub fn generate() -> Result<Self> {
-        let (random, mut text) = (SystemRandom::new(), String::new());
+        let random = SystemRandom::new();
+        let mut text = String::new();
         while text.len() < ID_LEN + SECRET_LEN {
             let mut bytes = [0; 32];
             let reason = "the system gives none".to_owned();

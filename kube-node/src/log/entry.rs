@@ -16,7 +16,10 @@ impl<'a> LogEntry<'a> {
     pub(super) fn parse(line: &'a [u8]) -> Option<Self> {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let mut parts = line.splitn(4, |byte| *byte == b' ');
-        let (stamp, stream, tags, text) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+        let stamp = parts.next()?;
+        let stream = parts.next()?;
+        let tags = parts.next()?;
+        let text = parts.next()?;
         if !matches!(stream, b"stdout" | b"stderr") {
             return None;
         }

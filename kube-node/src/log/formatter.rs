@@ -63,7 +63,8 @@ mod tests {
     use super::*;
 
     fn check(query: &Query, entries: &[&str], expected: &str) {
-        let (mut formatter, mut out) = (LogFormatter::new(query), BytesMut::new());
+        let mut formatter = LogFormatter::new(query);
+        let mut out = BytesMut::new();
         for entry in entries {
             if formatter.format_entry(entry.as_bytes(), &mut out) == LogStreamControl::Done {
                 break;

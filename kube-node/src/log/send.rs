@@ -33,7 +33,8 @@ pub async fn send(
     // Start watching before reading, so that no write is missed.
     let mut watcher = if query.follow { Some(DirWatcher::for_file(path)?) } else { None };
     let mut reader = LogReader::open(path, query).await?;
-    let (mut is_complete, mut ended) = (!query.follow, std::pin::pin!(ended));
+    let mut is_complete = !query.follow;
+    let mut ended = std::pin::pin!(ended);
     loop {
         match reader.read().await? {
             LogReadOutcome::Lines(lines) if lines.is_empty() => {}
@@ -69,7 +70,8 @@ pub(crate) async fn send_lines(
     to: mpsc::Sender<Bytes>,
 ) {
     let tail = query.tail_lines.and_then(|lines| usize::try_from(lines).ok()).unwrap_or(usize::MAX);
-    let (mut formatter, mut lines) = (LogFormatter::new(&query), BytesMut::new());
+    let mut formatter = LogFormatter::new(&query);
+    let mut lines = BytesMut::new();
     let mut selected = log.iter().skip(log.len().saturating_sub(tail));
     let is_done = selected.any(|line| {
         formatter.format_entry(format!("{line}\n").as_bytes(), &mut lines) == LogStreamControl::Done
@@ -107,13 +109,15 @@ struct LogReader {
 impl LogReader {
     async fn open(path: &Path, query: &Query) -> Result<Self> {
         let mut file = open(path).await?;
-        let (mut start, end) = (0, file.metadata().await.map_err(read_error(path))?.len());
+        let mut start = 0;
+        let end = file.metadata().await.map_err(read_error(path))?.len();
         if let Some(lines) = query.tail_lines {
             start = tail::offset(&mut file, end, lines).await.map_err(read_error(path))?;
             file.seek(SeekFrom::Start(start)).await.map_err(read_error(path))?;
         }
         let remaining = if query.follow { u64::MAX } else { end - start };
-        let (path, formatter) = (path.into(), LogFormatter::new(query));
+        let path = path.into();
+        let formatter = LogFormatter::new(query);
         Ok(Self { path, file, next: None, formatter, pending: BytesMut::new(), remaining })
     }
 

@@ -13,7 +13,8 @@ pub(super) async fn offset(file: &mut File, mut end: u64, lines: u64) -> std::io
         return Ok(end);
     }
     // The final newline terminates the last line and does not start a new one.
-    let (mut found, mut is_last) = (0, true);
+    let mut found = 0;
+    let mut is_last = true;
     while end > 0 {
         let start = end.saturating_sub(BLOCK_BYTES);
         file.seek(SeekFrom::Start(start)).await?;

@@ -39,7 +39,8 @@ fn log_tail(log: &Path) -> Option<String> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).ok()?;
     let entries: Vec<&[u8]> = bytes.split_inclusive(|byte| *byte == b'\n').collect();
-    let (mut formatter, mut tail) = (LogFormatter::new(&Query::default()), BytesMut::new());
+    let mut formatter = LogFormatter::new(&Query::default());
+    let mut tail = BytesMut::new();
     for entry in entries.iter().skip(entries.len().saturating_sub(MAX_LOG_LINES)) {
         formatter.format_entry(entry, &mut tail);
     }
@@ -55,7 +56,8 @@ mod tests {
 
     fn check(file: &str, log: &str, expected: &str) {
         let dir = tempfile::tempdir().unwrap();
-        let (message, log_path) = (dir.path().join("message"), dir.path().join("0.log"));
+        let message = dir.path().join("message");
+        let log_path = dir.path().join("0.log");
         std::fs::write(&message, file).unwrap();
         std::fs::write(&log_path, log).unwrap();
         assert_eq!(read_termination_message(&message, 8, Some(&log_path)), expected);

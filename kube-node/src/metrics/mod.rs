@@ -101,7 +101,8 @@ impl KubeletMetrics {
     ) -> Result<T, E> {
         let started_at = Instant::now();
         let result = call.await;
-        let (duration, mut state) = (started_at.elapsed(), self.0.lock());
+        let duration = started_at.elapsed();
+        let mut state = self.0.lock();
         state.series(KubeletMetric::Operations, name).observe_duration(duration);
         state.series(KubeletMetric::OperationDuration, name).observe_duration(duration);
         let errors = state.series(KubeletMetric::OperationErrors, name);
@@ -143,7 +144,8 @@ impl KubeletMetrics {
 
     /// Renders these metrics for `/metrics`.
     pub(crate) fn render(&self) -> String {
-        let (state, mut text) = (self.0.lock(), TextEncoder::default());
+        let state = self.0.lock();
+        let mut text = TextEncoder::default();
         for (metric, name, label, help, buckets) in METRIC_DESCS {
             let kind = if buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
             text.family(name, kind, &format!("[ALPHA] {help}"));

@@ -42,7 +42,8 @@ impl VolumeMetrics {
         volume: &Volume,
         mount: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let (plugin, started) = (plugin_name(volume), Instant::now());
+        let plugin = plugin_name(volume);
+        let started = Instant::now();
         self.0.lock().update(pod_uid, volume, |_| {});
         let result = mount.await;
         let mut state = self.0.lock();
@@ -76,7 +77,8 @@ impl VolumeMetrics {
     }
 
     pub(crate) fn render(&self) -> String {
-        let (state, mut text) = (self.0.lock(), TextEncoder::default());
+        let state = self.0.lock();
+        let mut text = TextEncoder::default();
         state.render_operations(&mut text);
         state.render_volumes(&mut text);
         state.selinux.render(&mut text);

@@ -25,10 +25,11 @@ mod tests {
     fn dual_stack_patch_replaces_internal_ips_and_keeps_external_ip() {
         let at = |kind: &str, address: &str| json!({"type": kind, "address": address});
         let status = |addresses: Value| serde_json::from_value(json!({"addresses": addresses})).unwrap();
-        let (ipv4, ipv6, external) =
-            (at("InternalIP", "192.0.2.1"), at("InternalIP", "fd00::1"), at("ExternalIP", "203.0.113.1"));
-        let (own, live) =
-            (status(json!([ipv4, ipv6])), status(json!([external, at("InternalIP", "192.0.2.9")])));
+        let ipv4 = at("InternalIP", "192.0.2.1");
+        let ipv6 = at("InternalIP", "fd00::1");
+        let external = at("ExternalIP", "203.0.113.1");
+        let own = status(json!([ipv4, ipv6]));
+        let live = status(json!([external, at("InternalIP", "192.0.2.9")]));
         assert!(is_dual_stack(&own) && !is_dual_stack(&live));
         assert_eq!(replacement_patch(&own, &live), json!([ipv4, ipv6, external, {"$patch": "replace"}]));
     }

@@ -16,12 +16,14 @@ const TRANSITIONS: [(&str, &str, &str); 4] = [
 impl NodeStatusUpdater {
     /// Records the events for a status update: a reboot, and the conditions that have changed.
     pub(super) fn record_status_events(&self, old: &NodeStatus, new: &NodeStatus) {
-        let (name, boot_id) = (&self.config.node_name, &self.machine.boot_id);
+        let name = &self.config.node_name;
+        let boot_id = &self.machine.boot_id;
         if old.node_info.as_ref().is_some_and(|info| !info.boot_id.is_empty() && info.boot_id != *boot_id) {
             let message = format!("Node {name} has been rebooted, boot id: {boot_id}");
             self.events.node(name, Level::Warning, "Rebooted", message);
         }
-        let (old, new) = (kubelet_conditions(old), kubelet_conditions(new));
+        let old = kubelet_conditions(old);
+        let new = kubelet_conditions(new);
         for (kind, on_false, on_true) in TRANSITIONS {
             match (old.get(kind), new.get(kind)) {
                 (before, after) if before == after => {}

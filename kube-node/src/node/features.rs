@@ -16,7 +16,7 @@ pub(super) async fn set_runtime_features(runtime: &dyn Runtime, status: &mut Nod
         handlers.push(NodeRuntimeHandler { name: Some(name), features: Some(features) });
     }
     let supplemental_groups_policy = Some(runtime.isolation("").await?.strict_groups);
-    (status.runtime_handlers, status.features) =
-        (Some(handlers), Some(NodeFeatures { supplemental_groups_policy }));
+    status.runtime_handlers = Some(handlers);
+    status.features = Some(NodeFeatures { supplemental_groups_policy });
     Ok(())
 }

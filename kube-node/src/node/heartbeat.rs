@@ -153,13 +153,16 @@ impl NodeStatusUpdater {
     }
 
     async fn run_status_loop(&self, mut reconnected: watch::Receiver<()>, observed: &ObservedNode) {
-        let (name, mut live) = (self.config.node_name.clone(), observed.conditions.subscribe());
+        let name = self.config.node_name.clone();
+        let mut live = observed.conditions.subscribe();
         self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
         let mut reported: Option<ReportedStatus> = None;
-        let (mut pressures, mut devices) = (self.pressures.clone(), self.devices.changes());
+        let mut pressures = self.pressures.clone();
+        let mut devices = self.devices.changes();
         let mut shutting_down = self.shutting_down.clone();
         let mut volumes = self.attached.subscribe_in_use();
-        let (mut last_report, mut devices_reported_at) = (Instant::now(), None::<Instant>);
+        let mut last_report = Instant::now();
+        let mut devices_reported_at = None::<Instant>;
         let mut outage = kube_store_diagnostics::Outage::default();
         let mut wait = self.config.status_check.min(Duration::from_millis(200));
         loop {
@@ -218,7 +221,8 @@ impl NodeStatusUpdater {
                 None => self.server_version().await?,
             };
         }
-        (status.runtime_handlers, status.features) = (old.runtime_handlers.clone(), old.features.clone());
+        status.runtime_handlers = old.runtime_handlers.clone();
+        status.features = old.features.clone();
         if self.config.files == PodFilesMode::Write
             && measured.runtime.ready
             && let Err(error) = self.with_timeout(set_runtime_features(&*self.runtime, &mut status)).await
@@ -243,7 +247,9 @@ impl NodeStatusUpdater {
                 self.with_timeout(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
             patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
         }
-        let (nodes, params, patch) = (self.nodes(), PatchParams::default(), Patch::Strategic(&patch));
+        let nodes = self.nodes();
+        let params = PatchParams::default();
+        let patch = Patch::Strategic(&patch);
         let stored = self.with_timeout(nodes.patch_status(&self.config.node_name, &params, &patch)).await?;
         self.attached.observe_node(&stored);
         self.attached.mark_reported(begun);
@@ -302,7 +308,8 @@ impl NodeStatusUpdater {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
             source.fields(format!("metadata.name={}", self.config.node_name)).events(decode::<Node>);
-        let (mut is_missing, mut is_cordoned) = (false, false);
+        let mut is_missing = false;
+        let mut is_cordoned = false;
         while let Some(event) = events.next().await {
             let (spec, status) = match event {
                 Event::Applied(node) => {
@@ -348,7 +355,8 @@ impl NodeStatusUpdater {
         else {
             return;
         };
-        let (name, params) = (&self.config.node_name, PatchParams::default());
+        let name = &self.config.node_name;
+        let params = PatchParams::default();
         if let Err(error) = self.nodes().patch_status(name, &params, &Patch::Merge(&patch)).await {
             tracing::warn!(%error, "failed to report extended resources");
         }

@@ -22,7 +22,9 @@ impl NodeStatusUpdater {
     /// Renews the Lease forever. After an outage it signals `reconnected`, because the node may have been
     /// marked unreachable and its watches may be dead.
     pub(super) async fn run_lease_loop(&self, node_uid: watch::Receiver<Option<String>>) {
-        let (period, mut owner, mut renewed) = (self.config.lease_renew, None, None::<Instant>);
+        let period = self.config.lease_renew;
+        let mut owner = None;
+        let mut renewed = None::<Instant>;
         let mut outage = Outage::default();
         loop {
             // Refresh a stale ownerReference, because the garbage collector deletes a Lease owned by an
@@ -47,7 +49,8 @@ impl NodeStatusUpdater {
     }
 
     async fn renew_lease(&self, owner: &mut Option<OwnerReference>) -> Result<()> {
-        let (name, now) = (&self.config.node_name, MicroTime(self.clock.now()));
+        let name = &self.config.node_name;
+        let now = MicroTime(self.clock.now());
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), LEASE_NAMESPACE);
         if owner.is_none() {
             *owner = self.nodes().get_opt(name).await?.map(|node| OwnerReference {

@@ -88,7 +88,8 @@ pub(crate) fn disk_availability(path: &Path) -> [Availability; 2] {
 /// runtime reports no path that this process can see.
 pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path) -> [Availability; 2] {
     let reported = tokio::time::timeout(IMAGE_FS_TIMEOUT, images.filesystem()).await;
-    let (reported, root) = (reported.ok().and_then(Result::ok).flatten(), root.to_owned());
+    let reported = reported.ok().and_then(Result::ok).flatten();
+    let root = root.to_owned();
     let measure = move || disk_availability(&reported.filter(|path| path.exists()).unwrap_or(root));
     tokio::task::spawn_blocking(measure).await.unwrap_or_default()
 }

@@ -95,7 +95,8 @@ pub(crate) fn extended_resources_patch(
     status: &NodeStatus,
     device_resources: &DeviceCounts,
 ) -> Option<Value> {
-    let (none, also_none) = (BTreeMap::new(), BTreeMap::new());
+    let none = BTreeMap::new();
+    let also_none = BTreeMap::new();
     let capacity = status.capacity.as_ref().unwrap_or(&none);
     let allocatable = status.allocatable.as_ref().unwrap_or(&also_none);
     let new = capacity.iter().filter(|(name, amount)| allocatable.get(*name) != Some(*amount));

@@ -92,7 +92,8 @@ pub struct EvictionHard {
 impl Default for EvictionHard {
     fn default() -> Self {
         use Threshold::{Amount, Share};
-        let (memory, inodes) = (Some(Amount(100 << 20)), Some(Share(0.05)));
+        let memory = Some(Amount(100 << 20));
+        let inodes = Some(Share(0.05));
         Self { thresholds: [memory, Some(Share(0.10)), inodes, Some(Share(0.15)), inodes, None] }
     }
 }

@@ -11,7 +11,8 @@ use crate::{Config, seam::RuntimeInfo};
 #[test]
 fn node_condition_keeps_transition_time_while_unchanged() {
     let at = |s| jiff::Timestamp::from_second(s).expect("in range");
-    let (config, machine) = (Config::default(), MachineInfo::default());
+    let config = Config::default();
+    let machine = MachineInfo::default();
     let ready = RuntimeInfo { ready: true, network_ready: true, ..RuntimeInfo::default() };
     let ready_inputs = NodeStatusInputs { runtime: ready.clone(), ..NodeStatusInputs::default() };
     let find =
@@ -55,7 +56,9 @@ fn extended_resources_in_capacity_become_allocatable() {
 
 #[test]
 fn volumes_in_use_are_kept_until_observed_empty() {
-    let (config, machine, mut old) = (Config::default(), MachineInfo::default(), NodeStatus::default());
+    let config = Config::default();
+    let machine = MachineInfo::default();
+    let mut old = NodeStatus::default();
     let list = |names: &[&str]| Some(names.iter().map(ToString::to_string).collect::<Vec<_>>());
     let steps = [
         (list(&[]), None),

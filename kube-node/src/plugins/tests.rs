@@ -51,7 +51,8 @@ fn serve_plugin(socket: &Path, kind: &str, name: &str, statuses: &CallLog) -> Ab
     let info = GetInfoResponse { kind: kind.into(), name: name.into(), ..GetInfoResponse::default() };
     let statuses = Arc::clone(statuses);
     let handle = move |request: http::Request<hyper::body::Incoming>| {
-        let (info, statuses) = (info.clone(), Arc::clone(&statuses));
+        let info = info.clone();
+        let statuses = Arc::clone(&statuses);
         async move {
             if request.uri().path().ends_with("/GetInfo") {
                 return rpc::unary(request, |_: Empty| ready(Ok(info.clone()))).await;
@@ -69,8 +70,9 @@ fn serve_plugin(socket: &Path, kind: &str, name: &str, statuses: &CallLog) -> Ab
 
 #[tokio::test]
 async fn plugin_registration_follows_socket_lifetime() {
-    let (root, registrations, statuses) =
-        (tempfile::tempdir().unwrap(), CallLog::default(), CallLog::default());
+    let root = tempfile::tempdir().unwrap();
+    let registrations = CallLog::default();
+    let statuses = CallLog::default();
     let dir = root.path().join("plugins_registry");
     std::fs::create_dir_all(dir.join("below")).unwrap();
     let _early = serve_plugin(&dir.join("below/early.sock"), "DRAPlugin", "early", &statuses);
@@ -90,7 +92,8 @@ async fn plugin_registration_follows_socket_lifetime() {
 
 #[tokio::test]
 async fn rejected_plugin_is_notified_of_reason() {
-    let (root, registrations) = (tempfile::tempdir().unwrap(), CallLog::default());
+    let root = tempfile::tempdir().unwrap();
+    let registrations = CallLog::default();
     let dir = root.path().join("plugins_registry");
     std::fs::create_dir(&dir).unwrap();
     let handler: Arc<dyn PluginHandler> = Arc::new(RecordingHandler(Arc::clone(&registrations)));
@@ -116,7 +119,8 @@ async fn rejected_plugin_is_notified_of_reason() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn plugin_registers_below_root_dir_too_long_for_socket_address() {
-    let (dir, registrations) = (tempfile::tempdir().unwrap(), CallLog::default());
+    let dir = tempfile::tempdir().unwrap();
+    let registrations = CallLog::default();
     let root = dir.path().join("long".repeat(30));
     let socket = root.join("plugins_registry/gpu.example.com-0bf9762a-6fac-4a0e-8be2-8ce0d1e69d58-reg.sock");
     std::fs::create_dir_all(socket.parent().unwrap()).unwrap();

@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn security_unenforceable_apparmor_profile_is_rejected() {
         let absent = Some("AppArmor is not enabled on the host");
-        let (default, unconfined) = (json!({"type": "RuntimeDefault"}), json!({"type": "Unconfined"}));
+        let default = json!({"type": "RuntimeDefault"});
+        let unconfined = json!({"type": "Unconfined"});
         let annotation = json!({"container.apparmor.security.beta.kubernetes.io/c": "localhost/x"});
         check(json!({}), Value::Null, Value::Null, false, None);
         check(json!({}), unconfined.clone(), unconfined.clone(), false, None);

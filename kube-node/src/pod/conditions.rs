@@ -92,7 +92,8 @@ fn sandbox_condition(input: &PodSyncInput<'_>) -> ComputedPodCondition {
 }
 
 fn restart_all_condition(input: &PodSyncInput<'_>) -> Option<ComputedPodCondition> {
-    let (kind, status) = (restart_all::RESTARTING_CONDITION, input.is_between_rounds());
+    let kind = restart_all::RESTARTING_CONDITION;
+    let status = input.is_between_rounds();
     let reason = status.then_some("RestartAllContainersStarted");
     input.may_restart_all().then_some(ComputedPodCondition { kind, status, reason, message: None })
 }

@@ -73,7 +73,9 @@ pub(crate) fn sandbox_config(
     dns: DnsConfig,
     cluster_domain: &str,
 ) -> SandboxConfig {
-    let (spec, pod_id, pod_security) = (spec_of(pod), pod_ref(pod), pod_security_context(pod));
+    let spec = spec_of(pod);
+    let pod_id = pod_ref(pod);
+    let pod_security = pod_security_context(pod);
     let mut labels = pod.metadata.labels.clone().unwrap_or_default();
     labels.extend(pod_labels(&pod_id));
     let privileged =

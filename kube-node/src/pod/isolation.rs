@@ -129,11 +129,12 @@ mod tests {
         let mut label = SeLinuxLabel::default();
         label.level = "s0:c1".into();
         let selinux = Some(label);
-        let (security, applies) = (ContainerSecurity { selinux, ..ContainerSecurity::default() }, {
+        let security = ContainerSecurity { selinux, ..ContainerSecurity::default() };
+        let applies = {
             let mut isolation = full_isolation();
             isolation.selinux = true;
             isolation
-        });
+        };
         let cases = [(full_isolation(), true), (full_isolation(), false), (applies, true)];
         assert_eq!(
             cases.map(|(supported, enabled)| check_selinux(&security, supported, || enabled).is_ok()),

@@ -90,8 +90,8 @@ mod tests {
             let found = is_admitted(affinity(json!([{"matchExpressions": [requirement]}])));
             assert_eq!(found, expected, "{requirement}");
         }
-        let (yes, no) =
-            (json!({"key": "disk", "operator": "Exists"}), json!({"key": "zone", "operator": "Exists"}));
+        let yes = json!({"key": "disk", "operator": "Exists"});
+        let no = json!({"key": "zone", "operator": "Exists"});
         assert!(!is_admitted(affinity(json!([{"matchExpressions": [yes, no]}]))));
         assert!(is_admitted(affinity(json!([{"matchExpressions": [no]}, {"matchExpressions": [yes]}]))));
         assert!(!is_admitted(affinity(json!([{}]))), "an empty term");

@@ -251,7 +251,8 @@ fn mount_volumes(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
 
 /// Creates a sandbox for a pod that has no ready one, after stopping the containers in broken sandboxes.
 fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
-    let (observed, state) = (input.observed, input.memory);
+    let observed = input.observed;
+    let state = input.memory;
     let mut alive = state.has_container_operation() || state.is_sandbox_busy();
     for status in observed.containers().iter().filter(|c| is_alive(c)) {
         alive = true;
@@ -394,7 +395,8 @@ fn start_container(
     container: &PodContainer,
     sandbox: &SandboxId,
 ) {
-    let (name, state) = (container.name(), input.memory);
+    let name = container.name();
+    let state = input.memory;
     if state.is_starting(name) || input.observed.is_running(name) {
         return;
     }

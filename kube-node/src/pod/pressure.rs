@@ -60,7 +60,8 @@ mod tests {
             let found = rejection_message(&Pod { spec: Some(spec), ..Pod::default() }, pressures);
             assert_eq!(found.as_deref(), expected, "{pressures:?}");
         };
-        let (memory, both) = ([true, false, false], [true, true, false]);
+        let memory = [true, false, false];
+        let both = [true, true, false];
         let tolerations = json!([{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}]);
         let burstable = json!({"resources": {"requests": {"memory": "1Mi"}}});
         check(json!({}), [false; 3], None);

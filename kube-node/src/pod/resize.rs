@@ -112,7 +112,8 @@ fn pod_level_part(
     own: Option<&ResourceList>,
     totals: Option<&ResourceList>,
 ) -> Option<ResourceList> {
-    let (own, overhead) = (own?, pod.spec.as_ref()?.overhead.as_ref());
+    let own = own?;
+    let overhead = pod.spec.as_ref()?.overhead.as_ref();
     let part = |(name, total): (&String, &Quantity)| match overhead.and_then(|overhead| overhead.get(name)) {
         Some(overhead) => Some((name.clone(), quantity::subtract(total, overhead)?)),
         None => Some((name.clone(), total.clone())),
@@ -265,7 +266,8 @@ fn needs_restart(input: &PodSyncInput<'_>, container: &PodContainer, change: &Co
     let [actual, allocated] = [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
         .map(CpuMemoryResources::from_requirements);
     let inherited = input.memory.started_with.get(&change.name).copied().unwrap_or(actual);
-    let (from, to) = (change.from.with_pod_limits(inherited), change.to.with_pod_limits(allocated));
+    let from = change.from.with_pod_limits(inherited);
+    let to = change.to.with_pod_limits(allocated);
     let policies = container.spec.resize_policy.iter().flatten();
     let mut restarting = policies.filter(|policy| policy.restart_policy == "RestartContainer");
     restarting.any(|policy| match policy.resource_name.as_str() {

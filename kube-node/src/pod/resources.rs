@@ -48,7 +48,8 @@ fn requests(r: &ResourceRequirements) -> Option<&ResourceList> {
 /// Computes a pod's QoS class from its pod-level resources if it has any, otherwise from its containers'.
 pub(crate) fn qos_class(pod: &Pod) -> QosClass {
     let Some(spec) = &pod.spec else { return QosClass::BestEffort };
-    let (mut any, mut guaranteed) = (false, true);
+    let mut any = false;
+    let mut guaranteed = true;
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let is_set = |pod_level: &&ResourceRequirements| {
         pod_level.requests.iter().chain(&pod_level.limits).flatten().count() > 0

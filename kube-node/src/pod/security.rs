@@ -73,7 +73,10 @@ pub(crate) fn selinux_label(options: SELinuxOptions) -> SeLinuxLabel {
     let [user, role, kind, level] =
         [options.user, options.role, options.type_, options.level].map(Option::unwrap_or_default);
     let mut label = SeLinuxLabel::default();
-    (label.user, label.role, label.kind, label.level) = (user, role, kind, level);
+    label.user = user;
+    label.role = role;
+    label.kind = kind;
+    label.level = level;
     label
 }
 

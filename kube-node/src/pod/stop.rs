@@ -32,7 +32,8 @@ impl ContainerStopRequest {
 
 /// Stops the pod's containers and sandbox, then unmounts its volumes. Returns whether all of that is done.
 pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
-    let (observed, state) = (input.observed, input.memory);
+    let observed = input.observed;
+    let state = input.memory;
     if stop_containers(input, plan, deadline) || state.has_container_operation() || state.is_sandbox_busy() {
         return false;
     }
@@ -121,8 +122,8 @@ pub(super) fn stop_container(
     request: ContainerStopRequest,
 ) {
     let state = input.memory;
-    let (stop_deadline, hook_deadline) =
-        (state.stopping.get(&status.id), state.pre_stop_deadlines.get(&status.id));
+    let stop_deadline = state.stopping.get(&status.id);
+    let hook_deadline = state.pre_stop_deadlines.get(&status.id);
     // Never shorten the deadline of a container that is within its minimum grace period.
     let can_shorten = |stop_deadline: &Timestamp| {
         request.deadline + SignedDuration::from_secs(1) < *stop_deadline
@@ -153,7 +154,8 @@ pub(super) fn stop_container(
 /// server, which may be stuck on the same full disk. Containers are removed first, because removing a sandbox
 /// can need free space.
 pub(super) fn remove_evicted(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
-    let (containers, sandboxes) = (input.observed.containers(), input.observed.sandboxes());
+    let containers = input.observed.containers();
+    let sandboxes = input.observed.sandboxes();
     let is_running =
         containers.iter().any(is_alive) || sandboxes.iter().any(|s| s.state == SandboxState::Ready);
     if !input.is_evicted()

@@ -46,7 +46,8 @@ enum PodRepresentation {
 
 impl CachedPodFields {
     pub(crate) fn new(pod: &Pod) -> Self {
-        let (cpu_millis, allocation) = (pod_request(pod, "cpu", quantity::millis), initial_allocation(pod));
+        let cpu_millis = pod_request(pod, "cpu", quantity::millis);
+        let allocation = initial_allocation(pod);
         let before = differs_from_allocation(pod, &allocation).then(|| with_allocation(pod, &allocation));
         Self {
             pod_ref: pod_ref(pod),

@@ -281,8 +281,8 @@ fn terminal_phase_is_reported_only_after_all_containers_exit() {
             "initContainers": [{"name": "i"}, {"name": "s", "restartPolicy": "Always"}],
             "containers": [{"name": "c"}],
         }));
-        let (observed, memory) =
-            (ObservedPod::new(vec![sandbox(SandboxState::Ready)], list.clone()), PodWorkerState::default());
+        let observed = ObservedPod::new(vec![sandbox(SandboxState::Ready)], list.clone());
+        let memory = PodWorkerState::default();
         let containers = containers(&pod);
         let input = PodSyncInput {
             pod: &pod,

@@ -48,7 +48,8 @@ async fn pods_api_watch_fails_for_slow_client() {
 
 #[tokio::test]
 async fn pods_api_lists_and_gets_pods_from_its_version_on() {
-    let (root, pods) = (tempfile::tempdir().unwrap(), Arc::new(PodRegistry::new(encode)));
+    let root = tempfile::tempdir().unwrap();
+    let pods = Arc::new(PodRegistry::new(encode));
     pods.publish(&pod("1", "a"));
     let (minor, receiver) = watch::channel(Some(37));
     let calls = async {

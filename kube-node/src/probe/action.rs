@@ -130,7 +130,8 @@ impl ProbeTarget {
     }
 
     async fn http(&self, get: &HTTPGetAction, user_agent: &str) -> Result<Option<ProbeWarning>> {
-        let (host, port) = (self.address(get.host.as_deref())?, self.port(&get.port)?);
+        let host = self.address(get.host.as_deref())?;
+        let port = self.port(&get.port)?;
         let path = get.path.clone().unwrap_or_default();
         let path = if path.starts_with('/') { path } else { format!("/{path}") };
         if let Some(result) =

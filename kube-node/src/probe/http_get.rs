@@ -66,7 +66,8 @@ fn build_request(
 ) -> Result<Request<Empty<Bytes>>> {
     let target: Uri =
         url.path.parse().map_err(|_| Error::Invalid(format!("bad probe path in {:?}", url.to_string())))?;
-    let (mut request, host) = (Request::builder().uri(target), format!("{}:{}", url.host, url.port));
+    let mut request = Request::builder().uri(target);
+    let host = format!("{}:{}", url.host, url.port);
     let is_overridden = |name: &str| custom_headers.iter().any(|h| h.name.eq_ignore_ascii_case(name));
     for (name, value) in [
         (header::HOST, host.as_str()),

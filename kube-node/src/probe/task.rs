@@ -75,7 +75,8 @@ impl ProbeTasks {
     /// the first attempt by that share of the period, so that probes do not all run at once after a kubelet
     /// restart.
     pub(crate) fn liveness_and_readiness(prober: Prober, jitter: f64) -> Self {
-        let (mut startup_or_liveness, mut readiness) = (JoinSet::new(), JoinSet::new());
+        let mut startup_or_liveness = JoinSet::new();
+        let mut readiness = JoinSet::new();
         let container = prober.target.container.clone();
         if let Some(probe) = container.liveness_probe.clone() {
             startup_or_liveness.spawn(prober.clone().run(probe, ProbeType::Liveness, jitter));
@@ -120,7 +121,8 @@ impl Prober {
             probe.failure_threshold.unwrap_or(3),
         );
         let mut may_be_early = kind == ProbeType::Readiness;
-        let (labels, mut failing_since) = (self.metric_labels(kind), None::<tokio::time::Instant>);
+        let labels = self.metric_labels(kind);
+        let mut failing_since = None::<tokio::time::Instant>;
         loop {
             ticks.tick().await;
             let start = tokio::time::Instant::now();

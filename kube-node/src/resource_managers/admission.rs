@@ -14,7 +14,8 @@ use crate::{
 
 /// Allocates a new pod's CPUs, memory and devices. Returns upstream's reason and message if it is rejected.
 pub(crate) async fn admit(context: &PodWorkerContext, pod: &Pod) -> Option<(&'static str, String)> {
-    let (manager, policies) = (&context.resource_manager, &context.config.resource_policies);
+    let manager = &context.resource_manager;
+    let policies = &context.config.resource_policies;
     let unexpected = |error: Error| ("UnexpectedAdmissionError", error.to_string());
     if !policies.aligns() && !needs_assignment(policies, pod) {
         return context.devices.admit(pod).await.err().map(unexpected);
@@ -39,7 +40,8 @@ pub(crate) async fn admit(context: &PodWorkerContext, pod: &Pod) -> Option<(&'st
 /// Assigns CPUs and memory to a pod that got none at admission: a static pod, or one that started under other
 /// policies. They are aligned with the devices that it has.
 pub(super) async fn assign_if_missing(context: &PodWorkerContext, pod: &Pod) -> Result<()> {
-    let (manager, uid) = (&context.resource_manager, pod_ref(pod).uid);
+    let manager = &context.resource_manager;
+    let uid = pod_ref(pod).uid;
     if manager.is_assigned(&uid) || !needs_assignment(&context.config.resource_policies, pod) {
         return Ok(());
     }
@@ -61,7 +63,8 @@ pub(crate) async fn pin_container(
     resources: &mut Resources,
 ) -> Result<()> {
     assign_if_missing(context, pod).await?;
-    let (manager, uid) = (&context.resource_manager, pod_ref(pod).uid);
+    let manager = &context.resource_manager;
+    let uid = pod_ref(pod).uid;
     if manager.has_exclusive_cpus(&uid) {
         update_containers(context).await?;
     }

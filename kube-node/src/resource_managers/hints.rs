@@ -81,7 +81,8 @@ pub(super) fn choose(layout: &Layout, hints: &[Hints]) -> Option<NodeSet> {
             // Aim at the size that the most demanding resource needs, and rather stay below it than above.
             let target =
                 hints.iter().filter_map(|hints| Some(hints.possible.first()?.len())).max().unwrap_or(0);
-            let (all, miss) = (layout.topology.all_nodes(), |len: u32| (len > target, len.abs_diff(target)));
+            let all = layout.topology.all_nodes();
+            let miss = |len: u32| (len > target, len.abs_diff(target));
             let closest = overlaps(all, hints).into_iter().min_by_key(|set| (miss(set.len()), rank(*set)));
             closest.or(Some(all))
         }),

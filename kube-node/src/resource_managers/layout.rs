@@ -52,7 +52,8 @@ impl Layout {
     pub(super) fn allocatable_memory(&self) -> Vec<MemoryBlock> {
         let nodes = self.topology.nodes.iter().filter(|_| self.policies.pins_memory());
         let blocks = nodes.map(|(id, node)| {
-            let (mut amounts, reserved) = (node.memory.clone(), self.policies.reserved_memory.get(id));
+            let mut amounts = node.memory.clone();
+            let reserved = self.policies.reserved_memory.get(id);
             if let Some((bytes, reserved)) = amounts.get_mut(MEMORY).zip(reserved) {
                 *bytes = bytes.saturating_sub(*reserved).max(0);
             }
@@ -63,7 +64,8 @@ impl Layout {
 }
 
 fn reserved_cpus(config: &Config, topology: &Topology) -> Result<CpuSet, String> {
-    let (policies, all) = (&config.resource_policies, topology.all_cpus());
+    let policies = &config.resource_policies;
+    let all = topology.all_cpus();
     let online = format_list(&all);
     if !policies.reserved_cpus.is_subset(&all) {
         let listed = format_list(&policies.reserved_cpus);

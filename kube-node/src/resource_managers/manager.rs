@@ -135,7 +135,8 @@ impl ResourceManager {
     }
 
     pub(super) fn cpu_pools(&self) -> CpuPools {
-        let (layout, exclusive) = (&self.layout, exclusive_cpus(&self.state.lock().pods));
+        let layout = &self.layout;
+        let exclusive = exclusive_cpus(&self.state.lock().pods);
         let by_node = layout.topology.groups(&exclusive, |cpu| cpu.node);
         let count = |node: &u32| (*node, by_node.get(node).map_or(0, CpuSet::len));
         CpuPools {
@@ -196,7 +197,8 @@ impl ResourceManager {
 
     fn write_checkpoint(&self) -> Result<()> {
         let Some(path) = self.checkpoint.as_ref().map(Mutex::lock) else { return Ok(()) };
-        let (policies, pods) = (&self.layout.policies, self.state.lock().pods.clone());
+        let policies = &self.layout.policies;
+        let pods = self.state.lock().pods.clone();
         let checkpoint =
             Checkpoint { cpu_manager: policies.cpu_manager, memory_manager: policies.memory_manager, pods };
         write_json(&path, &checkpoint).map_err(Error::io(format!("write {}", path.display())))
@@ -207,7 +209,8 @@ impl ResourceManager {
 fn restore(layout: &Layout, Checkpoint { cpu_manager, memory_manager, mut pods }: Checkpoint) -> Assignments {
     let is_same_policy =
         (cpu_manager, memory_manager) == (layout.policies.cpu_manager, layout.policies.memory_manager);
-    let (cpus, nodes) = (layout.allocatable_cpus(), layout.topology.all_nodes());
+    let cpus = layout.allocatable_cpus();
+    let nodes = layout.topology.all_nodes();
     let is_valid = |one: &Assignment| {
         one.cpus.is_subset(&cpus) && one.memory.nodes.intersection(nodes) == one.memory.nodes
     };

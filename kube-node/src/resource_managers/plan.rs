@@ -163,7 +163,8 @@ impl<'a> Planner<'a> {
     }
 
     fn assign(&mut self, request: Request, affinity: Option<NodeSet>) -> Result<(), Rejection> {
-        let (cpus, memory) = (self.take_cpus(&request, affinity)?, self.take_memory(&request, affinity)?);
+        let cpus = self.take_cpus(&request, affinity)?;
+        let memory = self.take_memory(&request, affinity)?;
         for (resource, count) in &request.devices {
             let Some(units) = self.devices.get_mut(resource) else { continue };
             let taken = units.take(usize::try_from(*count).unwrap_or(0), affinity);

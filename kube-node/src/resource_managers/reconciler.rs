@@ -21,11 +21,13 @@ use crate::{
 /// Releases the assignments of terminated pods and updates running containers, after each change and
 /// periodically. Returns only if nothing is pinned on this node.
 pub(crate) async fn run_reconciler(context: &PodWorkerContext, table: &PodTable) {
-    let (manager, policies) = (&context.resource_manager, &context.config.resource_policies);
+    let manager = &context.resource_manager;
+    let policies = &context.config.resource_policies;
     if !policies.pins_cpus() && !policies.pins_memory() {
         return;
     }
-    let (mut stages, mut ticks) = (context.stages.subscribe(), interval(policies.reconcile_period));
+    let mut stages = context.stages.subscribe();
+    let mut ticks = interval(policies.reconcile_period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut checked = BTreeSet::new();
     loop {

@@ -23,7 +23,8 @@ pub(crate) fn infeasible_resize(
     let message = pairs.find_map(|(new, old)| {
         let [to, from] =
             [&new, &old].map(|one| CpuMemoryResources::from_requirements(one.spec.resources.as_ref()));
-        let (changes_cpu, changes_memory) = (to.cpu[0] != from.cpu[0], to.memory[0] != from.memory[0]);
+        let changes_cpu = to.cpu[0] != from.cpu[0];
+        let changes_memory = to.memory[0] != from.memory[0];
         let swaps = may_swap(policies, desired, &new.spec) || may_swap(policies, allocated, &old.spec);
         if changes_memory && swaps && !restarts_for_memory(&old.spec) {
             Some("In-place resize of containers with swap is not supported.")

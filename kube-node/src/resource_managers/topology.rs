@@ -45,7 +45,8 @@ fn read_list(path: &Path) -> CpuSet {
 impl Topology {
     /// Reads the topology from `sys` and `proc` under `root`. Does blocking I/O.
     pub(super) fn read(root: &Path) -> Self {
-        let (nodes, system) = (read_nodes(root), root.join("sys/devices/system"));
+        let nodes = read_nodes(root);
+        let system = root.join("sys/devices/system");
         let cpus_of = |node: &u32| (*node, read_list(&system.join(format!("node/node{node}/cpulist"))));
         let node_cpus: Vec<(u32, CpuSet)> = nodes.keys().map(cpus_of).collect();
         let cpus = read_list(&system.join("cpu/online")).into_iter().map(|id| {

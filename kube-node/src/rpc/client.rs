@@ -65,7 +65,8 @@ impl PluginConnection {
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
-        let (request, path) = (Request::new(encode(&message)), PathAndQuery::from_static(method));
+        let request = Request::new(encode(&message));
+        let path = PathAndQuery::from_static(method);
         decode(self.grpc().unary(request, path, BytesCodec).await?.into_inner())
     }
 
@@ -79,7 +80,8 @@ impl PluginConnection {
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
-        let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
+        let path = PathAndQuery::from_static(method);
+        let codec = ProstCodec::<Q, A>::default();
         self.grpc()
             .server_streaming(Request::new(message), path, codec)
             .await

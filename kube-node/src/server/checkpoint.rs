@@ -19,7 +19,8 @@ pub(super) async fn handle(
     let timeout = parse_timeout(parameters)?;
     let id = find::newest(&*server.runtime, target).await?.id;
     let ContainerPathParams { namespace, pod, container } = target;
-    let (dir, now) = (root_dir.join("checkpoints"), server.clock.rfc3339());
+    let dir = root_dir.join("checkpoints");
+    let now = server.clock.rfc3339();
     let location = dir.join(format!("checkpoint-{pod}_{namespace}-{container}-{now}.tar"));
     let written = async {
         // A checkpoint holds the container's memory, including its secrets.

@@ -38,8 +38,8 @@ impl KubeletServer {
                 return unauthorized();
             }
         };
-        let (name, RequiredNodePermission { verb, subresources }) =
-            (user.username.as_deref().unwrap_or_default(), access);
+        let name = user.username.as_deref().unwrap_or_default();
+        let RequiredNodePermission { verb, subresources } = access;
         let attributes =
             format!("{name}, verb={verb}, resource=nodes, subresource(s)=[{}]", subresources.join(" "));
         match reviewer.authorize(&user, access).await {

@@ -141,8 +141,8 @@ mod tests {
     fn previous_logs_come_from_last_terminated_container() {
         let terminated = |id: &str| json!({"terminated": {"exitCode": 1, "containerID": id}});
         let waiting = json!({"waiting": {"reason": "CrashLoopBackOff"}});
-        let (one, two) =
-            ([instance("one", "u", ContainerState::Exited)], instance("two", "u", ContainerState::Running));
+        let one = [instance("one", "u", ContainerState::Exited)];
+        let two = instance("two", "u", ContainerState::Running);
         let both = [two, one[0].clone()];
         let none = Err("previous terminated container \"c\" in pod \"p\" not found");
         check(&one, status(terminated("x://one"), json!({})), true, none);

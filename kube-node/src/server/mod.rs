@@ -241,7 +241,8 @@ impl KubeletServer {
     }
 
     async fn dispatch(self, route: KubeletRoute, parts: Parts) -> Response<Body> {
-        let (kubelet, not_found) = (self.kubelet.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
+        let kubelet = self.kubelet.as_deref();
+        let not_found = || Ok(text(StatusCode::NOT_FOUND, "Not Found"));
         let result = match route {
             KubeletRoute::Health => return text(StatusCode::OK, "ok"),
             KubeletRoute::MachineHealth => return self.host_pages.health(),

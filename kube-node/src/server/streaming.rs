@@ -112,7 +112,8 @@ impl StreamingServer {
         // Ignore a failure to set `TCP_NODELAY`: Nagle's algorithm only adds latency to interactive input.
         let _ignored = stream.set_nodelay(true);
         let service = hyper::service::service_fn(move |request: Request<_>| {
-            let (server, parts) = (self.clone(), request.into_parts().0);
+            let server = self.clone();
+            let parts = request.into_parts().0;
             async move {
                 Ok::<_, Infallible>(server.open(parts).await.unwrap_or_else(|error| error_response(&error)))
             }
@@ -163,7 +164,8 @@ mod tests {
             let url = server.prepare(PendingStreamingSession::Exec(ContainerId::default(), request));
             url.map(|url| url.replace("http://127.0.0.1:1", ""))
         };
-        let (used, late) = (prepare(1).unwrap(), prepare(MAX_PREPARED_BYTES).unwrap());
+        let used = prepare(1).unwrap();
+        let late = prepare(MAX_PREPARED_BYTES).unwrap();
         assert!(server.take(&used).is_some() && server.take(&used).is_none());
         assert!(prepare(1).is_err(), "it is full");
         tokio::time::sleep(URL_TTL).await;

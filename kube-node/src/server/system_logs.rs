@@ -65,7 +65,8 @@ async fn serve_path(root: &Path, path: &str) -> Result<Response<Body>> {
 }
 
 async fn open(root: &Path, path: &str) -> Result<LogDirEntry> {
-    let (root, path) = (root.to_owned(), path.to_owned());
+    let root = root.to_owned();
+    let path = path.to_owned();
     blocking(move || open_beneath(&root, &path).map_err(|_| Error::not_found("log", path))).await
 }
 
@@ -96,7 +97,8 @@ fn open_beneath(root: &Path, path: &str) -> io::Result<LogDirEntry> {
         Mode::empty(),
     )?);
     let opened = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
-    let (is_inside, metadata) = (opened.read_link()?.starts_with(root.canonicalize()?), handle.metadata()?);
+    let is_inside = opened.read_link()?.starts_with(root.canonicalize()?);
+    let metadata = handle.metadata()?;
     match is_inside {
         true if metadata.is_file() => File::open(opened).map(LogDirEntry::File),
         true if metadata.is_dir() => listing(&opened).map(LogDirEntry::Listing),
@@ -148,7 +150,8 @@ mod tests {
     #[tokio::test]
     async fn system_logs_serve_nothing_outside_log_dir() {
         let dir = tempfile::tempdir().unwrap();
-        let (logs, secret) = (dir.path().join("log"), dir.path().join("secret"));
+        let logs = dir.path().join("log");
+        let secret = dir.path().join("secret");
         std::fs::create_dir_all(logs.join("pods")).unwrap();
         std::fs::write(logs.join("pods/<a>.log"), "said").unwrap();
         std::fs::write(&secret, "secret").unwrap();

@@ -133,7 +133,8 @@ fn decode(text: &str) -> Result<KubeletConfiguration> {
 /// Rejects unsupported values, and returns the ignored fields with their reasons.
 fn check_unsupported_fields(document: &KubeletConfiguration) -> Result<Vec<(String, &'static str)>> {
     let mut ignored = Vec::new();
-    let (authentication, authorization) = (&document.authentication, &document.authorization);
+    let authentication = &document.authentication;
+    let authorization = &document.authorization;
     if !authentication
         .rest
         .values()

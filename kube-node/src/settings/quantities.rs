@@ -43,7 +43,8 @@ pub(super) fn parse_quantity(field: &str, text: &str) -> Result<i64> {
 /// Sums the resources that two fields, such as `kubeReserved` and `systemReserved`, reserve. The second value
 /// is the number of reserved PIDs.
 pub(super) fn sum_reserved(fields: [(&str, &StringMap); 2]) -> Result<(Capacity, u32)> {
-    let (mut all, mut pids) = (Capacity::default(), 0);
+    let mut all = Capacity::default();
+    let mut pids = 0;
     for (field, amounts) in fields {
         for (resource, text) in amounts {
             let amount = parse_quantity(field, text)?;

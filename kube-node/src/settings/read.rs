@@ -39,7 +39,8 @@ impl Settings {
             && document.authorization.mode.as_deref().is_none_or(|mode| mode == "Webhook");
         self.rotate_certificates = document.rotate_certificates;
         self.rotate_server_certificates = document.server_tls_bootstrap;
-        let (runtime, images) = (&document.container_runtime_endpoint, &document.image_service_endpoint);
+        let runtime = &document.container_runtime_endpoint;
+        let images = &document.image_service_endpoint;
         if !images.is_empty() && images != runtime {
             return Err(invalid(
                 "invalid configuration: imageServiceEndpoint: images come from containerRuntimeEndpoint",

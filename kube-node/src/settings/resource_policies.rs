@@ -52,7 +52,8 @@ fn flag(field: &str, name: &str, text: &str) -> Result<bool> {
 impl Settings {
     /// Reads the resource policies. `reservedSystemCPUs` replaces the reserved CPU that was read before.
     pub(super) fn read_resource_policies(&mut self, document: &KubeletConfiguration) -> Result<()> {
-        let (cpus, period) = (&document.reserved_system_cpus, document.cpu_manager_reconcile_period);
+        let cpus = &document.reserved_system_cpus;
+        let period = document.cpu_manager_reconcile_period;
         let not_a_list =
             || invalid_field("reservedSystemCPUs", format!("{cpus:?} is not a list such as 0-3,7"));
         let defaults = ResourcePolicies::default();

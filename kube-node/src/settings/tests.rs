@@ -57,7 +57,8 @@ fn kubelet_config_from_kubeadm_is_accepted() {
     assert!(settings.rotate_certificates && config.shutdown_grace.is_none());
     assert_eq!(config.static_pod_path, Some("/etc/kubernetes/manifests".into()));
     assert_eq!(config.cluster_dns, ["10.96.0.10".parse::<IpAddr>().unwrap()]);
-    let (default, times) = (Config::default(), [config.status_check, config.relist, config.file_check]);
+    let default = Config::default();
+    let times = [config.status_check, config.relist, config.file_check];
     assert_eq!(times, [default.status_check, default.relist, default.file_check]);
 }
 

@@ -123,7 +123,8 @@ impl SummaryInputs {
     fn pod(&self, members: &[(&CachedContainerInfo, &ContainerStats)]) -> Option<PodSummary> {
         let (first, _) = members.first()?;
         let uid = &first.pod.uid;
-        let (cgroup, api_pod) = (self.pod_cgroups.get(uid), self.pods.get(uid));
+        let cgroup = self.pod_cgroups.get(uid);
+        let api_pod = self.pods.get(uid);
         let started = api_pod.and_then(|pod| pod.summary().start_time);
         let first_start = members.iter().map(|(info, _)| info.start).min().unwrap_or_default();
         let processes: u64 = members.iter().map(|(_, stats)| stats.pids).sum();

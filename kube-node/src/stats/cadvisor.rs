@@ -112,7 +112,8 @@ const NETWORK: [MetricDef<InterfaceStats>; 8] = [
 
 /// Renders the `/metrics/cadvisor` response.
 pub(crate) fn cadvisor_metrics(summary: &Summary) -> String {
-    let (mut text, containers) = (TextEncoder::default(), labeled_containers(summary, identity_labels));
+    let mut text = TextEncoder::default();
+    let containers = labeled_containers(summary, identity_labels);
     write_metrics(&mut text, &CONTAINER, &containers);
     write_metrics(&mut text, &DETAILS, &containers);
     write_metrics(&mut text, &PRESSURE, &containers);

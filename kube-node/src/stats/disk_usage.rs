@@ -167,7 +167,8 @@ mod tests {
 
     #[tokio::test]
     async fn slow_disk_usage_scan_runs_once_and_is_reported_later() {
-        let (config, now) = (Arc::new(Config::default()), Timestamp::UNIX_EPOCH);
+        let config = Arc::new(Config::default());
+        let now = Timestamp::UNIX_EPOCH;
         let pods = || vec![PodRef { uid: "a".into(), ..PodRef::default() }];
         let (done, slow) = tokio::sync::oneshot::channel::<DiskUsageByPod>();
         let task = tokio::spawn(async { slow.await.map_err(|error| Error::Failed(error.to_string())) });

@@ -60,7 +60,8 @@ impl ProcFiles {
     }
 
     fn swap(&self, at: Timestamp) -> Option<SwapStats> {
-        let (total, free) = (self.meminfo_bytes("SwapTotal:")?, self.meminfo_bytes("SwapFree:")?);
+        let total = self.meminfo_bytes("SwapTotal:")?;
+        let free = self.meminfo_bytes("SwapFree:")?;
         Some(SwapStats {
             time: at,
             swap_available_bytes: Some(free),
@@ -154,7 +155,8 @@ pub(super) fn parse_net_dev(text: &str) -> Vec<InterfaceStats> {
         else {
             return None;
         };
-        let (packets, dropped) = ([received, sent], [rx_dropped, tx_dropped]);
+        let packets = [received, sent];
+        let dropped = [rx_dropped, tx_dropped];
         Some(InterfaceStats {
             name: name.trim().to_owned(),
             rx_bytes,
@@ -194,7 +196,8 @@ Inter-|   Receive                                                |  Transmit
 
     #[test]
     fn node_stats_are_parsed_from_proc_files() {
-        let (files, at) = (files(), Timestamp::UNIX_EPOCH);
+        let files = files();
+        let at = Timestamp::UNIX_EPOCH;
         assert_eq!(files.boot_time().to_string(), "2026-01-01T00:00:00Z");
         let used = files.cpu_and_memory(at);
         assert_eq!(used.cpu.unwrap().usage_core_nano_seconds, 730_000_000);
@@ -222,14 +225,16 @@ Inter-|   Receive                                                |  Transmit
         let mut files = files();
         files.meminfo.push_str("Hugetlb: 20 kB\nSwapTotal: 8 kB\nSwapFree: 6 kB\n");
         let used = files.cpu_and_memory(Timestamp::UNIX_EPOCH);
-        let (memory, swap) = (used.memory.unwrap(), used.swap.unwrap());
+        let memory = used.memory.unwrap();
+        let swap = used.swap.unwrap();
         assert_eq!((memory.working_set_bytes, memory.available_bytes), (30 * 1024, Some(50 * 1024)));
         assert_eq!((swap.swap_usage_bytes, swap.swap_available_bytes), (2048, Some(6144)));
     }
 
     #[test]
     fn node_stats_are_empty_when_proc_is_unreadable() {
-        let (files, at) = (ProcFiles::default(), Timestamp::UNIX_EPOCH);
+        let files = ProcFiles::default();
+        let at = Timestamp::UNIX_EPOCH;
         assert_eq!(files.cpu_and_memory(at), CpuMemoryStats::default());
         assert!(files.network(at).is_none() && files.rlimit(at).is_none());
     }

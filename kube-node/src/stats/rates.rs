@@ -50,7 +50,8 @@ impl CpuRateTracker {
 
 impl CpuSample {
     fn advance(previous: Option<Self>, start: Option<Timestamp>, cpu: &CpuStats) -> Self {
-        let (at, nanos) = (cpu.time, cpu.usage_core_nano_seconds);
+        let at = cpu.time;
+        let nanos = cpu.usage_core_nano_seconds;
         let first = || match start {
             Some(start) if start < at => Self { at: start, nanos: 0, rate: None },
             _ => Self { at, nanos, rate: None },
@@ -81,7 +82,8 @@ mod tests {
     /// Returns the rate in millicores after each sample, given as (time in seconds, CPU time in milliseconds).
     fn rates(start: Option<i64>, samples: &[(i64, u64)]) -> Vec<Option<u64>> {
         let at = |second| Timestamp::from_second(1000 + second).unwrap();
-        let (mut sample, mut rates) = (None, Vec::new());
+        let mut sample = None;
+        let mut rates = Vec::new();
         for (second, millis) in samples {
             let cpu = CpuStats {
                 time: at(*second),

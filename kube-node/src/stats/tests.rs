@@ -148,7 +148,8 @@ fn summary_takes_pod_usage_from_pod_cgroup() {
 fn summary_separates_ephemeral_storage_from_pvc_usage() {
     let content = DirUsage { bytes: 300, files: 3 };
     let sum = |volume: serde_json::Value| {
-        let (details, pods) = (Some(details("data", content)), pod(volume));
+        let details = Some(details("data", content));
+        let pods = pod(volume);
         let summary = SummaryInputs { disk_stats: details, pods, ..inputs() }.summary();
         (serde_json::to_value(&summary).expect("JSON"), kubelet_metrics(&summary, &[]))
     };
@@ -218,10 +219,8 @@ fn cadvisor_metrics_include_throttling_block_io_and_packets() {
         &SummaryInputs { pod_cgroups: groups, disk_stats: Some(DiskStats::default()), ..inputs() }.summary(),
     );
     let container_labels = r#"container="a",pod="web",namespace="shop",name="id-a",image="demo",id="/g""#;
-    let (disk, link) = (
-        format!(r#"{container_labels},device="/dev/sda""#),
-        r#"pod="web",namespace="shop",interface="eth0",name="u1",image="pause""#,
-    );
+    let disk = format!(r#"{container_labels},device="/dev/sda""#);
+    let link = r#"pod="web",namespace="shop",interface="eth0",name="u1",image="pause""#;
     let series = [
         (
             ["fs_reads_total", "fs_reads_bytes_total", "fs_writes_total", "fs_writes_bytes_total"],
@@ -256,7 +255,8 @@ fn psi_and_swap_reach_summary_and_metrics() {
         swap: Some(SwapUsage { used: 30, limit: Some(100) }),
         pressure: Pressure { cpu: psi, memory: psi, io: psi },
     };
-    let (mut inputs, containers) = (inputs(), HashMap::from([(ContainerId("id-a".into()), sample)]));
+    let mut inputs = inputs();
+    let containers = HashMap::from([(ContainerId("id-a".into()), sample)]);
     inputs.proc_files.pressure = sample.pressure;
     inputs.pod_cgroups.insert("u1".into(), PodCgroupStats { pod: sample, containers, ..Default::default() });
     let summary = inputs.summary();

@@ -49,7 +49,8 @@ impl AttachedVolumes {
 
     /// Updates the attached volumes from a Node, unless its resourceVersion is not newer.
     pub(crate) fn observe_node(&self, node: &Node) {
-        let (version, status) = (revision_of(node), node.status.as_ref());
+        let version = revision_of(node);
+        let status = node.status.as_ref();
         self.state.send_if_modified(|state| {
             let is_new = version > state.version;
             if is_new {

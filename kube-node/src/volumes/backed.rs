@@ -42,7 +42,8 @@ impl VolumeSetupContext<'_> {
     /// Names the volume's directory after its PV, unless the pod has the layout of an earlier release.
     async fn named_after(self, volume: &Volume, bound: &BoundClaim) -> Result<Self> {
         let name = dir_names::for_claim(self.pod, volume, &bound.name);
-        let (dirs, volume) = (self.dirs.clone(), volume.name.clone());
+        let dirs = self.dirs.clone();
+        let volume = volume.name.clone();
         let record = move || {
             let is_recorded =
                 dir_names::record(&dirs, &volume, &name).map_err(io("write", &dirs.volume_names()))?;
@@ -182,9 +183,12 @@ async fn mount_local_dir(
     path: PathBuf,
     options: &[String],
 ) -> Result<VolumeSetupResult> {
-    let (dirs, group, source) = (pod_volume.dirs.clone(), pod_volume.group(), path.clone());
+    let dirs = pod_volume.dirs.clone();
+    let group = pod_volume.group();
+    let source = path.clone();
     blocking(move || host::prepare_local_dir(&source, &dirs, group)).await?;
-    let (source, dir) = (path.clone(), pod_volume.dir(host::LOCAL_PLUGIN));
+    let source = path.clone();
+    let dir = pod_volume.dir(host::LOCAL_PLUGIN);
     let target = match (&pod_volume.pv_dir_name, options) {
         (Some(_), [_, ..]) => dir,
         (Some(_), []) => blocking(move || host::bind_local_dir(&source, &dir).map(|()| source)).await?,

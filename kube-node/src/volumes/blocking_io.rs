@@ -44,7 +44,8 @@ pub(super) async fn metadata(path: &Path) -> Result<Metadata> {
 /// Takes a trait object, so that the channel and the two tasks are compiled once instead of once per caller.
 async fn run(work: Box<dyn FnOnce() -> Result<AnyOutput> + Send>) -> Result<AnyOutput> {
     let (sender, receiver) = channel();
-    let (working, _waiting) = (NotifyOnDrop(sender.clone()), NotifyOnDrop(sender));
+    let working = NotifyOnDrop(sender.clone());
+    let _waiting = NotifyOnDrop(sender);
     let pool = POOL
         .as_ref()
         .map_err(|error| Error::Unavailable { what: "thread for files", reason: error.to_string() })?;

@@ -112,7 +112,8 @@ impl PodCertificateManager {
         if state.pending.is_none() && state.denial.is_none() {
             let key = state.key_for_request(&source.key_type).await?;
             let name = self.create_request(pod, source, key.stub).await?;
-            (state.pending, state.unused_key) = (Some((name, pem("PRIVATE KEY", &key.pkcs8))), None);
+            state.pending = Some((name, pem("PRIVATE KEY", &key.pkcs8)));
+            state.unused_key = None;
             delays = &INITIAL_POLL_DELAYS_MS[..];
         }
         for delay in delays {
@@ -139,7 +140,8 @@ impl PodCertificateManager {
         source: &PodCertificateProjection,
         stub: Vec<u8>,
     ) -> Result<String> {
-        let (reference, spec) = (pod_ref(pod), pod.spec.as_ref());
+        let reference = pod_ref(pod);
+        let spec = pod.spec.as_ref();
         let node = spec.and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
         let account = spec.and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default");
         let node_uid = Api::<Node>::all(self.client.clone()).get_metadata(node).await?.uid();

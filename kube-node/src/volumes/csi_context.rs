@@ -82,7 +82,8 @@ impl VolumeManager {
         csi_volume: &CsiPodVolume<'_>,
         request: &mut PublishVolume,
     ) -> Result<()> {
-        let (spec, pod) = (&csi_volume.policy.0, csi_volume.pod_volume.pod);
+        let spec = &csi_volume.policy.0;
+        let pod = csi_volume.pod_volume.pod;
         if spec.pod_info_on_mount == Some(true) {
             let info = [
                 ("pod.name", request.pod.name.clone()),

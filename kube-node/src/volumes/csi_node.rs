@@ -68,7 +68,8 @@ impl CsiNodeInfoManager {
     /// Adds the built-in storage plugins to the CSINode, and then keeps the CSINode and the Node in sync.
     /// Never returns.
     pub(super) async fn run(&self, built_in: &[Arc<dyn StoragePlugin>]) {
-        let (mut waiting, mut outage) = (built_in.to_vec(), Outage::default());
+        let mut waiting = built_in.to_vec();
+        let mut outage = Outage::default();
         loop {
             let synced = self.sync(&mut waiting).await;
             let delay = if synced.is_ok() { RESYNC_INTERVAL } else { RETRY_DELAY };
@@ -90,16 +91,20 @@ impl CsiNodeInfoManager {
     }
 
     async fn write(&self) -> Result<()> {
-        let (nodes, drivers) = (Api::<Node>::all(self.client.clone()), self.drivers.lock().clone());
+        let nodes = Api::<Node>::all(self.client.clone());
+        let drivers = self.drivers.lock().clone();
         let node = nodes.get(&self.node).await?;
         if let Some(patch) = node_patch(&node, &drivers)? {
             nodes.patch_status(&self.node, &PatchParams::default(), &Patch::Merge(patch)).await?;
         }
-        let (api, post) = (Api::<CSINode>::all(self.client.clone()), PostParams::default());
-        let (desired, owners) = (driver_entries(&drivers), node.owner_ref(&()).map(|owner| vec![owner]));
+        let api = Api::<CSINode>::all(self.client.clone());
+        let post = PostParams::default();
+        let desired = driver_entries(&drivers);
+        let owners = node.owner_ref(&()).map(|owner| vec![owner]);
         let Some(mut stored) = api.get_opt(&self.node).await? else {
             let mut new = CSINode::default();
-            (new.metadata.name, new.metadata.owner_references) = (Some(self.node.clone()), owners);
+            new.metadata.name = Some(self.node.clone());
+            new.metadata.owner_references = owners;
             new.spec.drivers = desired;
             return Ok(api.create(&post, &new).await.map(drop)?);
         };
@@ -148,7 +153,8 @@ fn node_patch(node: &Node, drivers: &NodeInfoByDriver) -> Result<Option<Value>> 
         .as_ref()
         .and_then(|all| serde_json::from_str(all.get(NODE_ID_ANNOTATION)?).ok());
     let before: BTreeMap<String, String> = annotated.unwrap_or_default();
-    let (mut ids, mut labels) = (before.clone(), BTreeMap::new());
+    let mut ids = before.clone();
+    let mut labels = BTreeMap::new();
     ids.retain(|name, _| !drivers.contains_key(name));
     for (name, info) in drivers.iter().filter_map(|(name, info)| Some((name, info.as_ref()?))) {
         ids.insert(name.clone(), info.id.clone());

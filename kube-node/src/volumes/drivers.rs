@@ -76,8 +76,9 @@ impl CsiVolumeManager {
         selinux_label: Option<String>,
     ) -> Result<String> {
         let _guard = self.locks.lock(vol_data).await;
-        let (vol_data, root, volume_dir) =
-            (vol_data.clone(), self.root.clone(), target.parent().unwrap_or(target).to_owned());
+        let vol_data = vol_data.clone();
+        let root = self.root.clone();
+        let volume_dir = target.parent().unwrap_or(target).to_owned();
         let reserved = blocking(move || {
             let is_other = |(dir, used): &(PathBuf, CsiVolumeData)| {
                 *used == vol_data && dir.parent() != volume_dir.parent()
@@ -111,7 +112,8 @@ impl CsiVolumeManager {
             new.vol_data.write(&new.dir, &selinux_label)?;
             dirs::make(&new.path()).map_err(io("create", &new.path())).map(|()| is_first)
         });
-        let (is_first, result) = (is_first.await?, driver.plugin.stage(request).await);
+        let is_first = is_first.await?;
+        let result = driver.plugin.stage(request).await;
         // In CSI, a final error from `NodeStageVolume` (unlike a timeout) means that nothing was staged.
         let is_final = matches!(result, Err(Error::Failed(_) | Error::Invalid(_) | Error::Conflict(_)));
         if is_final && is_first && driver.socket.is_some() {
@@ -157,8 +159,9 @@ impl CsiVolumeManager {
     /// Unstages volumes that no pod uses: at startup, whenever a pod is removed or a driver registers, and at
     /// least once per `interval`. A hung driver does not block other volumes. Never returns.
     pub(super) async fn unstage_unused(&self, interval: Duration, attached: &AttachedVolumes) {
-        let (mut busy, mut calls, mut plugins) =
-            (BTreeSet::new(), FuturesUnordered::new(), self.plugins.changes());
+        let mut busy = BTreeSet::new();
+        let mut calls = FuturesUnordered::new();
+        let mut plugins = self.plugins.changes();
         loop {
             let unused =
                 self.unused().await.into_iter().filter(|staged| busy.insert(staged.vol_data.clone()));

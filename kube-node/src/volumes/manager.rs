@@ -189,7 +189,8 @@ impl VolumeManager {
         }
         let dirs = self.dirs(&pod_ref(pod).uid);
         self.restrict_root_dir().await?;
-        let (pod_dirs, has_users) = (dirs.clone(), has_user_namespace(pod));
+        let pod_dirs = dirs.clone();
+        let has_users = has_user_namespace(pod);
         let spec = spec_of(pod);
         let volumes = spec.volumes.as_deref().unwrap_or_default();
         let has_claims = volumes.iter().any(|volume| super::claim_name(pod, volume).is_some());
@@ -244,14 +245,16 @@ impl VolumeManager {
             if kind.is_secret() && shift.is_some() {
                 files.values_mut().for_each(|file| file.owner = shifted(file.owner.or(Some(0))));
             }
-            let (path, now) = (dirs.volume(kind.plugin_name(), &volume.name), self.clock.now());
+            let path = dirs.volume(kind.plugin_name(), &volume.name);
+            let now = self.clock.now();
             let target = path.clone();
             blocking(move || local::write_files(&target, kind, &files, group, now)).await?;
             return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Kubelet).relabelled());
         }
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
-            let (target, medium) = (path.clone(), local::empty_dir_medium(source, pod, &inputs.fields)?);
+            let target = path.clone();
+            let medium = local::empty_dir_medium(source, pod, &inputs.fields)?;
             let group = if medium.is_some() { shifted(group) } else { group };
             let is_shared = propagation::is_bidirectional(pod, &volume.name);
             let set_up = move || {

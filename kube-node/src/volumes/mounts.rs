@@ -122,10 +122,11 @@ fn image_mount(
     source: &ImageVolumeSource,
     envs: &[(String, String)],
 ) -> Result<Mount> {
-    let (user_image, sub_path) =
-        (source.reference.clone().unwrap_or_default(), sub_path(requested, envs)?.unwrap_or_default().into());
+    let user_image = source.reference.clone().unwrap_or_default();
+    let sub_path = sub_path(requested, envs)?.unwrap_or_default().into();
     let mut image = ImageMount::default();
-    (image.user_image, image.sub_path) = (user_image, sub_path);
+    image.user_image = user_image;
+    image.sub_path = sub_path;
     let image = Some(image);
     Ok(Mount {
         container_path: Path::new("/").join(&requested.mount_path),
@@ -171,7 +172,8 @@ impl ContainerVolumeMount<'_> {
     /// returned error omits the cause, which could reveal details of the host.
     fn prepare_sub_path(&self, volume: &Path, sub: &str, propagation: MountPropagation) -> Result<PathBuf> {
         let failed = |action: &str, error: std::io::Error| {
-            let (name, container) = (&self.mount.name, self.container);
+            let name = &self.mount.name;
+            let container = self.container;
             tracing::warn!(volume = name, container, sub, %error, "{action}");
             Error::Failed(format!("{action} for volumeMount {name:?} of container {container:?}"))
         };

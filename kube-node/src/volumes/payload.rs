@@ -80,8 +80,8 @@ pub(super) fn payload(
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
         keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), &mut out)?;
     } else if let Some(source) = &volume.secret {
-        let (name, mode) =
-            (source.secret_name.clone().unwrap_or_default(), source.default_mode.unwrap_or(DEFAULT_MODE));
+        let name = source.secret_name.clone().unwrap_or_default();
+        let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
         keys.add_files("secret", &name, secret_data(inputs, &name), &mut out)?;
     } else if let Some(source) = &volume.downward_api {

@@ -31,7 +31,8 @@ impl VolumeFolders {
     /// [`Error::Invalid`] if `name` is not a single path component or starts with a dot, and [`Error::Io`] on
     /// I/O failure.
     pub async fn make(&self, name: &str) -> Result<PathBuf> {
-        let (dir, path) = (self.dir.clone(), self.path(name)?);
+        let dir = self.dir.clone();
+        let path = self.path(name)?;
         self.record(name).await?;
         blocking(move || {
             dirs::make(&dir).map_err(io("create", &dir))?;

@@ -31,7 +31,8 @@ impl CsiDriverPolicy {
 
     /// Fails if the driver does not support the volume's lifecycle mode.
     pub(super) fn check_mode(&self, driver: &str, is_inline: bool) -> Result<()> {
-        let (mode, default) = (if is_inline { "Ephemeral" } else { "Persistent" }, ["Persistent".to_owned()]);
+        let mode = if is_inline { "Ephemeral" } else { "Persistent" };
+        let default = ["Persistent".to_owned()];
         let modes =
             self.0.volume_lifecycle_modes.as_deref().filter(|modes| !modes.is_empty()).unwrap_or(&default);
         match modes.iter().any(|supported| supported == mode) {
@@ -79,7 +80,8 @@ mod tests {
             (Some("File"), "", "ReadWriteMany", true),
             (Some("None"), "ext4", "ReadWriteOnce", false),
         ] {
-            let (mut bound, fs_group_policy) = (BoundClaim::default(), policy.map(str::to_owned));
+            let mut bound = BoundClaim::default();
+            let fs_group_policy = policy.map(str::to_owned);
             bound.spec.access_modes = Some(vec![mode.to_owned()]);
             let rules = CsiDriverPolicy(CSIDriverSpec { fs_group_policy, ..CSIDriverSpec::default() });
             assert_eq!(rules.allows_chown(fs_type, Some(&bound)), expected, "{policy:?} {fs_type} {mode}");

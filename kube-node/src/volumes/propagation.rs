@@ -39,7 +39,8 @@ pub(crate) fn propagation_warning(mount: &Mount) -> Option<String> {
         return None;
     }
     let source = mount_table::containing(&mount.host_path).ok().filter(|it| !it.is_shared && !it.is_slave)?;
-    let (path, point) = (mount.container_path.display(), source.point.display());
+    let path = mount.container_path.display();
+    let point = source.point.display();
     Some(format!(
         "Later mounts do not propagate to {path}, because {point} is not a shared or slave mount: run `mount --make-rshared {point}` on the node"
     ))

@@ -100,8 +100,8 @@ impl VolumeManager {
         bound: Option<&BoundClaim>,
     ) -> Result<VolumeSetupResult> {
         let mut setup = pod_volume.setup_at(pod_volume.dir("csi").join(vol_data::TARGET_DIR));
-        let (published, next_sync) =
-            (self.drivers.published(&setup.volume.path), Some(self.clock.now() + RESYNC_INTERVAL));
+        let published = self.drivers.published(&setup.volume.path);
+        let next_sync = Some(self.clock.now() + RESYNC_INTERVAL);
         let driver = match self.drivers.plugins.get(&source.driver) {
             // An already published volume stays usable while its driver is unregistered.
             Err(_) if published.is_some() => return Ok(VolumeSetupResult { resync_at: next_sync, ..setup }),
@@ -203,8 +203,8 @@ fn base_publish_request(csi_volume: &CsiPodVolume<'_>, setup: &VolumeSetupResult
         fs_group: super::fs_group::FsGroup::from_pod(pod_volume.pod).map(|group| group.id.into()),
         ..PublishVolume::default()
     };
-    (request.options.access_mode, request.options.block) =
-        (access_mode(*bound), bound.is_some_and(BoundClaim::is_block));
+    request.options.access_mode = access_mode(*bound);
+    request.options.block = bound.is_some_and(BoundClaim::is_block);
     if request.options.block && !csi_volume.driver.plugin.supports_block() {
         return Err(Error::Invalid(format!("driver {} does not support raw block volumes", source.driver)));
     }

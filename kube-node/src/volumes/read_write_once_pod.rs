@@ -37,7 +37,8 @@ impl VolumeManager {
             return Ok(());
         }
         let _guard = self.reservation_locks.lock(&bound.name).await;
-        let (path, containers) = (reservation_path(dirs, &bound.name), dirs.containers());
+        let path = reservation_path(dirs, &bound.name);
+        let containers = dirs.containers();
         let (is_reserved, has_started) = blocking(move || Ok((path.exists(), containers.exists()))).await?;
         if is_reserved {
             return Ok(());
@@ -45,7 +46,8 @@ impl VolumeManager {
         // Pods started by an earlier kubelet version have no `ReadWriteOncePod` marker file until their
         // volumes are mounted again.
         let users = if has_started { Vec::new() } else { self.pods_using(pod, bound).await? };
-        let (dirs, volume) = (dirs.clone(), bound.name.clone());
+        let dirs = dirs.clone();
+        let volume = bound.name.clone();
         blocking(move || reserve(&dirs, &volume, &users)).await
     }
 

@@ -179,7 +179,9 @@ fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String, (Se
 /// Applies a container's user and level to the policy's file label. Its role and type label only the process.
 fn with_options(file_label: &str, options: &SELinuxOptions) -> Option<String> {
     let mut parts = file_label.split(':');
-    let (default_user, role, kind) = (parts.next()?, parts.next()?, parts.next()?);
+    let default_user = parts.next()?;
+    let role = parts.next()?;
+    let kind = parts.next()?;
     let [user, level] =
         [&options.user, &options.level].map(|part| part.as_deref().filter(|part| !part.is_empty()));
     Some(format!("{}:{role}:{kind}:{}", user.unwrap_or(default_user), level?))

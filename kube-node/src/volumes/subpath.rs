@@ -45,7 +45,8 @@ pub(super) fn create_dirs(volume: &SafeDir, sub: &Path) -> io::Result<OwnedFd> {
         owner: Some(volume_stat.st_uid),
         group: Some(volume_stat.st_gid),
     };
-    let (mut current, mut path) = (volume.as_fd().try_clone_to_owned()?, PathBuf::new());
+    let mut current = volume.as_fd().try_clone_to_owned()?;
+    let mut path = PathBuf::new();
     for name in sub.components().filter(|part| matches!(part, Component::Normal(_))) {
         path.push(name);
         current = match find(volume, &path)? {

@@ -50,9 +50,10 @@ impl TokenManager {
         audience: &str,
         lifetime: Option<i64>,
     ) -> Result<ServiceAccountToken> {
-        let (uid, lifetime) =
-            (pod.metadata.uid.clone().unwrap_or_default(), lifetime.unwrap_or(DEFAULT_EXPIRATION_SECONDS));
-        let (key, now) = ((uid, audience.to_owned(), lifetime), self.clock.now());
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let lifetime = lifetime.unwrap_or(DEFAULT_EXPIRATION_SECONDS);
+        let key = (uid, audience.to_owned(), lifetime);
+        let now = self.clock.now();
         if let Some(cached) = self.cache.lock().get(&key).filter(|cached| cached.renew_at > now).cloned() {
             return Ok(cached);
         }

@@ -38,7 +38,8 @@ pub(crate) async fn csi_volume_stats(plugins: &StoragePlugins, dirs: &PodDirs) -
     };
     let recorded = blocking(list).await.unwrap_or_default();
     let query = |(name, (dir, vol_data)): (String, (PathBuf, vol_data::CsiVolumeData))| async move {
-        let (driver, target) = (plugins.get(&vol_data.driver_name).ok()?, dir.join(vol_data::TARGET_DIR));
+        let driver = plugins.get(&vol_data.driver_name).ok()?;
+        let target = dir.join(vol_data::TARGET_DIR);
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
         let stats =
             tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
@@ -58,7 +59,8 @@ mod tests {
     #[test]
     fn measured_volume_paths_exclude_csi_volumes() {
         let root = tempfile::tempdir().unwrap();
-        let (dirs, dir) = (PodDirs::new(root.path(), "uid"), root.path().join("folder"));
+        let dirs = PodDirs::new(root.path(), "uid");
+        let dir = root.path().join("folder");
         assert!(measured_volume_paths(&dirs).is_empty());
         for path in [&dirs.volume("empty-dir", "scratch"), &dirs.volume("csi", "data"), &dir] {
             fs::create_dir_all(path).unwrap();

@@ -100,7 +100,8 @@ fn find_free_range(
         subordinate.lines().filter_map(entry).partition(|(is_own, _)| *is_own);
     let pods = pods.map(|pod| u64::from(pod.host_id)..u64::from(pod.host_id) + u64::from(pod.length));
     let taken: Vec<Range<u64>> = others.into_iter().map(|(_, ids)| ids).chain(pods).collect();
-    let (length, all) = (u64::from(IDS_PER_POD), 0..u64::from(u32::MAX));
+    let length = u64::from(IDS_PER_POD);
+    let all = 0..u64::from(u32::MAX);
     let Range { start, end } = own.into_iter().next().map_or(all.clone(), |(_, ids)| ids);
     let is_free = |first: &u64| taken.iter().all(|ids| ids.end <= *first || first + length <= ids.start);
     let starts = (start.max(length)..=end.min(all.end).checked_sub(length)?).step_by(IDS_PER_POD as usize);
@@ -139,7 +140,8 @@ mod tests {
             std::fs::create_dir_all(dirs.root()).unwrap();
             allocate(&dirs).unwrap()
         };
-        let (first, second) = (range("a"), range("b"));
+        let first = range("a");
+        let second = range("b");
         assert_ne!(first, second);
         std::fs::remove_dir_all(root.path().join("pods/a")).unwrap();
         assert_eq!((range("b"), range("a")), (second, first));

@@ -46,7 +46,8 @@ async fn update_periodically(
     drivers: Source,
 ) {
     let mut events = drivers.fields(format!("metadata.name={}", plugin.name())).events(decode::<CSIDriver>);
-    let (mut period, mut updated) = (None, Instant::now());
+    let mut period = None;
+    let mut updated = Instant::now();
     loop {
         let due = period.and_then(|period| updated.checked_add(period));
         tokio::select! {

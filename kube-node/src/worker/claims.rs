@@ -26,7 +26,8 @@ pub(super) async fn prepare(subject: &PodSnapshot) -> Result<()> {
 /// Unprepares the pod's ResourceClaims, retrying until it succeeds. This must finish before the pod is
 /// reported as terminated, because its devices may then be reallocated.
 pub(super) async fn unprepare(subject: &PodSnapshot) {
-    let (uid, mut delay) = (pod_ref(&subject.pod).uid, INITIAL_BACKOFF);
+    let uid = pod_ref(&subject.pod).uid;
+    let mut delay = INITIAL_BACKOFF;
     while let Err(error) = subject.context.claims.unprepare(&uid).await {
         subject.warn("FailedKillPod", format!("error killing pod: unprepare dynamic resources: {error}"));
         tokio::time::sleep(delay).await;

@@ -144,7 +144,8 @@ impl PodWorkerContext {
         {
             return Some(refusal);
         }
-        let (name, spec) = (&self.config.node_name, pod.spec.as_ref()?);
+        let name = &self.config.node_name;
+        let spec = pod.spec.as_ref()?;
         let labels = if depends_on_node_labels(spec) { self.labels().await } else { BTreeMap::new() };
         let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
         (!matches_node(spec, name, &labels)).then(|| ("NodeAffinity", message.to_owned()))

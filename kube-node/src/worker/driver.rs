@@ -221,7 +221,8 @@ impl PodWorker {
         Box::pin(self.finish_admission()).await;
         // The first update may already be the pod's deletion.
         self.apply_latest_update(&mut updates);
-        let (mut next, mut wake) = (WakeupAction::ObserveAndSync, Instant::now());
+        let mut next = WakeupAction::ObserveAndSync;
+        let mut wake = Instant::now();
         let is_new = self.pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
         let mut first_seen = is_new.then_some(wake);
         loop {
@@ -441,7 +442,8 @@ impl PodWorker {
             PodAction::Start { name, .. } => Some(name.clone()),
             _ => None,
         };
-        let (subject, span) = (subject.clone(), self.sync_span.get());
+        let subject = subject.clone();
+        let span = self.sync_span.get();
         let handle =
             self.ops.spawn(span.instrument(async move { (Some(busy), perform(subject, action).await) }));
         if let Some(name) = name {

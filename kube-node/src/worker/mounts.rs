@@ -20,8 +20,8 @@ pub(super) async fn pull_images(
     subject: &PodSnapshot,
     container: &PodContainer,
 ) -> Result<ImageVolumeRefs, ContainerStartError> {
-    let (mut images, mounts) =
-        (ImageVolumeRefs::new(), container.spec.volume_mounts.as_deref().unwrap_or_default());
+    let mut images = ImageVolumeRefs::new();
+    let mounts = container.spec.volume_mounts.as_deref().unwrap_or_default();
     for mount in mounts {
         let Some(source) = image_source(&subject.pod, &mount.name) else { continue };
         let reference = source.reference.clone().unwrap_or_default();
@@ -30,8 +30,8 @@ pub(super) async fn pull_images(
         }
         // Pull an image volume with the same events, credentials and backoff as the container's own image.
         let mut puller = container.clone();
-        (puller.spec.image, puller.spec.image_pull_policy) =
-            (Some(reference.clone()), source.pull_policy.clone());
+        puller.spec.image = Some(reference.clone());
+        puller.spec.image_pull_policy = source.pull_policy.clone();
         images.insert(reference, pull::ensure_image(subject, &puller).await?.id);
     }
     Ok(images)
@@ -89,12 +89,13 @@ mod tests {
             .ok()
             .map(|()| mounts[0].clone())
         };
-        let (none, all) = (Isolation::default(), {
+        let none = Isolation::default();
+        let all = {
             let mut isolation = Isolation::default();
             isolation.recursive_read_only = true;
             isolation.image_volumes = true;
             isolation
-        });
+        };
         let plain = Mount { container_path: "/a".into(), ..Mount::default() };
         assert_eq!(
             [none, all].map(|capabilities| adapted(&plain, capabilities).unwrap().recursive_read_only),

@@ -150,7 +150,8 @@ pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
 
 /// Executes a planned action.
 pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOperationResult {
-    let (runtime, metrics) = (snapshot.context.runtime.clone(), snapshot.context.metrics.clone());
+    let runtime = snapshot.context.runtime.clone();
+    let metrics = snapshot.context.metrics.clone();
     match action {
         PodAction::Mount => PodOperationResult::Mounted(mount(&snapshot).await),
         PodAction::Unmount | PodAction::Forget => PodOperationResult::Unmounted(unmount(&snapshot).await),

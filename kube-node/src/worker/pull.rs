@@ -125,14 +125,16 @@ async fn pull(
 
 /// Runs a pull and reports its progress at growing intervals, if the runtime provides any.
 async fn with_progress<T>(pull: impl Future<Output = T>, mut report: impl FnMut(String)) -> T {
-    let (observer, mut delay) = (PullProgressObserver::default(), FIRST_PROGRESS_DELAY);
+    let observer = PullProgressObserver::default();
+    let mut delay = FIRST_PROGRESS_DELAY;
     let mut pull = pin!(observer.observe(pull));
     loop {
         if let Ok(pulled) = tokio::time::timeout(delay, &mut pull).await {
             return pulled;
         }
         if let (done, all @ 1..) = observer.bytes() {
-            let (done, all) = (done as f64 / 1e6, all as f64 / 1e6);
+            let done = done as f64 / 1e6;
+            let all = all as f64 / 1e6;
             report(format!("{done:.1} of {all:.1} MB ({:.0}%)", (done / all * 100.0).floor()));
         }
         delay = (delay * 2).min(MAX_PROGRESS_DELAY);

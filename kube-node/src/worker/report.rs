@@ -19,7 +19,8 @@ pub(super) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<V
         Ok(Value::Object(map)) => map,
         _ => Map::new(),
     };
-    let (current, mut desired) = (object(current), object(desired));
+    let current = object(current);
+    let mut desired = object(desired);
     let mut patch = Map::new();
     if let Some(changed) = changed_conditions(current.get("conditions"), desired.remove("conditions")) {
         patch.insert("conditions".to_owned(), changed);
@@ -143,7 +144,8 @@ mod tests {
             }
             json!({"phase": "Failed", "conditions": [condition]})
         };
-        let (mut current, desired) = (ready(Some("not ready")), ready(None));
+        let mut current = ready(Some("not ready"));
+        let desired = ready(None);
         current["reason"] = "Evicted".into();
         let patch = status_patch(&status(current), &status(desired.clone())).unwrap();
         let expected = json!({"reason": null, "conditions": [

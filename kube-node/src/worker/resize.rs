@@ -62,8 +62,8 @@ async fn update_pod_cgroup(snapshot: &PodSnapshot, resources: Resources) -> Resu
 /// Returns the pod cgroup limits that a resize raises, without those that it lowers.
 fn increased_limits(before: &Resources, desired: &Resources) -> Resources {
     let grows = |from: Option<i64>, to| from.is_some() && from < to;
-    let (cpu, memory) =
-        (grows(before.cpu_quota, desired.cpu_quota), grows(before.memory_limit, desired.memory_limit));
+    let cpu = grows(before.cpu_quota, desired.cpu_quota);
+    let memory = grows(before.memory_limit, desired.memory_limit);
     Resources {
         cpu_quota: desired.cpu_quota.filter(|_| cpu),
         cpu_period: desired.cpu_period.filter(|_| cpu),

@@ -85,8 +85,8 @@ impl PodWorkerContext {
         if self.config.files == PodFilesMode::Skip {
             return Ok(resources);
         }
-        let (support, host) =
-            (blocking(|| Ok(CgroupSupport::detect())).await?, HostMemory::read(&self.config));
+        let support = blocking(|| Ok(CgroupSupport::detect())).await?;
+        let host = HostMemory::read(&self.config);
         // A container gets no huge pages of the sizes that it does not request.
         for name in host.huge_pages.keys().filter(|_| support.limits_huge_pages) {
             resources.hugepage_limits.entry(page_size(name)).or_insert(0);
@@ -106,7 +106,8 @@ impl PodWorkerContext {
         container: &Container,
         swap: Option<i64>,
     ) -> BTreeMap<String, String> {
-        let (config, policies) = (&self.config, &self.config.resource_policies);
+        let config = &self.config;
+        let policies = &self.config.resource_policies;
         let high = |factor| {
             let bytes = memory_high(pod, container, self.allocatable().memory_bytes, factor);
             bytes.map_or("max".to_owned(), |bytes| bytes.to_string())

@@ -168,7 +168,8 @@ async fn environment(
     snapshot: &PodSnapshot,
     container: &PodContainer,
 ) -> Result<Vec<(String, String)>, Error> {
-    let (context, namespace) = (&snapshot.context, pod_ref(&snapshot.pod).namespace);
+    let context = &snapshot.context;
+    let namespace = pod_ref(&snapshot.pod).namespace;
     let mut env = EnvVarSources { fields: context.fields(snapshot.ips()), ..EnvVarSources::default() };
     let services = context.objects.services(&namespace);
     env.services = match is_static(&snapshot.pod) {
@@ -190,7 +191,8 @@ async fn environment(
         }
     }
     if context.config.files == PodFilesMode::Write {
-        let (mounted, spec) = (snapshot.mounted.clone(), container.spec.clone());
+        let mounted = snapshot.mounted.clone();
+        let spec = container.spec.clone();
         env.files = Some(blocking(move || env::file::read_all(&spec, &mounted)).await?);
     }
     env::resolve(&snapshot.pod, &container.spec, &env)
@@ -206,8 +208,11 @@ async fn mounts(
         return Ok(Vec::new());
     }
     let dirs = PodDirs::new(&snapshot.context.config.root_dir, &pod_ref(&snapshot.pod).uid);
-    let (pod, mounted, envs) = (snapshot.pod.clone(), snapshot.mounted.clone(), envs.to_vec());
-    let (container, ips) = (container.spec.clone(), snapshot.ips());
+    let pod = snapshot.pod.clone();
+    let mounted = snapshot.mounted.clone();
+    let envs = envs.to_vec();
+    let container = container.spec.clone();
+    let ips = snapshot.ips();
     let domain = snapshot.context.config.cluster_domain.clone();
     let resolve = move || {
         let mounts = container_mounts(&pod, &container, attempt, &mounted, &dirs, (&ips, &domain), &envs)?;

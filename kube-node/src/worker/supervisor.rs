@@ -27,7 +27,8 @@ pub(crate) async fn supervise(
         };
         pod = last_seen;
         let next = Backoff::next(panics.as_ref(), context.clock.now());
-        let (name, wait) = (pod_ref(&pod), next.delay.unsigned_abs());
+        let name = pod_ref(&pod);
+        let wait = next.delay.unsigned_abs();
         tracing::error!(pod = %name, panic = panic_message(&*panic), ?wait, "pod worker panicked, restarting it");
         panics = Some(next);
         tokio::time::sleep(wait).await;

@@ -67,7 +67,8 @@ fn report(shape: &BenchWorkload, replay: &Replay, measurements: &BenchRunMeasure
 
 fn run(replay: &Replay) -> BenchRunMeasurements {
     let profile = Profile::default();
-    let (before, started) = (alloc::count(), Instant::now());
+    let before = alloc::count();
+    let started = Instant::now();
     let replayed = replay.run(&profile, 1);
     BenchRunMeasurements {
         seconds: started.elapsed().as_secs_f64(),
@@ -83,7 +84,8 @@ fn basic_replay() -> Result<Replay, Error> {
 fn bench_fork() -> Result<(), Error> {
     const FORKS: u32 = 10_000;
     let replay = basic_replay()?;
-    let (pod, node) = (&replay.pods()[0], "node-77".into());
+    let pod = &replay.pods()[0];
+    let node = "node-77".into();
     let started = Instant::now();
     for _ in 0..FORKS {
         replay.cluster().fork().assume(pod, &node);
@@ -135,7 +137,8 @@ fn bench_million_nodes() -> Result<(), Error> {
         )
     };
     let template = parse("template".to_owned())?;
-    let (mut snapshot, allocatable) = (Snapshot::new(), SHAPES[0].nodes()?[0].clone());
+    let mut snapshot = Snapshot::new();
+    let allocatable = SHAPES[0].nodes()?[0].clone();
     let allocatable = NodeInfo::parse(&allocatable)?.allocatable;
     for number in 0..NODES {
         let name: Arc<str> = format!("node-{number}").into();
@@ -149,8 +152,9 @@ fn bench_million_nodes() -> Result<(), Error> {
         snapshot.upsert_node(Arc::new(node));
         snapshot.assume(&PodInfo { key: format!("default/{number}").into(), ..template.clone() }, &name);
     }
-    let (profile, mut rng, mut reuse) =
-        (Profile::default(), fastrand::Rng::with_seed(1), EquivalenceCache::default());
+    let profile = Profile::default();
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut reuse = EquivalenceCache::default();
     let started = Instant::now();
     let mut pairs = 0;
     for number in 0..PODS {

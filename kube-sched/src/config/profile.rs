@@ -101,7 +101,8 @@ fn expand_multi_point(
     if set.disabled.iter().any(|entry| entry.name == "*") {
         return Ok(explicit);
     }
-    let (mut inherited, mut overridden) = (Vec::new(), Vec::new());
+    let mut inherited = Vec::new();
+    let mut overridden = Vec::new();
     for PluginEntry { name, .. } in multi_point {
         let plugin = find_instance(instances, name).ok_or_else(|| missing(name))?;
         if !point.implemented_by(&**plugin) || set.disables(name) {
@@ -162,7 +163,8 @@ fn validate_weights(
     multi_point: &[PluginEntry],
     instances: &PluginInstances,
 ) -> Result<(), Error> {
-    let (mut total, mut seen) = (0_i64, Vec::new());
+    let mut total = 0_i64;
+    let mut seen = Vec::new();
     for PluginEntry { name, weight } in section.plugins.score.enabled.iter().chain(multi_point) {
         let scores = find_instance(instances, name).is_some_and(|plugin| plugin.as_score().is_some());
         if !scores || seen.contains(&name) {

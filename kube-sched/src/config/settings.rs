@@ -165,7 +165,8 @@ impl Settings {
         document.leader_election = (&self.leader_election).into();
         let ClientConnection { kubeconfig, qps, burst } = &self.client_connection;
         let connection = &mut document.client_connection;
-        (connection.qps, connection.burst) = (*qps, *burst);
+        connection.qps = *qps;
+        connection.burst = *burst;
         connection.kubeconfig = kubeconfig.as_deref().unwrap_or("".as_ref()).to_string_lossy().into_owned();
         complete::complete(&mut document);
         document
@@ -251,7 +252,8 @@ fn decode(text: &str) -> Result<KubeSchedulerConfiguration, Error> {
     let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(malformed)?.without(&[]);
     let value: Value = file.decode().map_err(malformed)?;
     let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
-    let (kind, version) = (field("kind"), field("apiVersion"));
+    let kind = field("kind");
+    let version = field("apiVersion");
     if (kind, version) != (KIND, API_VERSION) {
         let text = match (kind, version) {
             ("", _) => "Object 'Kind' is missing".to_owned(),

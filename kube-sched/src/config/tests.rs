@@ -450,7 +450,8 @@ extenders:
     let text = settings.to_yaml().unwrap();
     let again = Settings::from_yaml(&text, &registry()).unwrap();
     assert_eq!(again.to_yaml().unwrap(), text);
-    let (first, second) = (&settings.scheduler.profiles[0], &again.scheduler.profiles[0]);
+    let first = &settings.scheduler.profiles[0];
+    let second = &again.scheduler.profiles[0];
     assert_eq!(scores(first), scores(second));
     assert_eq!(filters(first), filters(second));
     assert_eq!(second.percentage_of_nodes_to_score, Some(5));

@@ -33,7 +33,8 @@ pub(super) fn validate_document(document: &KubeSchedulerConfiguration, registry:
     );
     validate_profiles(&document.profiles, registry, errors);
     validate_percentage("percentageOfNodesToScore", document.percentage_of_nodes_to_score, errors);
-    let (initial, max_backoff) = (document.pod_initial_backoff_seconds, document.pod_max_backoff_seconds);
+    let initial = document.pod_initial_backoff_seconds;
+    let max_backoff = document.pod_max_backoff_seconds;
     errors.invalid_if(initial <= 0, "podInitialBackoffSeconds", initial, "must be greater than 0");
     errors.invalid_if(
         max_backoff < initial,
@@ -54,7 +55,9 @@ pub(super) fn validate_leader_election(section: &LeaderElectionConfiguration, er
         return;
     }
     let quoted = |duration| format!("{:?}", duration::format(duration));
-    let (lease, renew, retry) = (section.lease_duration, section.renew_deadline, section.retry_period);
+    let lease = section.lease_duration;
+    let renew = section.renew_deadline;
+    let retry = section.retry_period;
     for (field, value) in [("leaseDuration", lease), ("renewDeadline", renew), ("retryPeriod", retry)] {
         let is_invalid = value.is_zero() || value.is_negative();
         let field = format_args!("leaderElection.{field}");
@@ -133,7 +136,8 @@ fn validate_queue_sort(
         let path = format!("profiles[{index}]");
         if section.plugins.queue_sort != *sort {
             let names: Vec<_> = section.plugins.queue_sort.enabled.iter().map(|entry| &entry.name).collect();
-            let (field, value) = (format_args!("{path}.plugins.queueSort"), format_args!("{names:?}"));
+            let field = format_args!("{path}.plugins.queueSort");
+            let value = format_args!("{names:?}");
             errors.invalid(field, value, "must be the same for all profiles");
         }
         if let Some(profile_args) =
@@ -218,7 +222,8 @@ fn validate_extenders(sections: &[ExtenderSection], errors: &mut FieldErrors) {
             "must have a positive weight applied to it",
         );
         for (number, resource) in section.managed_resources.iter().enumerate() {
-            let (field, name) = (format!("{path}.managedResources[{number}].name"), &resource.name);
+            let field = format!("{path}.managedResources[{number}].name");
+            let name = &resource.name;
             let name_errors = kube_api_values::names::label_key(name);
             let malformed_or_extended = !name_errors.is_empty() || is_extended_resource_name(name);
             name_errors

@@ -436,7 +436,8 @@ impl SchedulerCore {
 
     /// Updates the cache and queue metrics.
     pub(super) fn update_metrics(&mut self) {
-        let (sizes, (pods, assumed)) = (self.queue.sizes(), self.snapshot.pod_counts());
+        let sizes = self.queue.sizes();
+        let (pods, assumed) = self.snapshot.pod_counts();
         self.metrics.set_cache_sizes(CacheSizes { nodes: self.snapshot.node_count(), pods, assumed });
         self.metrics.set_pending_pods(sizes);
         self.metrics.set_in_flight_events("PodPopped", sizes.in_flight);
@@ -485,7 +486,8 @@ impl SchedulerCore {
         if let NominatedNodeUpdate::Node(node) = &nomination
             && self.snapshot.is_at_least(37)
         {
-            let (separator, count) = (if decision.post_filter.is_empty() { "" } else { "," }, victims.len());
+            let separator = if decision.post_filter.is_empty() { "" } else { "," };
+            let count = victims.len();
             message = format!(
                 "{message}{separator} preemption: found a potential placement for pod on node {node}, preempting {count} victims"
             );

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn preemptor_is_requeued_after_last_victim() {
-        let (mut evictions, start) = (PendingEvictions::default(), Instant::now());
+        let mut evictions = PendingEvictions::default();
+        let start = Instant::now();
         assert!(evictions.begin(&"ns/p".into(), [victim("a"), victim("b")].iter(), start).is_empty());
         assert!(evictions.has_victims("ns/p") && !evictions.has_victims("ns/a"));
         assert_eq!(evictions.mark_evicted("ns/a"), None);
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn victim_belongs_to_one_preemptor() {
-        let (mut evictions, now) = (PendingEvictions::default(), Instant::now());
+        let mut evictions = PendingEvictions::default();
+        let now = Instant::now();
         evictions.begin(&"ns/p".into(), [victim("a"), victim("b")].iter(), now);
         assert!(evictions.begin(&"ns/q".into(), [victim("a")].iter(), now).is_empty());
         let ended = evictions.begin(&"ns/r".into(), [victim("b")].iter(), now);
@@ -149,7 +151,8 @@ mod tests {
 
     #[test]
     fn victim_counts_as_evicted_when_terminating_finished_or_replaced() {
-        let (mut evictions, now) = (PendingEvictions::default(), Instant::now());
+        let mut evictions = PendingEvictions::default();
+        let now = Instant::now();
         evictions.begin(&"ns/p".into(), [victim("a")].iter(), now);
         let terminating = json!({"deletionTimestamp": "2026-01-01T00:00:00Z"});
         for (pod, expected) in [

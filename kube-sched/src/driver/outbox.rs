@@ -224,7 +224,8 @@ impl OutboxState {
             old.write = write;
             return;
         }
-        let (key, due) = (Arc::clone(write.key()), (at, self.next_sequence));
+        let key = Arc::clone(write.key());
+        let due = (at, self.next_sequence);
         self.next_sequence += 1;
         self.due.insert(due, Arc::clone(&key));
         self.conditions += usize::from(write.is_condition());

@@ -66,7 +66,8 @@ impl Reflector {
         if self.resource.kind == WatchedKind::TaintRule && self.wait_until_served().await.is_err() {
             return;
         }
-        let (resource, mut shared) = (self.resource, Interners::default());
+        let resource = self.resource;
+        let mut shared = Interners::default();
         let mut events =
             self.source.clone().events_from_text(move |text| (resource.decode)(text, &mut shared));
         while let Some(event) = events.next().await {

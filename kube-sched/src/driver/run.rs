@@ -322,11 +322,14 @@ impl<'a> SchedulingLoop<'a> {
             waiter.is_some() || devices.is_some() || volumes.as_ref().is_some_and(|plan| !plan.is_empty());
         let is_nominated = self.nominates_waiting_pods && waits;
         self.outbox.cancel_condition(&queued.pod.key);
-        let (client, outbox) = (self.client.clone(), Arc::clone(&self.outbox));
-        let (metrics, extenders) = (self.metrics.clone(), Arc::clone(&self.extenders));
+        let client = self.client.clone();
+        let outbox = Arc::clone(&self.outbox);
+        let metrics = self.metrics.clone();
+        let extenders = Arc::clone(&self.extenders);
         self.bindings.spawn(async move {
             outbox.wait_until_idle(&queued.pod.key).await;
-            let (volumes, devices) = (volumes.as_deref(), devices.as_ref());
+            let volumes = volumes.as_deref();
+            let devices = devices.as_ref();
             let binding = Binding { pod: &queued.pod, node: &node, volumes, devices };
             let binder = BindingCycleRunner {
                 client: &client,
@@ -353,7 +356,8 @@ impl<'a> SchedulingLoop<'a> {
         tracing::debug!(pod = %pod.key, %message, "unable to schedule pod");
         if let NominatedNodeUpdate::Node(node) = &nomination {
             for victim in victims {
-                let (by, node) = (Arc::clone(&pod), Arc::clone(node));
+                let by = Arc::clone(&pod);
+                let node = Arc::clone(node);
                 self.outbox.put(ApiWrite::Eviction { victim, by, node });
             }
         }

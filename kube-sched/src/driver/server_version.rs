@@ -15,7 +15,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Sends the server's minor version whenever it changes, until the receiver is dropped.
 pub(super) async fn follow(client: Client, changes: mpsc::Sender<WatchedChange>) {
-    let (cache, mut sent) = (ServerVersionCache::default(), 0);
+    let cache = ServerVersionCache::default();
+    let mut sent = 0;
     loop {
         let minor = cache.minor(&client).await.unwrap_or(sent);
         if minor != sent && minor != 0 {

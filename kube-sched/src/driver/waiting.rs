@@ -114,7 +114,8 @@ impl WaitingPods {
             .iter()
             .map(|(plugin, timeout)| (*plugin, now + (*timeout).min(MAX_PERMIT_TIMEOUT)))
             .collect();
-        let (key, uid) = (Arc::clone(&pod.key), Arc::clone(&pod.uid));
+        let key = Arc::clone(&pod.key);
+        let uid = Arc::clone(&pod.uid);
         self.pods.lock().insert(Arc::clone(&key), WaitingPodEntry { pod, node, pending, verdict });
         PermitWaiter { pods: self.clone(), key, uid, verdict: receiver }
     }

@@ -39,7 +39,8 @@ impl NodeResourcesBalancedAllocation {
         if plugin.resources.is_empty() {
             plugin.resources = cpu_and_memory();
         }
-        let (mut errors, mut seen) = (FieldErrors::default(), BTreeSet::new());
+        let mut errors = FieldErrors::default();
+        let mut seen = BTreeSet::new();
         for (index, ResourceWeight { name, weight }) in plugin.resources.iter_mut().enumerate() {
             let field = |name: &str| format!("resources[{index}].{name}");
             if !seen.insert(name.clone()) {

@@ -100,7 +100,8 @@ mod tests {
     fn node_declared_features_rejects_node_until_feature_is_declared() {
         let container = json!({"name": "c", "restartPolicyRules": [{"action": "RestartAllContainers"}]});
         let pod = testing::pod("p", json!({"spec": {"containers": [container]}}));
-        let (mut snapshot, old) = (Snapshot::new(), Arc::new(testing::node("n", json!({}))));
+        let mut snapshot = Snapshot::new();
+        let old = Arc::new(testing::node("n", json!({})));
         let new = Arc::new(testing::node("n", json!({"status": {"declaredFeatures": [FEATURES[0].0]}})));
         let rejection = "0/1 nodes are available: 1 node(s) didn't match Pod's required features.";
         for (node, expected) in [(&old, rejection), (&new, "n")] {

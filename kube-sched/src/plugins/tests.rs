@@ -34,7 +34,8 @@ fn plugin(name: &str) -> Arc<dyn Plugin> {
 /// reasons.
 #[track_caller]
 fn check_filter(name: &str, node: NodeInfo, placed: &[Value], spec: Value, expected: &str) {
-    let (mut snapshot, node_name) = (Snapshot::new(), node.name.clone());
+    let mut snapshot = Snapshot::new();
+    let node_name = node.name.clone();
     let id = snapshot.upsert_node(Arc::new(node));
     for (number, spec) in placed.iter().enumerate() {
         snapshot.assume(&pod(&format!("placed{number}"), spec.clone()), &node_name);
@@ -322,7 +323,8 @@ fn node_affinity_applies_profile_added_affinity() {
         "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term("pool")]},
         "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": term("fast")}]}});
     let plugin = Registry::default().build("NodeAffinity", &args).unwrap();
-    let (mut snapshot, pod) = (Snapshot::new(), pod("p", json!({})));
+    let mut snapshot = Snapshot::new();
+    let pod = pod("p", json!({}));
     let mut add = |name: &str, labels: Value| {
         snapshot.upsert_node(Arc::new(node(name, json!({"metadata": {"labels": labels}}))))
     };
@@ -333,7 +335,8 @@ fn node_affinity_applies_profile_added_affinity() {
     let verdicts = ids.map(|id| filter.check(snapshot.view(id)).map_err(|status| status.message()));
     assert_eq!(verdicts[0], Err("node(s) didn't match scheduler-enforced node affinity".to_owned()));
     assert_eq!(verdicts[1..], [Ok(()), Ok(())]);
-    let (mut scores, mut score) = ([0; 3], plugin.as_score().unwrap().compile(&cycle, &ids).unwrap());
+    let mut scores = [0; 3];
+    let mut score = plugin.as_score().unwrap().compile(&cycle, &ids).unwrap();
     score.score(&ids, &mut scores);
     assert_eq!(scores, [0, 0, 1]);
 }

@@ -174,7 +174,8 @@ impl SchedulingQueue {
             return true;
         };
         let old = std::mem::replace(&mut entry.queued.pod, Arc::clone(&pod));
-        let (sub_queue, mut queued) = (entry.sub_queue, entry.queued.clone());
+        let sub_queue = entry.sub_queue;
+        let mut queued = entry.queued.clone();
         let event = ClusterEvent::PodUpdated { old: Arc::clone(&old), new: pod };
         let moves = match sub_queue {
             // The heap is ordered by priority, so a pod whose priority changed is reinserted.
@@ -347,8 +348,9 @@ impl SchedulingQueue {
     /// The number of pods in each part of the queue.
     #[must_use]
     pub fn sizes(&self) -> QueueSizes {
-        let (backoff, unschedulable, gated) =
-            (self.backoff.len() + self.error_backoff.len(), self.unschedulable.len(), self.gated);
+        let backoff = self.backoff.len() + self.error_backoff.len();
+        let unschedulable = self.unschedulable.len();
+        let gated = self.gated;
         let active = self.pods.len() - backoff - unschedulable - gated;
         QueueSizes { active, backoff, unschedulable, gated, in_flight: self.in_flight.len() }
     }

@@ -70,11 +70,13 @@ impl CompiledScorePlugin<'_> {
         observer: &mut ObserverHandle<'_, O>,
     ) -> PluginScores {
         let Self { index, enabled, score } = self;
-        let (plugin, weight) = (enabled.plugin.name(), enabled.weight);
+        let plugin = enabled.plugin.name();
+        let weight = enabled.weight;
         let (mut raw, mut weighted) =
             reuse.as_deref_mut().map_or_else(Default::default, EquivalenceCache::take_score_buffers);
         raw.resize(nodes.len(), 0);
-        let (reach, mut evaluations) = (score.reach(), 0);
+        let reach = score.reach();
+        let mut evaluations = 0;
         let mut evaluate = |nodes: &[NodeId], raw: &mut [i64]| {
             evaluations = nodes.len();
             score.score(nodes, raw);

@@ -76,7 +76,8 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
             return verdict.clone();
         }
         let Some(fork) = snapshot.with_nominated(pod, node) else { return Ok(()) };
-        let (mut no_observer, cycle) = ((), Cycle { snapshot: &fork, pod });
+        let mut no_observer = ();
+        let cycle = Cycle { snapshot: &fork, pod };
         let observer = &mut ObserverHandle::new(&mut no_observer);
         let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
         let verdict = filters.check(fork.view(node.id()), observer);

@@ -284,10 +284,13 @@ impl RecordingObserver {
 #[test]
 fn observer_sees_every_extension_point_and_plugin() {
     let snapshot = cluster(&[node("a", 4, json!({})), node("b", 4, json!({}))]);
-    let (profile, mut observer) = (Profile::default(), RecordingObserver::default());
-    let (fits, giant) = (pod("p", "1", 0, json!({})), pod("q", "8", 0, json!({})));
+    let profile = Profile::default();
+    let mut observer = RecordingObserver::default();
+    let fits = pod("p", "1", 0, json!({}));
+    let giant = pod("q", "8", 0, json!({}));
     let mut decide = |pod: &PodInfo, reuse: &mut EquivalenceCache| {
-        let (mut recorded, mut alone) = (Rng::with_seed(7), Rng::with_seed(7));
+        let mut recorded = Rng::with_seed(7);
+        let mut alone = Rng::with_seed(7);
         observer.0.clear();
         observer.1.clear();
         let observed = reuse.schedule_observed(&snapshot, pod, &profile, &mut recorded, &mut observer);
@@ -343,7 +346,9 @@ fn result_cache_ignores_token_volume_name() {
         )
     };
     let snapshot = cluster(&[node("a", 4, json!({}))]);
-    let (profile, mut rng, mut reuse) = (Profile::default(), Rng::with_seed(7), EquivalenceCache::default());
+    let profile = Profile::default();
+    let mut rng = Rng::with_seed(7);
+    let mut reuse = EquivalenceCache::default();
     let mut filter_calls = |pod: PodInfo| {
         let mut observer = RecordingObserver::default();
         let decision = reuse.schedule_observed(&snapshot, &pod, &profile, &mut rng, &mut observer);

@@ -53,8 +53,8 @@ impl PodTemplate {
     /// Builds a template from a pod whose per-pod fields have been removed.
     fn new(common: Pod) -> Self {
         let spec = common.spec.as_ref();
-        let (host_ports, images) =
-            (spec.map(host_ports).unwrap_or_default(), spec.map(images).unwrap_or_default());
+        let host_ports = spec.map(host_ports).unwrap_or_default();
+        let images = spec.map(images).unwrap_or_default();
         let terms = PodTerms::parse(&common);
         let Pod { metadata, mut spec, .. } = common;
         spec.iter_mut().for_each(shrink_spec);
@@ -114,7 +114,8 @@ impl TemplateInterner {
 
 /// Hashes the fields that usually differ between workloads but are equal within one.
 fn workload_hash(common: &Pod) -> u64 {
-    let (metadata, mut hasher) = (&common.metadata, DefaultHasher::new());
+    let metadata = &common.metadata;
+    let mut hasher = DefaultHasher::new();
     (&metadata.namespace, &metadata.labels, &metadata.finalizers).hash(&mut hasher);
     metadata.owner_references.iter().flatten().for_each(|owner| owner.uid.hash(&mut hasher));
     for container in common.spec.iter().flat_map(|spec| &spec.containers) {
@@ -215,7 +216,9 @@ mod tests {
             let (template, annotations) = templates.intern(pod(json!({})), Some(annotations));
             (template, annotations.unwrap())
         };
-        let (first, same, other) = (share("a"), share("a"), share("b"));
+        let first = share("a");
+        let same = share("a");
+        let other = share("b");
         assert!(Arc::ptr_eq(&first.1, &same.1));
         assert_eq!(other.1.get("address").map(String::as_str), Some("b"));
         assert!(Arc::ptr_eq(&first.0, &other.0));
@@ -255,7 +258,8 @@ mod tests {
             volume("data", "projected"),
             volume("kube-api-access-mine", "emptyDir"),
         ] {
-            let (mut spec, expected) = (with(json!([own])), with(json!([own])));
+            let mut spec = with(json!([own]));
+            let expected = with(json!([own]));
             remove_token_volume(&mut spec);
             assert_eq!(spec, expected);
         }

@@ -85,7 +85,8 @@ impl Snapshot {
             return None;
         }
         let pods = self.nominated.get(node.name())?;
-        let (mut fork, name) = (None, node.info()?.name.clone());
+        let mut fork = None;
+        let name = node.info()?.name.clone();
         for other in pods.iter() {
             if other.priority >= pod.priority && other.key != pod.key && self.pod(&other.key).is_none() {
                 fork.get_or_insert_with(|| self.fork()).assume(other, &name);

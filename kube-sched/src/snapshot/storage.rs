@@ -51,7 +51,8 @@ impl fmt::Debug for Claim {
 
 impl Claim {
     fn parse(object: Arc<PersistentVolumeClaim>) -> Self {
-        let (metadata, spec) = (&object.metadata, object.spec.as_ref());
+        let metadata = &object.metadata;
+        let spec = object.spec.as_ref();
         let annotation = |name: &str| metadata.annotations.as_ref()?.get(name).cloned();
         let requests = spec.and_then(|s| s.resources.as_ref()).and_then(|r| r.requests.as_ref());
         Self {
@@ -131,7 +132,8 @@ impl fmt::Debug for Volume {
 
 impl Volume {
     fn parse(object: Arc<PersistentVolume>) -> Self {
-        let (metadata, spec) = (&object.metadata, object.spec.as_ref());
+        let metadata = &object.metadata;
+        let spec = object.spec.as_ref();
         let beta = metadata.annotations.as_ref().and_then(|all| all.get(BETA_STORAGE_CLASS)).cloned();
         let capacity = spec.and_then(|s| s.capacity.as_ref()).and_then(|c| c.get("storage"));
         Self {

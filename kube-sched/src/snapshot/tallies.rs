@@ -286,7 +286,8 @@ impl Snapshot {
             }
             return;
         }
-        let (key, topology) = (slot.key.clone(), slot.topology);
+        let key = slot.key.clone();
+        let topology = slot.topology;
         *self.tallies.all.make_mut(id as usize) = None;
         self.tallies.ids.remove(&key);
         self.tallies.index.remove(key.query.required_labels(), &id);

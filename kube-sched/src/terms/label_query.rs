@@ -95,7 +95,8 @@ impl LabelQuery {
                 _ => false,
             };
             if !self.0.iter().any(named) {
-                let (key, values) = (key.as_str().into(), vec![value.as_str().into()]);
+                let key = key.as_str().into();
+                let values = vec![value.as_str().into()];
                 self.0.push(if same {
                     LabelRequirement::In(key, values)
                 } else {

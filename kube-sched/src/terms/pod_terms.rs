@@ -228,7 +228,8 @@ fn namespace_of(pod: &Pod) -> &str {
 }
 
 fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
-    let (pod_affinity, anti_affinity) = (affinity.pod_affinity.as_ref(), affinity.pod_anti_affinity.as_ref());
+    let pod_affinity = affinity.pod_affinity.as_ref();
+    let anti_affinity = affinity.pod_anti_affinity.as_ref();
     let required = |terms: Option<&Vec<PodAffinityTerm>>| {
         terms.into_iter().flatten().map(|term| parse(pod, term)).collect()
     };

@@ -240,7 +240,8 @@ impl BenchWorkload {
 
 impl BenchPodGroup {
     fn pods(&self) -> Result<Vec<Pod>, Error> {
-        let (labels, more) = ((self.labels)(), (self.spec)());
+        let labels = (self.labels)();
+        let more = (self.spec)();
         let pod = |number: usize| {
             let namespace = match self.namespace {
                 PodNamespaces::Single(name) => name.to_owned(),

@@ -47,7 +47,8 @@ pub fn node(name: &str, extra: Value) -> NodeInfo {
 pub fn pod(name: &str, extra: Value) -> PodInfo {
     let mut pod = json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "spec": {"containers": [{"name": "c"}]}});
     merge(&mut pod, extra);
-    let (text, mut pod) = (pod.to_string(), parse::<Pod>(pod));
+    let text = pod.to_string();
+    let mut pod = parse::<Pod>(pod);
     crate::workload::preserve_workload_ref(&mut pod, &text);
     PodInfo::parse(pod).expect("the test's quantities are well-formed")
 }

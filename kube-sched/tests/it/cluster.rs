@@ -45,7 +45,8 @@ impl TestCluster {
         let accounts = Api::default_namespaced(client.clone());
         accounts.create(&PostParams::default(), &account).await.expect("an account");
         let scheduler = Scheduler::new(client.clone(), scheduler).expect("valid");
-        let (mut ready, shutdown) = (scheduler.ready(), CancellationToken::new());
+        let mut ready = scheduler.ready();
+        let shutdown = CancellationToken::new();
         let scheduler = tokio::spawn(scheduler.run(shutdown.clone()));
         ready.wait_for(|ready| *ready).await.expect("running");
         Self { client, shutdown, scheduler, _server: server }

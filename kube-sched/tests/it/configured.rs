@@ -45,10 +45,9 @@ async fn profiles_are_selected_by_scheduler_name() {
     let profiles = "profiles: [{schedulerName: a}, {schedulerName: b, plugins: {filter: {disabled: [{name: NodeResourcesFit}]}}}]";
     let api = |scheduler| FakeApi::new(vec![node("n", "1")], vec![pod("p", "2", scheduler)]);
     assert_eq!(bound_node(profiles, &api("b")).await, "n", "this one does not look at resources");
-    let (api, text) = (
-        api("a"),
-        format!("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{profiles}"),
-    );
+    let api = api("a");
+    let text =
+        format!("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{profiles}");
     let settings = Settings::from_yaml(&text, &Registry::default()).expect("valid");
     run_with(settings.scheduler, &api, |api| !written(api, "PATCH", "/status").is_empty()).await;
     assert!(written(&api, "POST", "/binding").is_empty());

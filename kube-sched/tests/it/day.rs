@@ -80,7 +80,8 @@ impl SoakSimulation {
     fn churn_pods(&mut self, minute: u64) {
         let burst = if minute % 60 == 20 { 250 } else { self.rng.u64(0..3) };
         for _ in 0..burst {
-            let (cpu, priority) = (self.rng.u64(5..40) * 100, self.rng.i32(0..3));
+            let cpu = self.rng.u64(5..40) * 100;
+            let priority = self.rng.i32(0..3);
             let lifetime = self.rng.u64(1..180);
             self.create(minute, cpu, priority, lifetime);
         }

@@ -45,7 +45,8 @@ async fn run_until(api: &FakeApi, done: impl Fn(&FakeApi) -> bool) {
 
 async fn run_with(config: Config, api: &FakeApi, done: impl Fn(&FakeApi) -> bool) {
     let scheduler = Scheduler::new(api.client(), config).expect("valid");
-    let (mut ready, shutdown) = (scheduler.ready(), CancellationToken::new());
+    let mut ready = scheduler.ready();
+    let shutdown = CancellationToken::new();
     let running = tokio::spawn(scheduler.run(shutdown.clone()));
     tokio::time::timeout(Duration::from_secs(30), async {
         ready.wait_for(|ready| *ready).await.expect("running");

@@ -102,7 +102,8 @@ async fn wait_for_metric(registry: &Registry, name: &str, labels: &[&str], expec
 
 #[tokio::test(start_paused = true)]
 async fn metrics_match_upstream_and_track_scheduling() {
-    let (metrics, mut registry) = (Metrics::default(), Registry::default());
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
     metrics.register(&mut registry);
     let api = SimApi::new(1);
     let scheduler = Scheduler::new(api.client(), Config { metrics, ..Config::default() }).expect("valid");

@@ -88,7 +88,8 @@ async fn permit_timeout_rejects_waiting_pod() {
 #[tokio::test(start_paused = true)]
 async fn permit_rejection_is_reported_in_condition_and_metrics() {
     let api = FakeApi::new(vec![node("n1", "8")], vec![pod("unloved", "1", "default-scheduler")]);
-    let (metrics, mut registry) = (Metrics::default(), Registry::default());
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
     metrics.register(&mut registry);
     run_with(Config { metrics, ..config() }, &api, |api| !conditions(api).is_empty()).await;
     assert_eq!(conditions(&api)[0], "0/1 nodes are available: 1 nobody loves it.");

@@ -57,10 +57,12 @@ async fn concurrent_preemptors_do_not_retry_while_victims_terminate() {
     // Make writes slower than scheduling cycles, as on a real server, so that pending pods could be retried
     // many times before a victim is gone.
     api.set_write_yields(20);
-    let (config, mut registry) = (Config::default(), Registry::default());
+    let config = Config::default();
+    let mut registry = Registry::default();
     config.metrics.register(&mut registry);
     let scheduler = Scheduler::new(api.client(), config).expect("valid");
-    let (mut ready, shutdown) = (scheduler.ready(), CancellationToken::new());
+    let mut ready = scheduler.ready();
+    let shutdown = CancellationToken::new();
     let running = tokio::spawn(scheduler.run(shutdown.clone()));
     ready.wait_for(|ready| *ready).await.expect("running");
     for number in 0..NODES {

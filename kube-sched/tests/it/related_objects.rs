@@ -114,7 +114,8 @@ fn owner(selector: &Value) -> Value {
 #[tokio::test(start_paused = true)]
 async fn default_spreading_applies_to_service_and_workload_pods() {
     assert_eq!(bound_node(&web_cluster(None)).await, "large", "nothing spreads it");
-    let (labels, selector) = (json!({"app": "web"}), json!({"matchLabels": {"app": "web"}}));
+    let labels = json!({"app": "web"});
+    let selector = json!({"matchLabels": {"app": "web"}});
     assert_eq!(bound_node(&web_cluster(None).with("/api/v1/services", owner(&labels))).await, "small");
     let controllers = [
         ("ReplicationController", "/api/v1/replicationcontrollers", labels),

@@ -134,7 +134,8 @@ impl SimApi {
         let (parts, body) = request.into_parts();
         let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let (path, query) = (parts.uri.path().to_owned(), parts.uri.query().unwrap_or_default().to_owned());
+        let path = parts.uri.path().to_owned();
+        let query = parts.uri.query().unwrap_or_default().to_owned();
         let yields = if parts.method == Method::GET { 0 } else { self.0.lock().write_yields };
         for _ in 0..yields {
             tokio::task::yield_now().await;

@@ -49,7 +49,8 @@ async fn start_extender(server: &Pki) -> TlsExtender {
     let identity = server.server("extender", "extender", &["extender.test"], &[ip]).expect("an identity");
     let tls = tls_config(&identity, server.ca_pem()).expect("it fits together");
     let listener = tokio::net::TcpListener::bind((ip, 0)).await.expect("a port");
-    let (address, shutdown) = (listener.local_addr().expect("an address"), CancellationToken::new());
+    let address = listener.local_addr().expect("an address");
+    let shutdown = CancellationToken::new();
     let client_names = Arc::<Mutex<Vec<_>>>::default();
     let log = Arc::clone(&client_names);
     let service = tower::service_fn(move |request: Request<Incoming>| {
@@ -95,7 +96,8 @@ async fn extender_with_trusted_ca_is_called() {
 #[tokio::test]
 async fn extender_with_untrusted_ca_is_not_called() {
     let dir = temp_dir();
-    let (trusted_ca, untrusted_ca) = (new_ca(&dir, "ours"), new_ca(&dir, "theirs"));
+    let trusted_ca = new_ca(&dir, "ours");
+    let untrusted_ca = new_ca(&dir, "theirs");
     let extender = start_extender(&untrusted_ca).await;
     let url = format!("https://{}", extender.address);
     let (api, events) = schedule(&url, json!({"caData": base64(trusted_ca.ca_pem())}), "/events").await;

@@ -73,7 +73,9 @@ impl Server {
 
 /// Adds the objects to a snapshot in order, and returns the outcome for each pod.
 fn simulate(objects: Vec<Value>) -> Result<Vec<String>, Error> {
-    let (mut snapshot, mut admission, mut outcomes) = (Snapshot::new(), PodAdmission::default(), Vec::new());
+    let mut snapshot = Snapshot::new();
+    let mut admission = PodAdmission::default();
+    let mut outcomes = Vec::new();
     for object in objects {
         if object["kind"] != "Pod" {
             add(&mut snapshot, &mut admission, object)?;
@@ -113,7 +115,8 @@ fn add(snapshot: &mut Snapshot, admission: &mut PodAdmission, object: Value) -> 
 
 /// Checks that the pods have the same outcomes with and without an API server, and that these end as `expected`.
 async fn check(objects: &[Value], expected: &[&str]) {
-    let (server, mut stored) = (Server::start().await, Vec::new());
+    let server = Server::start().await;
+    let mut stored = Vec::new();
     for object in objects {
         stored.push(server.create(object).await.unwrap_or_else(|error| panic!("{object}: {error}")));
     }
@@ -234,7 +237,8 @@ async fn undefaulted_pod_gets_overhead_and_constraints_from_runtime_class() {
 #[tokio::test]
 async fn undefaulted_pod_gets_requests_from_limit_range() {
     let range = json!({"spec": {"limits": [{"type": "Container", "max": {"cpu": "1500m"}}]}});
-    let (plain, small) = (pod(json!({}), json!({})), pod(cpu("limits", "100m"), json!({})));
+    let plain = pod(json!({}), json!({}));
+    let small = pod(cpu("limits", "100m"), json!({}));
     let objects = [node("n1", json!({})), object("LimitRange", "r", range), plain.clone(), plain, small];
     check(&objects, &["n1", NO_CPU, "n1"]).await;
 }
@@ -276,7 +280,8 @@ async fn undefaulted_claim_gets_default_class_and_sees_all_capacities() {
         object("CSIStorageCapacity", "c-", fields)
     };
     let driver = object("CSIDriver", "csi.example.com", json!({"spec": {"storageCapacity": true}}));
-    let (node, class) = (node("n1", json!({})), storage_class(json!({})));
+    let node = node("n1", json!({}));
+    let class = storage_class(json!({}));
     check(&[node, class, driver, capacity("9Gi"), capacity("1Gi"), claim("2Gi"), pod_with_claim()], &["n1"])
         .await;
 }
@@ -371,12 +376,15 @@ fn random_pod(rng: &mut Rng) -> Value {
 
 #[tokio::test]
 async fn undefaulted_random_pods_request_what_the_server_stores() {
-    let (server, mut rng, mut compared) = (Server::start().await, Rng::with_seed(1), 0);
+    let server = Server::start().await;
+    let mut rng = Rng::with_seed(1);
+    let mut compared = 0;
     for _ in 0..200 {
         let written = random_pod(&mut rng);
         let Ok(stored) = server.create(&written).await else { continue };
         // `effective_requests` applies no defaults to a stored pod, so these are the server's alone.
-        let (written, expected) = (parse::<Pod>(written), effective_requests(&parse(stored)).unwrap());
+        let written = parse::<Pod>(written);
+        let expected = effective_requests(&parse(stored)).unwrap();
         assert_eq!(effective_requests(&written).unwrap(), expected, "{}", json!(written));
         let found = PodInfo::parse(written).unwrap().requests;
         assert_eq!((found.base.milli_cpu, found.extended), (expected.base.milli_cpu, expected.extended));
@@ -393,7 +401,8 @@ async fn undefaulted_bound_pod_gets_zone_label_and_must_be_unique() {
     bound["metadata"] = json!({"name": "p"});
     server.create(&node).await.unwrap();
     let stored: Pod = parse(server.create(&bound).await.unwrap());
-    let (node, bound): (Node, Pod) = (parse(node), parse(bound));
+    let node: Node = parse(node);
+    let bound: Pod = parse(bound);
 
     let snapshot = Snapshot::from_objects([&node], [&bound]).unwrap();
     assert!(stored.metadata.labels.is_some());
@@ -423,7 +432,8 @@ fn gated_pod_is_not_placed() {
     let snapshot = Snapshot::from_objects([&parse(node("n1", json!({})))], []).unwrap();
     let gated =
         PodInfo::parse(parse(pod(json!({}), json!({"schedulingGates": [{"name": "wait"}]})))).unwrap();
-    let (profile, mut rng) = (Profile::default(), Rng::with_seed(1));
+    let profile = Profile::default();
+    let mut rng = Rng::with_seed(1);
     let decision = schedule(&snapshot, &gated, &profile, &mut rng);
     assert_eq!(decision.message(), "0/1 nodes are available: waiting for scheduling gates: [wait].");
     assert_eq!(EquivalenceCache::default().schedule(&snapshot, &gated, &profile, &mut rng), decision);

@@ -140,7 +140,8 @@ async fn pre_bind_after(change: Value) -> String {
 async fn selecting_node_survives_unrelated_pvc_updates() {
     let selected =
         |node: &str| json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": node}}});
-    let (waited, conflict) = ("binding volumes: context deadline exceeded", "conflict on default/data");
+    let waited = "binding volumes: context deadline exceeded";
+    let conflict = "conflict on default/data";
     for (change, expected) in [
         (json!({"metadata": {"labels": {"a": "b"}}}), waited),
         (selected("n"), waited),

@@ -11,7 +11,8 @@ const STATUS_DUMP: &str = " (Status { ";
 
 /// Formats an error and its chain of sources on one line, omitting repeated messages.
 pub fn error_chain(error: &(dyn Error + 'static)) -> String {
-    let (mut text, mut previous) = (String::new(), String::new());
+    let mut text = String::new();
+    let mut previous = String::new();
     for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
         let message = plain_message(&cause.to_string()).into_owned();
         if !text.contains(&message) && without_reason(&message) != Some(previous.as_str()) {
@@ -53,7 +54,9 @@ fn without_reason(status: &str) -> Option<&str> {
 
 /// Returns the text after the first unmatched `)` outside string literals.
 fn after_closing_parenthesis(dump: &str) -> Option<&str> {
-    let (mut chars, mut depth, mut is_quoted) = (dump.chars(), 0_usize, false);
+    let mut chars = dump.chars();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
     loop {
         match (chars.next()?, is_quoted) {
             ('\\', true) => _ = chars.next(),

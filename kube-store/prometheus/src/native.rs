@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn native_buckets_include_their_upper_bound() {
-        let (buckets, merged) = (NativeBuckets::default(), NativeBuckets::default());
+        let buckets = NativeBuckets::default();
+        let merged = NativeBuckets::default();
         [2.0, 1.0, 0.99, 1.01, 0.5, 0.0, -1.0, f64::NAN, f64::INFINITY]
             .into_iter()
             .for_each(|it| buckets.observe(it));

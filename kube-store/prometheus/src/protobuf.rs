@@ -6,7 +6,9 @@ use crate::sample::{Sample, unescape};
 
 /// Converts a page whose families each begin with `# TYPE`, after an optional `# HELP`.
 pub(crate) fn from_text(text: &str) -> Vec<u8> {
-    let (mut page, mut family, mut help) = (Message::default(), Family::default(), "");
+    let mut page = Message::default();
+    let mut family = Family::default();
+    let mut help = "";
     for line in text.lines() {
         let descriptor = |prefix: &str| line.strip_prefix(prefix)?.split_once(' ');
         if let Some((_, description)) = descriptor("# HELP ") {
@@ -41,10 +43,12 @@ impl Family<'_> {
             "histogram" => (4, 7),
             _ => (3, 5),
         };
-        let (mut family, is_histogram) = (Message::default(), self.kind == "histogram");
+        let mut family = Message::default();
+        let is_histogram = self.kind == "histogram";
         family.bytes(1, self.name.as_bytes()).bytes(2, unescape(self.help, None).0.as_bytes()).uint(3, kind);
         for series in self.samples.chunk_by(|a, b| is_histogram && a.labels == b.labels) {
-            let (mut metric, first) = (Message::default(), &series[0]);
+            let mut metric = Message::default();
+            let first = &series[0];
             for (name, value) in &first.labels {
                 metric.message(1, Message::default().bytes(1, name.as_bytes()).bytes(2, value.as_bytes()));
             }
@@ -88,7 +92,8 @@ fn histogram(series: &[Sample<'_>]) -> Message {
 
 /// Encodes runs of adjacent indexes as spans, and each count as its difference from the previous one.
 fn encode_positive_buckets(message: &mut Message, buckets: &[(i64, u64)]) {
-    let (mut end, mut previous) = (0, 0);
+    let mut end = 0;
+    let mut previous = 0;
     for span in buckets.chunk_by(|a, b| a.0 + 1 == b.0) {
         message.message(12, Message::default().sint(1, span[0].0 - end).uint(2, span.len() as u64));
         end = span[0].0 + span.len() as i64;
@@ -154,7 +159,8 @@ mod tests {
 
     #[test]
     fn protobuf_histogram_has_classic_and_native_buckets() {
-        let (observed, mut encoder) = (Histogram::new(vec![1.0]), TextEncoder::default());
+        let observed = Histogram::new(vec![1.0]);
+        let mut encoder = TextEncoder::default();
         [0, 1, 1, 2].into_iter().for_each(|value| observed.observe(value));
         let page = from_text(&with_native_buckets(|| {
             encoder.family("a", MetricType::Histogram, "");

@@ -15,7 +15,8 @@ pub(crate) struct Sample<'t> {
 impl<'t> Sample<'t> {
     pub(crate) fn parse(line: &'t str) -> Option<Self> {
         let (name, mut rest) = line.split_at(line.find(['{', ' '])?);
-        let (mut labels, mut bound) = (Vec::new(), None);
+        let mut labels = Vec::new();
+        let mut bound = None;
         while let Some((label, quoted)) = rest.strip_prefix(['{', ',']).and_then(|it| it.split_once("=\"")) {
             let (value, after) = unescape(quoted, Some('"'));
             rest = after;
@@ -32,7 +33,8 @@ impl<'t> Sample<'t> {
 
 /// Unescapes `text` up to the first unescaped `end`, and returns it with the text that follows.
 pub(crate) fn unescape(text: &str, end: Option<char>) -> (String, &str) {
-    let (mut value, mut chars) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut chars = text.chars();
     while let Some(next) = chars.next().filter(|next| Some(*next) != end) {
         match next {
             '\\' => value.extend(chars.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })),

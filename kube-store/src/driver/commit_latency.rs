@@ -37,10 +37,8 @@ impl CommitLatency {
 
     /// Adds a commit's duration to the moving average.
     pub(crate) fn record(&self, elapsed: Duration) {
-        let (mean, elapsed) = (
-            self.0.load(Ordering::Relaxed),
-            u64::try_from(elapsed.as_nanos()).unwrap_or(INITIAL_LATENCY_NANOS),
-        );
+        let mean = self.0.load(Ordering::Relaxed);
+        let elapsed = u64::try_from(elapsed.as_nanos()).unwrap_or(INITIAL_LATENCY_NANOS);
         self.0.store(mean - mean / 8 + elapsed / 8, Ordering::Relaxed);
     }
 }

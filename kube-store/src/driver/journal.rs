@@ -103,7 +103,8 @@ impl GroupCommitter {
 
     /// Requests a commit of all applied changes. Must be called under the state lock.
     pub(super) fn enqueue(&self) -> PendingCommit<'_> {
-        let ((sender, durable), mut inline) = (oneshot::channel(), None);
+        let (sender, durable) = oneshot::channel();
+        let mut inline = None;
         let mut queue = self.queue.lock();
         if queue.stop {
             return PendingCommit { durable, inline };
@@ -202,7 +203,8 @@ impl GroupCommitter {
         // is then unknown.
         let Some(mut writer) = slot.take() else {
             let mut queue = self.queue.lock();
-            (queue.stop, queue.waiting) = (true, Vec::new());
+            queue.stop = true;
+            queue.waiting = Vec::new();
             return Err(Error::closed());
         };
         let (revision, waiting) = {

@@ -223,7 +223,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn loaded_values_are_compressed_after_store_opens() {
-        let (mut state, value) = (MvccState::new(false), Bytes::from("value ".repeat(100)));
+        let mut state = MvccState::new(false);
+        let value = Bytes::from("value ".repeat(100));
         for number in 0..1000 {
             state
                 .apply(TxnRequest::of([PutRequest::new(format!("/{number}"), value.clone()).into()]))

@@ -333,7 +333,8 @@ impl Store for MvccDriver {
     async fn defragment(&self) -> Result<()> {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
         loop {
-            let (journal, shared) = (journal.clone(), self.shared.clone());
+            let journal = journal.clone();
+            let shared = self.shared.clone();
             // Each defragmentation step blocks, so it runs on tokio's blocking pool. Commits can proceed
             // between steps.
             let step = tokio::task::spawn_blocking(move || journal.shrink(&shared));

@@ -435,7 +435,8 @@ async fn lease_call(channel: MemberChannel, request: LeaseRequest) -> Result<Res
         LeaseRequest::TimeToLive { id } => {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
             let left = client.lease_time_to_live(request).await?.into_inner();
-            let (granted, remaining) = (from_seconds(left.granted_ttl), from_seconds(left.ttl));
+            let granted = from_seconds(left.granted_ttl);
+            let remaining = from_seconds(left.ttl);
             match left.ttl {
                 ..0 => missing(id),
                 _ => Ok(LeaseResponse::TimeToLive { id, granted, remaining, keys: left.keys }),

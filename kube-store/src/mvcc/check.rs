@@ -41,7 +41,8 @@ const SMALL_GROWTH: usize = 1 << 10;
 impl MvccState {
     /// Rejects puts that would exceed the quota. Deletes are always allowed.
     pub(crate) fn check_space(&self, request: &TxnRequest, config: &Config) -> Result<(), Error> {
-        let (growth, quota) = (growth(&request.success, &request.failure), config.quota_bytes);
+        let growth = growth(&request.success, &request.failure);
+        let quota = config.quota_bytes;
         let excess = self.bytes.saturating_add(growth).saturating_sub(quota);
         if growth > 0
             && excess > 0
@@ -188,7 +189,8 @@ fn write_set(ops: &[Op]) -> Result<WriteSet<'_>, InvalidRequest> {
         .extend(ops.iter().filter_map(|op| if let Op::Delete(d) = op { Some(&d.range) } else { None }));
     for op in ops {
         if let Op::Txn(txn) = op {
-            let (mut inner, other) = (write_set(&txn.success)?, write_set(&txn.failure)?);
+            let mut inner = write_set(&txn.success)?;
+            let other = write_set(&txn.failure)?;
             // The two branches are mutually exclusive, so they may write the same keys.
             inner.puts.extend(other.puts);
             inner.deletes.extend(other.deletes);

@@ -72,9 +72,11 @@ impl StateDump {
     fn next_event(&mut self, state: &MvccState) -> Option<MvccChange> {
         let DumpPosition::Event(revision, number) = &mut self.next else { return None };
         while *revision <= self.last {
-            let (entry, sub) = (state.log.get(*revision)?, u32::try_from(*number).unwrap_or(u32::MAX));
+            let entry = state.log.get(*revision)?;
+            let sub = u32::try_from(*number).unwrap_or(u32::MAX);
             let Some(key) = entry.key(*number) else {
-                (*revision, *number) = (*revision + 1, 0);
+                *revision = *revision + 1;
+                *number = 0;
                 continue;
             };
             *number += 1;

@@ -112,7 +112,8 @@ impl MvccState {
 
     pub(crate) fn keep_alive(&mut self, id: i64, now: Instant) -> Result<LeaseResponse> {
         let lease = self.leases.by_id.get_mut(&id).ok_or(Precondition::LeaseNotFound(id))?;
-        let (ttl, had_checkpoint) = (lease.ttl, lease.checkpointed_ttl.take().is_some());
+        let ttl = lease.ttl;
+        let had_checkpoint = lease.checkpointed_ttl.take().is_some();
         self.extend_lease(id, now);
         if had_checkpoint {
             self.queue_change(MvccChange::Grant { id, ttl, left: None });
@@ -144,7 +145,8 @@ impl MvccState {
     pub(crate) fn checkpoint_leases(&mut self, checkpoints: &[(i64, Duration)], now: Instant) {
         for (id, left) in checkpoints {
             let Some(lease) = self.leases.by_id.get_mut(id) else { continue };
-            let (ttl, left) = (lease.ttl, Some((*left).min(lease.ttl)));
+            let ttl = lease.ttl;
+            let left = Some((*left).min(lease.ttl));
             lease.checkpointed_ttl = left;
             self.leases.set_deadline(*id, |lease| {
                 lease.deadline.min(now + lease.checkpointed_ttl.unwrap_or(lease.ttl))

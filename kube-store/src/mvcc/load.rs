@@ -146,7 +146,8 @@ impl StateLoader {
     /// Builds the key index, updates the totals and the leases, and drops compacted versions that were not
     /// deleted yet.
     fn build_index(&mut self) {
-        let (versions, state) = (std::mem::take(&mut self.versions), &mut self.state);
+        let versions = std::mem::take(&mut self.versions);
+        let state = &mut self.state;
         let mut histories = Vec::with_capacity(versions.len());
         for (key, mut history) in versions.into_histories() {
             state.bytes += history.versions().map(|version| version.cost(&key)).sum::<u64>();
@@ -173,7 +174,8 @@ impl StateLoader {
             let events = events.collect();
             state.log.expand(revision, events);
         }
-        (state.visible, state.staged_revision) = (state.head, state.head);
+        state.visible = state.head;
+        state.staged_revision = state.head;
         state.unpacked = Some(PackCursor::default());
         if !self.has_format {
             if state.head > 1 {

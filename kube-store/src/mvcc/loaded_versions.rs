@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn histories_are_sorted_by_key_and_keep_the_load_order() {
         let mut rng = fastrand::Rng::with_seed(1);
-        let (mut versions, mut expected) = (LoadedVersions::default(), Vec::new());
+        let mut versions = LoadedVersions::default();
+        let mut expected = Vec::new();
         for mod_revision in (0..).take(2 * CHUNK_LEN + 7) {
             // The keys repeat, extend each other, and end in zeros on both sides of a digit's boundary.
             let mut key = vec![b'/'; rng.usize(..3 * DIGIT_LEN)];

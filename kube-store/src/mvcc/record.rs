@@ -159,7 +159,8 @@ fn decode(key: &[u8], body: Bytes) -> Option<Result<MvccChange>> {
         b'm' => MvccChange::Compact { revision: take_i64(&mut value)? },
         b's' => MvccChange::Record { key: Bytes::copy_from_slice(key), value: Some(body) },
         b'v' => {
-            let (mod_revision, sub) = (take_i64(&mut key)?, take_u32(&mut key)?);
+            let mod_revision = take_i64(&mut key)?;
+            let sub = take_u32(&mut key)?;
             MvccChange::Write { sub, kv: decode_kv(mod_revision, body)? }
         }
         _ => return None,
@@ -195,7 +196,8 @@ fn encode_kv(kv: &KeyValue, buffer: &mut Vec<u8>) {
 
 fn decode_kv(mod_revision: Revision, mut body: Bytes) -> Option<KeyValue> {
     let mut record = body.as_ref();
-    let (version, create_revision) = (take_i64(&mut record)?, take_i64(&mut record)?);
+    let version = take_i64(&mut record)?;
+    let create_revision = take_i64(&mut record)?;
     let lease = take_i64(&mut record)?;
     let length = usize::try_from(take_u32(&mut record)?).ok()?;
     if length == 0 || length > record.len() {

@@ -70,7 +70,8 @@ impl RangeScan {
             None if request.limit > 0 => request.limit.saturating_add(1),
             _ => usize::MAX,
         };
-        let (next, end) = (request.range.start(), request.range.end());
+        let next = request.range.start();
+        let end = request.range.end();
         Ok(Self { request, at, next, end, max_keys, kvs: Vec::new(), count: 0, cached_count: None, current })
     }
 
@@ -191,7 +192,8 @@ mod tests {
 
     #[test]
     fn paginated_list_reuses_cached_counts() {
-        let (mut state, mut counts) = (MvccState::new(false), RangeCountCache::default());
+        let mut state = MvccState::new(false);
+        let mut counts = RangeCountCache::default();
         ["a", "b", "c", "d", "e", "f"].iter().for_each(|key| put(&mut state, key));
         let at = state.visible();
         let from = |start: &'static str| {
@@ -221,7 +223,8 @@ mod tests {
 
     #[test]
     fn count_cache_size_is_bounded() {
-        let (mut state, mut counts) = (MvccState::new(false), RangeCountCache::default());
+        let mut state = MvccState::new(false);
+        let mut counts = RangeCountCache::default();
         ["a", "b"].iter().for_each(|key| put(&mut state, key));
         for _ in 0..2 * RangeCountCache::CAPACITY {
             page(&state, &mut counts, RangeRequest::default().with_limit(1));

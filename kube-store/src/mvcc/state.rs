@@ -172,7 +172,8 @@ impl MvccState {
 
     /// Iterates over the histories of the keys in `range`.
     pub(super) fn histories(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &KeyHistory)> {
-        let (start, end) = (range.start(), range.end());
+        let start = range.start();
+        let end = range.end();
         self.histories_between(&start, end.as_ref())
     }
 
@@ -192,7 +193,8 @@ impl MvccState {
     /// Adds a version of a key. Returns the previous version if the key existed.
     pub(super) fn add_version(&mut self, kv: KeyValue, sub: u32) -> Option<KeyValue> {
         let (key, version) = StoredKeyVersion::new(kv, sub);
-        let (lease, live) = (version.lease, version.is_live());
+        let lease = version.lease;
+        let live = version.is_live();
         self.bytes += version.cost(&key);
         let prev = match self.index.get_mut(&key) {
             Some(history) => {

@@ -109,7 +109,8 @@ fn commit(state: &mut MvccState, engine: &mut MemoryEngine) {
 #[test]
 fn loaded_state_equals_persisted_state() {
     let mut rng = fastrand::Rng::with_seed(11);
-    let (mut state, mut engine) = (MvccState::new(true), MemoryEngine::default());
+    let mut state = MvccState::new(true);
+    let mut engine = MemoryEngine::default();
     state.queue_change(MvccChange::Format);
     for round in 0..40 {
         (0..rng.usize(1..30)).for_each(|_| apply_random_txn(&mut state, &mut rng));
@@ -133,7 +134,8 @@ fn loaded_state_equals_persisted_state() {
 
 /// Loads puts of these keys, each at a revision and sub-revision, after a compaction at revision 5.
 fn load_puts(puts: &[(&'static str, i64, u32)]) -> crate::Result<MvccState> {
-    let (mut batch, mut engine) = (Batch::default(), MemoryEngine::default());
+    let mut batch = Batch::default();
+    let mut engine = MemoryEngine::default();
     MvccChange::Format.encode(&mut batch);
     MvccChange::Compact { revision: 5 }.encode(&mut batch);
     for &(key, mod_revision, sub) in puts {

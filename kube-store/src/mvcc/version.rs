@@ -63,7 +63,9 @@ impl StoredKeyVersion {
         if self.dictionary.is_none()
             && let Some(CompressedValue { bytes, dictionary, length }) = packer.pack(key, &self.value)
         {
-            (self.value, self.dictionary, self.unpacked_len) = (bytes, Some(dictionary), length);
+            self.value = bytes;
+            self.dictionary = Some(dictionary);
+            self.unpacked_len = length;
         }
     }
 

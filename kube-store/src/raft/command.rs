@@ -164,7 +164,9 @@ fn put_record(w: &mut RecordWriter, (key, value): &(Bytes, Option<Bytes>)) {
 }
 
 fn take_record(r: &mut RecordReader) -> Result<(Bytes, Option<Bytes>)> {
-    let (key, is_present, value) = (r.bytes()?, r.bool()?, r.bytes()?);
+    let key = r.bytes()?;
+    let is_present = r.bool()?;
+    let value = r.bytes()?;
     Ok((key, is_present.then_some(value)))
 }
 

@@ -151,7 +151,8 @@ impl RaftCore {
             (MvccState::load_prefixes(engine, &record::STORE_PREFIXES, now)?, InterruptedInstallKeys::new())
         };
         let lease = ReadLease::new(&config, fresh);
-        let (boot_term, durable) = (loaded.hard_state.term, loaded.applied.position.index);
+        let boot_term = loaded.hard_state.term;
+        let durable = loaded.applied.position.index;
         let node = RawNode::new(&raft_config(&config, durable), MemoryLog::new(loaded), &trace::logger())
             .map_err(|error| Error::corrupt(error.to_string()))?;
         let mut core = Self {
@@ -299,7 +300,8 @@ impl RaftCore {
     /// Persists the applied state with the next batch and drops the applied log entries, which still hold
     /// values that compaction has removed from the store.
     pub(crate) fn flush_and_truncate(&mut self) {
-        (self.flush, self.drop_applied) = (true, true);
+        self.flush = true;
+        self.drop_applied = true;
     }
 
     /// Whether compacted revisions are being freed, and neither a snapshot nor this member's removal blocks that.
@@ -341,7 +343,8 @@ impl RaftCore {
             dropped.for_each(|index| record::delete_entry(batch, index));
         }
         apply::put_changes(state, batch);
-        (self.flush, self.idle_ticks) = (false, 0);
+        self.flush = false;
+        self.idle_ticks = 0;
     }
 
     /// Frees compacted revisions, once all changes have been handed out for persisting and no snapshot is
@@ -378,7 +381,8 @@ impl RaftCore {
     fn start_snapshot(&mut self, message: &mut Message, state: &MvccState, out: &mut Vec<OutgoingFrame>) {
         let applied = self.node.store().applied.clone();
         let metadata = message.mut_snapshot().mut_metadata();
-        (metadata.index, metadata.term) = (applied.position.index, applied.position.term);
+        metadata.index = applied.position.index;
+        metadata.term = applied.position.term;
         metadata.set_conf_state(applied.conf.clone());
         self.snapshots += 1;
         let id = self.nonce.wrapping_add(self.snapshots);

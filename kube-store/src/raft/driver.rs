@@ -100,7 +100,8 @@ impl RaftTask {
         gauges: Arc<RaftGauges>,
         stop: CancellationToken,
     ) -> Self {
-        let (pending, pace) = (PendingRequests::default(), CommitLatency::default());
+        let pending = PendingRequests::default();
+        let pace = CommitLatency::default();
         Self { core, store, engine: Some(engine), transport, inputs, status, gauges, stop, pending, pace }
     }
 
@@ -161,7 +162,8 @@ impl RaftTask {
     }
 
     fn handle_inputs(&mut self, inputs: impl Iterator<Item = RaftInput>) {
-        let (core, pending) = (&mut self.core, &mut self.pending);
+        let core = &mut self.core;
+        let pending = &mut self.pending;
         self.store.with_state(|state| {
             let now = Instant::now();
             for input in inputs {

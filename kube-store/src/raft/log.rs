@@ -108,7 +108,8 @@ impl Storage for MemoryLog {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> Result<Vec<Entry>> {
-        let (from, to) = (self.offset_of(low)?, self.offset_of(high)?);
+        let from = self.offset_of(low)?;
+        let to = self.offset_of(high)?;
         if to > self.entries.len() {
             return Err(Error::Store(StorageError::Unavailable));
         }
@@ -147,7 +148,8 @@ impl Storage for MemoryLog {
         }
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
-        (metadata.index, metadata.term) = (at.index, at.term);
+        metadata.index = at.index;
+        metadata.term = at.term;
         metadata.set_conf_state(self.applied.conf.clone());
         Ok(snapshot)
     }

@@ -127,7 +127,8 @@ pub(super) fn encode_applied(w: &mut RecordWriter, applied: &AppliedState) {
 }
 
 pub(super) fn decode_applied(r: &mut RecordReader) -> Result<AppliedState> {
-    let (at, members) = (take_position(r)?, Membership::decode(r)?);
+    let at = take_position(r)?;
+    let members = Membership::decode(r)?;
     let mut conf = ConfState { voters: r.list(RecordReader::u64)?, ..ConfState::default() };
     conf.learners = r.list(RecordReader::u64)?;
     conf.voters_outgoing = r.list(RecordReader::u64)?;
@@ -269,7 +270,8 @@ impl PersistedRaftState {
             }
             last = LogPosition { index: entry.index, term: entry.term };
         }
-        let (applied, commit) = (self.applied.position.index, self.hard_state.commit);
+        let applied = self.applied.position.index;
+        let commit = self.hard_state.commit;
         if applied < self.truncated.index
             || commit < applied
             || commit > last.index

@@ -73,7 +73,8 @@ impl RaftStore {
         // Do not use the seeded RNG: the nonce tells this run's requests from those of earlier runs, so it
         // must not repeat.
         let nonce = fastrand::u64(..);
-        let (now, core_config) = (Instant::now(), config.clone());
+        let now = Instant::now();
+        let core_config = config.clone();
         let load = move || {
             RaftCore::load(&engine, core_config, nonce, now).map(|(core, state)| (engine, core, state))
         };
@@ -84,8 +85,10 @@ impl RaftStore {
         let initial_status = core.status();
         transport.members(&initial_status.members);
         let (status_tx, status) = watch::channel(initial_status);
-        let (gauges, stop) = (Arc::new(RaftGauges::new(&engine)), CancellationToken::new());
-        let (task_gauges, task_stop) = (gauges.clone(), stop.clone());
+        let gauges = Arc::new(RaftGauges::new(&engine));
+        let stop = CancellationToken::new();
+        let task_gauges = gauges.clone();
+        let task_stop = stop.clone();
         let task = RaftTask::new(
             core,
             store.clone(),
@@ -98,7 +101,8 @@ impl RaftStore {
         );
         compact_by_leader(&store, inputs.downgrade(), status.clone());
         let task = tokio::spawn(task.run());
-        let (rng, _stop) = (Mutex::new(rng), stop.drop_guard());
+        let rng = Mutex::new(rng);
+        let _stop = stop.drop_guard();
         let request_permits = Semaphore::new(MAX_CONCURRENT_REQUESTS);
         Ok(Self { store, config, inputs, status, gauges, request_permits, rng, task, _stop })
     }

@@ -106,7 +106,8 @@ proptest! {
 
 /// Returns the engine and configuration of a single member that has applied a few commands.
 fn populated_member() -> (MemoryEngine, RaftConfig) {
-    let (mut engine, config) = (MemoryEngine::default(), RaftConfig::single());
+    let mut engine = MemoryEngine::default();
+    let config = RaftConfig::single();
     let now = Instant::now();
     let (mut core, mut state) = RaftCore::load(&engine, config.clone(), 1, now).unwrap();
     for (number, command) in (1..).zip(commands().into_iter().take(3)) {
@@ -293,7 +294,8 @@ fn snapshot_decoder_rejects_corruption_and_truncation() {
 fn votes_after(ticks: usize, reads: super::ReadMode) -> bool {
     use protobuf::Message as _;
     use raft::prelude::{Message, MessageType};
-    let (mut engine, now) = (MemoryEngine::default(), Instant::now());
+    let mut engine = MemoryEngine::default();
+    let now = Instant::now();
     let config = RaftConfig { reads, ..RaftConfig::member(1, 3) };
     let (mut core, mut state) = RaftCore::load(&engine, config.clone(), 1, now).unwrap();
     run_until_idle(&mut core, &mut state, &mut engine, now);

@@ -133,7 +133,8 @@ impl SnapshotTransfers {
         size: usize,
     ) -> Vec<PeerFrame> {
         let encoder = SnapshotEncoder::new(state, applied);
-        let (unacked, idle_ticks) = (VecDeque::new(), 0);
+        let unacked = VecDeque::new();
+        let idle_ticks = 0;
         let mut outgoing =
             OutgoingSnapshot { id, encoder, unacked, sent: 0, next_offset: 0, ended: false, idle_ticks };
         outgoing.push(message.write_to_bytes().unwrap_or_default().into(), false);
@@ -279,7 +280,8 @@ mod tests {
 
     /// Starts a transfer and delivers its first chunk. Returns the sender, the receiver and the remaining chunks.
     fn start_transfer(state: &MvccState) -> (SnapshotTransfers, SnapshotTransfers, Vec<ReceivedChunk>) {
-        let (mut from, mut to) = (SnapshotTransfers::default(), SnapshotTransfers::default());
+        let mut from = SnapshotTransfers::default();
+        let mut to = SnapshotTransfers::default();
         let message = Message { to: 2, ..Message::default() };
         let frames = from.start(7, &message, state, &AppliedState::default(), 4);
         let chunk = |frame| match frame {

@@ -87,7 +87,8 @@ fn put_compare(w: &mut RecordWriter, compare: &Compare) {
 }
 
 fn take_compare(r: &mut RecordReader) -> Result<Compare> {
-    let (range, op) = (take_key_range(r)?, take_enum(r, &OPS)?);
+    let range = take_key_range(r)?;
+    let op = take_enum(r, &OPS)?;
     let target = match r.u8()? {
         0 => CompareTarget::Value(r.bytes()?),
         1 => CompareTarget::Version(r.i64()?),

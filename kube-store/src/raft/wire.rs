@@ -98,7 +98,8 @@ impl PeerFrame {
             0 => Self::Raft(r.rest()),
             1 => Self::Forward { term: r.u64()?, request: take_request(&mut r)?, command: r.rest() },
             2 => {
-                let (term, request) = (r.u64()?, take_request(&mut r)?);
+                let term = r.u64()?;
+                let request = take_request(&mut r)?;
                 let reason =
                     REJECT_REASONS.get(usize::from(r.u8()?)).copied().ok_or_else(malformed_record)?;
                 Self::Rejected { term, request, reason }

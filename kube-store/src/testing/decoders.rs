@@ -50,7 +50,8 @@ fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// Opens a store on records parsed from `bytes`: alternating keys and values, each with a one-byte length prefix.
 pub fn log_record(mut bytes: &[u8]) -> bool {
-    let (mut engine, mut batch) = (MemoryEngine::default(), Batch::default());
+    let mut engine = MemoryEngine::default();
+    let mut batch = Batch::default();
     let mut put = |key: &[u8], value: &[u8]| {
         batch.put(key, |buffer| {
             buffer.extend_from_slice(value);

@@ -52,7 +52,8 @@ pub(super) async fn keys_go_with_their_lease(store: &impl Store) {
 }
 
 pub(super) async fn rebinding_moves_a_key(store: &impl Store) {
-    let (one, two) = (grant(store, 0, LONG_TTL).await, grant(store, 0, LONG_TTL).await);
+    let one = grant(store, 0, LONG_TTL).await;
+    let two = grant(store, 0, LONG_TTL).await;
     store.put_with(PutRequest::new("a", "1").with_lease(one)).await.unwrap();
     store.put_with(PutRequest { ignore_lease: true, ..PutRequest::new("a", "2") }).await.unwrap();
     assert_eq!(store.get("a").await.unwrap().unwrap().lease, one);

@@ -39,7 +39,8 @@ pub(super) async fn all_or_nothing_in_one_revision(store: &impl Store) {
 pub(super) async fn conditions_choose_the_list(store: &impl Store) {
     store.put("a", "m").await.unwrap();
     let revision = store.put("a", "m").await.unwrap();
-    let (create, version) = (revision - 1, 2);
+    let create = revision - 1;
+    let version = 2;
     for (target, stored_is) in [
         (CompareTarget::Value("m".into()), CompareOp::Equal),
         (CompareTarget::Value("l".into()), CompareOp::Greater),

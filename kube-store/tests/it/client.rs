@@ -36,7 +36,8 @@ async fn start_servers(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, C
         // Use a loopback address that no other test uses, so that a stopped server's port stays free.
         let listener =
             TcpListener::bind((Ipv4Addr::new(127, 0, 7, NEXT.fetch_add(1, Relaxed)), 0)).await.unwrap();
-        let (url, stop) = (format!("http://{}", listener.local_addr().unwrap()), CancellationToken::new());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let stop = CancellationToken::new();
         tokio::spawn(EtcdServer::new(store.clone(), Member::default()).serve(listener, stop.clone()));
         members.push((url, stop));
     }
@@ -112,7 +113,8 @@ async fn client_times_out_on_unresponsive_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_mtls_verifies_both_certificates() {
-    let (server, client) = (identity(), identity());
+    let server = identity();
+    let client = identity();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     let (_sender, tls) = watch::channel(config(&server, &client));
@@ -145,7 +147,8 @@ async fn start_etcd_cluster() -> Option<EtcdCluster> {
     let addresses: Vec<[String; 2]> = (0..3).map(|_| free_urls()).collect();
     let cluster: Vec<String> =
         addresses.iter().zip(0..).map(|([_, peer], at)| format!("m{at}={peer}")).collect();
-    let (mut processes, mut dirs) = (Vec::new(), Vec::new());
+    let mut processes = Vec::new();
+    let mut dirs = Vec::new();
     for (at, [client, peer]) in addresses.iter().enumerate() {
         let dir = scratch();
         let process = Command::new("etcd")
@@ -205,7 +208,8 @@ async fn watch_progress_never_precedes_events_under_load() {
     let Some(etcd) = crate::real_etcd::RealEtcdProcess::start().await else { return };
     let store = &etcd.store;
     let mut watch = store.watch(WatchRequest::prefix("a/")).await.unwrap();
-    let (progress, writer) = (watch.progress(), store.clone());
+    let progress = watch.progress();
+    let writer = store.clone();
     let writing = tokio::spawn(async move {
         for number in 0..300 {
             writer.put(format!("a/{}", number % 7), "").await.unwrap();
@@ -214,7 +218,9 @@ async fn watch_progress_never_precedes_events_under_load() {
         }
         writer.revision().await.unwrap()
     });
-    let (mut events, mut reported, mut last) = (0, 0, 0);
+    let mut events = 0;
+    let mut reported = 0;
+    let mut last = 0;
     let mut end = None;
     let mut writing = std::pin::pin!(writing);
     while end.is_none_or(|end| last < end) {

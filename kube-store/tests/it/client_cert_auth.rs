@@ -21,7 +21,9 @@ struct ClientCertFixture {
 impl ClientCertFixture {
     /// Serves `store` over TLS, and creates a client whose certificate has the common name `name`.
     async fn start(store: &Arc<MemoryStore>, name: &str, client_cert_auth: bool) -> Self {
-        let (server_identity, client_identity, dir) = (identity(), identity_with_name(name), scratch());
+        let server_identity = identity();
+        let client_identity = identity_with_name(name);
+        let dir = scratch();
         let TlsIdentity { certificate, key, .. } = &client_identity;
         for (file, text) in
             [("ca", &server_identity.ca_pem), ("crt", certificate), ("key", &key.serialize_pem())]
@@ -80,10 +82,8 @@ async fn client_cert_common_name_authenticates_user() {
         return;
     }
     let store = Arc::new(MemoryStore::new());
-    let (root, alice) = (
-        ClientCertFixture::start(&store, "root", true).await,
-        ClientCertFixture::start(&store, "alice", true).await,
-    );
+    let root = ClientCertFixture::start(&store, "root", true).await;
+    let alice = ClientCertFixture::start(&store, "alice", true).await;
     create_users(&root).await;
     alice.check(&["put", "a", "1"], Ok("OK")).await;
     alice.check(&["get", "a"], Ok("1")).await;

@@ -91,7 +91,9 @@ fn add_message(messages: &mut BTreeMap<String, String>, message: &MessageDescrip
 
 /// Generates the gateway's tables of methods and message descriptors.
 fn gateway_tables() -> String {
-    let (mut methods, mut messages, mut all) = (String::new(), BTreeMap::new(), Vec::new());
+    let mut methods = String::new();
+    let mut messages = BTreeMap::new();
+    let mut all = Vec::new();
     let proto = Path::new("proto");
     let files = ["etcd-v3.proto", "v3lock.proto", "v3election.proto"].map(|file| proto.join(file));
     let pool = DescriptorPool::from_file_descriptor_set(protox::compile(files, [proto]).unwrap()).unwrap();

@@ -19,11 +19,13 @@ const MAX_WRITES_BEFORE_KILL: usize = 400;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "is the child process of acknowledged_writes_survive_kill_while_writing"]
 async fn child() {
-    let (dir, round) = (std::env::var(DIR_ENV).unwrap(), std::env::var(ROUND_ENV).unwrap());
+    let dir = std::env::var(DIR_ENV).unwrap();
+    let round = std::env::var(ROUND_ENV).unwrap();
     let ack_early = std::env::var_os(ACK_EARLY_ENV).is_some();
     let store = Arc::new(EmbeddedStore::open(dir, Config::default()).await.unwrap());
     let clients = (0..CLIENTS).map(|client| {
-        let (store, round) = (store.clone(), round.clone());
+        let store = store.clone();
+        let round = round.clone();
         tokio::spawn(async move {
             for n in 0u64.. {
                 let key = format!("/{round}/{client}/{n}");
@@ -93,10 +95,13 @@ fn env_number(name: &str, default_value: u64) -> u64 {
 /// Each round checks its own writes, and all writes are checked at the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_kill_while_writing() {
-    let (rounds, seed) = (env_number("KUBE_STORE_CRASHES", 20), env_number("KUBE_STORE_CRASH_SEED", 7));
+    let rounds = env_number("KUBE_STORE_CRASHES", 20);
+    let seed = env_number("KUBE_STORE_CRASH_SEED", 7);
     std::io::stdout().write_all(format!("{rounds} crashes, seed {seed}\n").as_bytes()).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let (mut all, mut rng, mut newest) = (Vec::new(), fastrand::Rng::with_seed(seed), 1);
+    let mut all = Vec::new();
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut newest = 1;
     for round in 0..usize::try_from(rounds).unwrap() {
         let kill_after = if rng.u8(..8) == 0 { 0 } else { rng.usize(1..MAX_WRITES_BEFORE_KILL) };
         let acknowledged = run_and_kill(dir.path(), round, kill_after, &[]);

@@ -232,11 +232,12 @@ async fn assert_erases_compacted_values(store: &dyn Store, dir: &std::path::Path
 #[tokio::test(flavor = "multi_thread")]
 async fn defragment_erases_compacted_values_from_all_files() {
     for writes in [1, 500] {
-        let (standalone, member) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let standalone = tempfile::tempdir().unwrap();
+        let member = tempfile::tempdir().unwrap();
         let store = EmbeddedStore::open(standalone.path(), Config::default()).await.unwrap();
         assert_erases_compacted_values(&store, standalone.path(), writes).await;
-        let (engine, transport) =
-            (LogEngine::open(member.path()).unwrap(), LocalNetwork::default().transport(1));
+        let engine = LogEngine::open(member.path()).unwrap();
+        let transport = LocalNetwork::default().transport(1);
         let store = RaftStore::open(engine, RaftConfig::single(), transport).await.unwrap();
         assert_erases_compacted_values(&store, member.path(), writes).await;
     }
@@ -379,7 +380,8 @@ async fn rocksdb_store_keeps_state_across_reopen() {
     use kube_store::engine::RocksDbEngine;
     use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
     let dir = tempfile::tempdir().unwrap();
-    let (standalone, member) = (dir.path().join("alone"), dir.path().join("member"));
+    let standalone = dir.path().join("alone");
+    let member = dir.path().join("member");
     for n in 0..3 {
         let store = EmbeddedStore::open_rocksdb(&standalone, Config::default()).await.unwrap();
         assert_eq!(store.get("n").await.unwrap().map_or(0, |kv| kv.version), n);

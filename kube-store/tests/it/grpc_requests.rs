@@ -94,7 +94,8 @@ async fn slow_request_does_not_block_others_on_connection() {
     let channel = connect(&serve(store.clone()).await).await;
     let stuck = || {
         let mut kv = KvClient::new(channel.clone());
-        let (read, write) = (range(STUCK_KEY), put(STUCK_KEY));
+        let read = range(STUCK_KEY);
+        let write = put(STUCK_KEY);
         let mut other = kv.clone();
         [
             tokio::spawn(async move { kv.range(read).await.map(drop) }),

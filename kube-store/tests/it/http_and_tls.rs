@@ -87,7 +87,8 @@ async fn grpc_health_check_reports_serving() {
 async fn shutdown_releases_all_store_references() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (store, stop) = (Arc::new(MemoryStore::new()), CancellationToken::new());
+    let store = Arc::new(MemoryStore::new());
+    let stop = CancellationToken::new();
     let server = EtcdServer::new(store.clone(), Member::default());
     let serving = tokio::spawn(server.serve(listener, stop.clone()));
     let _silent = TcpStream::connect(&address).await.unwrap();
@@ -179,21 +180,26 @@ async fn mtls_verifies_clients_and_reloads_server_certificate() {
     if !require_programs(&["etcdctl"]) {
         return;
     }
-    let (first, second, client, untrusted) = (identity(), identity(), identity(), identity());
+    let first = identity();
+    let second = identity();
+    let client = identity();
+    let untrusted = identity();
     let dir = scratch();
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     };
-    let (old, new) = (file("old.pem", &first.ca_pem), file("new.pem", &second.ca_pem));
+    let old = file("old.pem", &first.ca_pem);
+    let new = file("new.pem", &second.ca_pem);
     let pair = |name: &str, owner: &TlsIdentity| {
         [
             file(&format!("{name}.crt"), &owner.certificate),
             file(&format!("{name}.key"), &owner.key.serialize_pem()),
         ]
     };
-    let (known, unknown) = (pair("known", &client), pair("unknown", &untrusted));
+    let known = pair("known", &client);
+    let unknown = pair("unknown", &untrusted);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("https://{}", listener.local_addr().unwrap());
     let (sender, tls) = watch::channel(config(&first, &client));
@@ -222,7 +228,8 @@ async fn mtls_verifies_clients_and_reloads_server_certificate() {
 async fn open_watch_does_not_block_shutdown() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let (store, shutdown) = (Arc::new(MemoryStore::new()), CancellationToken::new());
+    let store = Arc::new(MemoryStore::new());
+    let shutdown = CancellationToken::new();
     let serving = tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, shutdown.clone()));
     let client = EtcdStore::connect(endpoint).await.unwrap();
     let mut watch = client.watch(WatchRequest::prefix("")).await.unwrap();
@@ -235,8 +242,8 @@ async fn open_watch_does_not_block_shutdown() {
 async fn metrics_listener_serves_http_but_not_grpc() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (server, shutdown) =
-        (EtcdServer::new(Arc::new(MemoryStore::new()), Member::default()), CancellationToken::new());
+    let server = EtcdServer::new(Arc::new(MemoryStore::new()), Member::default());
+    let shutdown = CancellationToken::new();
     let serving = tokio::spawn(server.serve_pages(listener, None, shutdown.clone()));
     assert_eq!(get(&address, "/health").await.1, "{\"health\":\"true\",\"reason\":\"\"}");
     assert!(get(&address, "/metrics").await.1.contains("etcd_server_has_leader 1\n"));

@@ -53,8 +53,9 @@ impl Store for InstrumentedStore {
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
         let has_start_revision = request.start_revision.is_some();
         let stream = self.inner.watch(request).await?;
-        let (revision, progress, pulled_responses) =
-            (stream.revision(), stream.progress(), self.pulled_responses.clone());
+        let revision = stream.revision();
+        let progress = stream.progress();
+        let pulled_responses = self.pulled_responses.clone();
         let counted = stream.inspect(move |_| {
             if has_start_revision {
                 pulled_responses.fetch_add(1, Ordering::Relaxed);

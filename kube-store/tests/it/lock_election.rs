@@ -47,7 +47,8 @@ fn lock(name: &'static str, lease: i64) -> LockRequest {
 #[tokio::test]
 async fn lock_is_mutually_exclusive() {
     let (store, channel) = start_server().await;
-    let (first, second) = (lease(&channel).await, lease(&channel).await);
+    let first = lease(&channel).await;
+    let second = lease(&channel).await;
     let mut locks = LockClient::new(channel.clone());
     let held = locks.lock(lock("l", first)).await.unwrap().into_inner();
     assert_eq!(held.key, format!("l/{first:x}"));
@@ -107,7 +108,8 @@ async fn leader(elections: &mut ElectionClient<Channel>) -> Result<String, Strin
 #[tokio::test]
 async fn election_has_one_leader_that_can_proclaim_and_resign() {
     let (store, channel) = start_server().await;
-    let (first, second) = (lease(&channel).await, lease(&channel).await);
+    let first = lease(&channel).await;
+    let second = lease(&channel).await;
     let mut elections = ElectionClient::new(channel);
     assert_eq!(leader(&mut elections).await, Err("election: no leader".into()));
     let elected = elections.campaign(campaign(first, "one")).await.unwrap().into_inner().leader.unwrap();
@@ -136,7 +138,8 @@ async fn election_has_one_leader_that_can_proclaim_and_resign() {
 #[tokio::test]
 async fn election_observe_streams_leader_values() {
     let (_, channel) = start_server().await;
-    let (first, second) = (lease(&channel).await, lease(&channel).await);
+    let first = lease(&channel).await;
+    let second = lease(&channel).await;
     let mut elections = ElectionClient::new(channel);
     let mut observed = elections.observe(LeaderRequest { name: "e".into() }).await.unwrap().into_inner();
     let mut next_value = async || {
@@ -157,7 +160,8 @@ async fn election_observe_streams_leader_values() {
 async fn lock_and_election_reject_unauthenticated_requests() {
     let (store, channel) = start_server().await;
     enable_auth(channel.clone()).await;
-    let (mut locks, mut elections) = (LockClient::new(channel.clone()), ElectionClient::new(channel.clone()));
+    let mut locks = LockClient::new(channel.clone());
+    let mut elections = ElectionClient::new(channel.clone());
     let key = LeaderKey { name: "e".into(), key: "e/1".into(), rev: 0, lease: 0 };
     let name = || LeaderRequest { name: "e".into() };
     for result in [

@@ -89,7 +89,8 @@ impl ReferenceStoreModel {
 
     fn commit(&mut self, puts: &[(Bytes, Bytes)], deletes: &[&KeyRange]) {
         let revision = self.revision() + 1;
-        let (mut keys, mut events) = (self.current().clone(), Vec::new());
+        let mut keys = self.current().clone();
+        let mut events = Vec::new();
         for (key, value) in puts {
             let kv = keys
                 .entry(key.clone())

@@ -44,7 +44,8 @@ impl RaftGroupFixture {
     /// Starts a member from its disk.
     async fn open(&self, mut config: RaftConfig) -> RaftStore {
         config.store.seed.get_or_insert(self.seed);
-        let (id, disk) = (config.id, self.disks[config.id as usize - 1].clone());
+        let id = config.id;
+        let disk = self.disks[config.id as usize - 1].clone();
         let member = RaftStore::open(disk, config, self.network.transport(id)).await.unwrap();
         self.network.attach(id, member.inbox());
         member
@@ -200,7 +201,8 @@ async fn partitioned_leader_rejects_requests_and_catches_up() {
     let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
     group.member(old).put("a", "1").await.unwrap();
     group.network.cut_off(&[old]);
-    let (cut, next) = (group.member(old), group.member(others[0]));
+    let cut = group.member(old);
+    let next = group.member(others[0]);
     let (write, read) = tokio::join!(cut.put("a", "lost?"), cut.get("a"));
     assert!(matches!(write, Err(Error::Unavailable { .. })), "{write:?}");
     assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
@@ -397,7 +399,8 @@ async fn leader_change_does_not_renew_long_lease() {
     const HOUR: Duration = Duration::from_secs(3600);
     let group = RaftGroupFixture::new(3).await;
     let leader = group.leader().await;
-    let (other, minute) = (group.member(leader % 3 + 1), Duration::from_secs(60));
+    let other = group.member(leader % 3 + 1);
+    let minute = Duration::from_secs(60);
     for (id, ttl) in [(1, HOUR), (2, HOUR), (3, minute)] {
         other.lease(LeaseRequest::Grant { id, ttl }).await.unwrap();
     }
@@ -448,7 +451,8 @@ async fn lease_checkpoints_preserve_ttl_across_cluster_restart() {
             group.members.push(member);
         }
         group.leader().await;
-        let (old, renewed) = (remaining(group.member(1), 1).await, remaining(group.member(1), 2).await);
+        let old = remaining(group.member(1), 1).await;
+        let renewed = remaining(group.member(1), 2).await;
         let is_kept = old <= HOUR / 2 + Duration::from_secs(310);
         assert_eq!(is_kept, checkpoints.is_some(), "{old:?} with {checkpoints:?}");
         assert!(old >= HOUR * 4 / 10 && renewed >= HOUR * 9 / 10, "{old:?} {renewed:?}");

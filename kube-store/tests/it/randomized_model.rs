@@ -29,7 +29,8 @@ struct PartitionedRaftGroup {
 
 impl PartitionedRaftGroup {
     async fn new(seed: u64, fault: Option<StoreFault>) -> Self {
-        let (network, mut members) = (LocalNetwork::default(), Vec::new());
+        let network = LocalNetwork::default();
+        let mut members = Vec::new();
         for id in 1..=3 {
             // No request may fail in this test, so the timeout must outlast any election.
             let timeout = Duration::from_secs(600);

@@ -21,7 +21,8 @@ async fn open(network: &LocalNetwork, disk: &MemoryEngine, config: RaftConfig) -
 
 /// Returns the disks of three members that stopped right after a put of `color` was acknowledged.
 async fn stopped_group() -> [MemoryEngine; 3] {
-    let (network, disks) = (LocalNetwork::default(), [(); 3].map(|()| MemoryEngine::default()));
+    let network = LocalNetwork::default();
+    let disks = [(); 3].map(|()| MemoryEngine::default());
     let mut members = Vec::new();
     for (id, disk) in (1..).zip(&disks) {
         members.push(open(&network, disk, RaftConfig::member(id, 3)).await);
@@ -35,7 +36,8 @@ async fn stopped_group() -> [MemoryEngine; 3] {
 
 #[tokio::test(start_paused = true)]
 async fn force_new_cluster_keeps_data_and_accepts_new_members() {
-    let ([mut disk, ..], network) = (stopped_group().await, LocalNetwork::default());
+    let [mut disk, ..] = stopped_group().await;
+    let network = LocalNetwork::default();
     let alone = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap_err();
     assert!(alone.to_string().contains("--force-new-cluster"), "{alone}");
     let removed: Vec<u64> = force_new_cluster(&mut disk).unwrap().iter().map(|member| member.id).collect();
@@ -112,8 +114,10 @@ fn force_new_cluster_rejects_empty_disk() {
 
 #[tokio::test]
 async fn bump_revision_after_restore_forces_watchers_to_relist() {
-    let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
-    let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
+    let dir = tempfile::tempdir().unwrap();
+    let disk = MemoryEngine::default();
+    let file = dir.path().join("snapshot");
+    let restored = dir.path().join("restored");
     let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
     for (key, value) in [("gone", "1"), ("color", "green"), ("color", "red")] {
         store.put(key, value).await.unwrap();
@@ -141,8 +145,10 @@ async fn bump_revision_after_restore_forces_watchers_to_relist() {
 #[tokio::test]
 async fn snapshot_restores_when_compaction_revision_is_delete() {
     for later_writes in [0, 1] {
-        let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
-        let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
+        let dir = tempfile::tempdir().unwrap();
+        let disk = MemoryEngine::default();
+        let file = dir.path().join("snapshot");
+        let restored = dir.path().join("restored");
         let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
         store.put("gone", "1").await.unwrap();
         store.delete("gone").await.unwrap();
@@ -162,8 +168,10 @@ async fn snapshot_restores_when_compaction_revision_is_delete() {
 
 #[tokio::test]
 async fn multi_page_snapshot_preserves_all_versions() {
-    let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
-    let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));
+    let dir = tempfile::tempdir().unwrap();
+    let disk = MemoryEngine::default();
+    let file = dir.path().join("snapshot");
+    let restored = dir.path().join("restored");
     let store = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap();
     for number in 0..3000 {
         let value = format!("{number} {}", "so alike that it is packed ".repeat(20));

@@ -53,7 +53,8 @@ impl Store for HangingWatchStore {
 async fn shutdown_ends_watch_stream_despite_hanging_store() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let (watch_called, stop) = (Arc::new(Semaphore::new(0)), CancellationToken::new());
+    let watch_called = Arc::new(Semaphore::new(0));
+    let stop = CancellationToken::new();
     let store = Arc::new(HangingWatchStore(MemoryStore::new(), watch_called.clone()));
     let serving = tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, stop.clone()));
     let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();

@@ -54,7 +54,8 @@ async fn rejects_anonymous(channel: Channel) -> bool {
 /// admit unauthenticated clients, since a member authorizes a request before proposing it.
 #[tokio::test(flavor = "multi_thread")]
 async fn auth_state_is_reloaded_after_snapshot_install() {
-    let (network, mut members) = (LocalNetwork::default(), Vec::new());
+    let network = LocalNetwork::default();
+    let mut members = Vec::new();
     for id in 1..=3 {
         let tick = Duration::from_millis(20);
         let config = RaftConfig { keep_entries: 5, tick, ..RaftConfig::member(id, 3) };
@@ -99,11 +100,13 @@ async fn auth_state_is_reloaded_after_snapshot_install() {
 #[tokio::test]
 async fn jwt_is_valid_across_servers_until_auth_revision_changes() {
     let keys = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-    let (private, public) = (keys.serialize_pem(), keys.public_key_pem());
+    let private = keys.serialize_pem();
+    let public = keys.public_key_pem();
     let foreign = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let store = Arc::new(MemoryStore::new());
     let server = async |private: Option<&str>, public: Option<&str>| {
-        let (private, public) = (private.map(str::as_bytes), public.map(str::as_bytes));
+        let private = private.map(str::as_bytes);
+        let public = public.map(str::as_bytes);
         let tokens = JsonWebTokens::new("ES256", private, public, Duration::from_secs(300)).unwrap();
         let config = ServerConfig { json_web_tokens: Some(Arc::new(tokens)), ..config() };
         serve(EtcdServer::with_config(store.clone(), config)).await

@@ -78,7 +78,8 @@ async fn metric(address: &str, name: &str) -> i64 {
 async fn slow_watcher_gets_all_events_without_blocking_others() {
     let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
-    let (shared, other) = (connect(&address).await, connect(&address).await);
+    let shared = connect(&address).await;
+    let other = connect(&address).await;
     let mut slow = GrpcWatchClient::start(&shared).await;
     let mut same_connection = GrpcWatchClient::start(&shared).await;
     let mut other_connection = GrpcWatchClient::start(&other).await;
@@ -140,8 +141,8 @@ async fn watcher_falling_behind_and_catching_up_under_load_misses_no_events() {
     let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
     let channel = connect(&address).await;
-    let (mut fast, mut slow) =
-        (GrpcWatchClient::start(&channel).await, GrpcWatchClient::start(&channel).await);
+    let mut fast = GrpcWatchClient::start(&channel).await;
+    let mut slow = GrpcWatchClient::start(&channel).await;
     let first = store.inner.revision().await.unwrap() + 1;
     let mut written = 0;
     for _ in 0..3 {

@@ -82,7 +82,8 @@ impl FrameEncoder {
             plain.put_u32(length(text.len()));
             plain.put_slice(text.as_bytes());
         }
-        let (mut block, mut consumed) = (Vec::new(), 0);
+        let mut block = Vec::new();
+        let mut consumed = 0;
         loop {
             block.reserve(512);
             let before = self.0.total_in();
@@ -138,7 +139,8 @@ impl FrameDecoder {
         }
         let Some(head) = input.first_chunk::<8>() else { return Ok(None) };
         let mut head = &head[..];
-        let (word, flags_and_length) = (head.get_u32(), head.get_u32());
+        let word = head.get_u32();
+        let flags_and_length = head.get_u32();
         let is_last = flags_and_length >> 24 & u32::from(FLAG_FIN) != 0;
         let len = usize::try_from(flags_and_length & 0xff_ffff).unwrap_or(usize::MAX);
         if word & CONTROL_BIT == 0 {

@@ -198,7 +198,8 @@ async fn write(
     mut to: impl AsyncWrite + Unpin,
     (mut control_rx, mut data_rx): (mpsc::Receiver<Frame>, mpsc::Receiver<Frame>),
 ) -> io::Result<()> {
-    let (mut encoder, mut batch) = (FrameEncoder::new(), BytesMut::new());
+    let mut encoder = FrameEncoder::new();
+    let mut batch = BytesMut::new();
     loop {
         // Control frames go first, so that a stream is opened or accepted before its data is sent.
         let first = tokio::select! {
@@ -225,8 +226,9 @@ async fn read(
     incoming_tx: mpsc::Sender<Stream>,
 ) -> io::Result<()> {
     let malformed = |error: ProtocolError| io::Error::new(io::ErrorKind::InvalidData, error);
-    let (mut decoder, mut input, buffer_permits) =
-        (FrameDecoder::new(), BytesMut::new(), Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)));
+    let mut decoder = FrameDecoder::new();
+    let mut input = BytesMut::new();
+    let buffer_permits = Arc::new(Semaphore::new(MAX_BUFFERED_BYTES));
     loop {
         while let Some(frame) = decoder.decode(&mut input).map_err(malformed)? {
             match frame {

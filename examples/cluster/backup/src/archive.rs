@@ -39,7 +39,8 @@ pub(super) fn pack<W: Write>(
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let created = manifest.created.as_second().unsigned_abs();
     let mut append = |name: &str, size: u64, content: &mut dyn Read| {
-        let (mut header, mut content) = (tar::Header::new_gnu(), HashingReader::new(content));
+        let mut header = tar::Header::new_gnu();
+        let mut content = HashingReader::new(content);
         header.set_size(size);
         header.set_mode(0o600);
         header.set_mtime(created);
@@ -90,8 +91,9 @@ fn read_entries(
     plaintext: impl Read,
     dest_dir: Option<&Path>,
 ) -> io::Result<(Vec<u8>, BTreeMap<String, String>)> {
-    let (mut tar, mut manifest, mut hashes) =
-        (tar::Archive::new(GzDecoder::new(plaintext)), Vec::new(), BTreeMap::new());
+    let mut tar = tar::Archive::new(GzDecoder::new(plaintext));
+    let mut manifest = Vec::new();
+    let mut hashes = BTreeMap::new();
     for entry in tar.entries()? {
         let entry = entry?;
         let name = entry.path()?.into_owned();

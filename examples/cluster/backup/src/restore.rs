@@ -56,8 +56,9 @@ impl Restore {
     /// and [`Error::Key`] if no identity decrypts it.
     pub async fn stage(file: &Path, data_dir: &Path, config: &RestoreConfig) -> Result<Self> {
         let staged = StagingDir::create(data_dir, StagingKind::RESTORE).map_err(Error::io_at(data_dir))?;
-        let (source, dest_dir, identity) =
-            (file.to_owned(), staged.path().to_owned(), config.identity.clone());
+        let source = file.to_owned();
+        let dest_dir = staged.path().to_owned();
+        let identity = config.identity.clone();
         let manifest = run_blocking(file, move || unpack(&source, identity.as_deref(), &dest_dir)).await?;
         let snapshot = if manifest.is_some() { staged.path().join(SNAPSHOT_FILE) } else { file.to_owned() };
         let store = staged.path().join(STORE_DIR);
@@ -168,7 +169,8 @@ fn unpack(file: &Path, identity: Option<&Path>, dest_dir: &Path) -> Result<Optio
 /// Moves a file or directory durably. A directory that is a mount point or a symlink stays in place, and only
 /// its contents move, except for the file system's own `lost+found`.
 fn move_durably(from: &Path, to: &Path) -> Result<()> {
-    let (io_error, dir) = (Error::io_at(from), to.parent().unwrap_or(to));
+    let io_error = Error::io_at(from);
+    let dir = to.parent().unwrap_or(to);
     fs::create_dir_all(dir).map_err(Error::io_at(dir))?;
     if (from.is_dir() && from.is_symlink()) || to.is_dir() || fs::rename(from, to).is_err() {
         if from.is_dir() {

@@ -93,7 +93,8 @@ impl Bucket {
     /// # Errors
     /// Returns [`Error::Bucket`] if an S3 request fails, or [`Error::Io`] if the file cannot be read.
     pub async fn put(&self, name: &BackupFileName, file: &Path) -> Result<()> {
-        let (key, credentials) = (self.key(name), Some(&self.credentials));
+        let key = self.key(name);
+        let credentials = Some(&self.credentials);
         let response = self
             .send_for_text(Method::POST, self.bucket.create_multipart_upload(credentials, &key), Vec::new())
             .await?;
@@ -113,7 +114,8 @@ impl Bucket {
     /// # Errors
     /// Returns [`Error::Bucket`] if the download fails, or [`Error::Io`] if the file cannot be written.
     pub async fn get(&self, name: &BackupFileName, file: &Path) -> Result<()> {
-        let (key, write_error) = (self.key(name), Error::io_at(file));
+        let key = self.key(name);
+        let write_error = Error::io_at(file);
         let mut body = self
             .send(Method::GET, self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
             .await?
@@ -133,7 +135,8 @@ impl Bucket {
     /// # Errors
     /// Returns [`Error::Bucket`] if an S3 request fails.
     pub async fn list(&self) -> Result<Vec<BackupFileName>> {
-        let (mut names, mut next) = (Vec::new(), None::<String>);
+        let mut names = Vec::new();
+        let mut next = None::<String>;
         loop {
             let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
             list.with_prefix(self.prefix.clone());
@@ -183,7 +186,8 @@ impl Bucket {
     }
 
     async fn put_parts(&self, key: &str, upload: &str, path: &Path) -> Result<()> {
-        let (credentials, mut etags) = (Some(&self.credentials), Vec::new());
+        let credentials = Some(&self.credentials);
+        let mut etags = Vec::new();
         let mut file = tokio::fs::File::open(path).await.map_err(Error::io_at(path))?;
         for number in 1..=u16::MAX {
             let mut part = Vec::new();

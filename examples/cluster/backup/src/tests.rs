@@ -22,7 +22,8 @@ async fn create_data_dir(dir: &Path, key: &'static str, secret: &'static str) ->
     fs::create_dir_all(dir.join("pki/etcd")).unwrap();
     fs::write(dir.join("pki/etcd/ca.key"), secret).unwrap();
     EmbeddedStore::open(dir.join("store"), Config::default()).await.unwrap().put(key, secret).await.unwrap();
-    let (engine, file) = (LogEngine::open(&dir.join("store")).unwrap(), dir.with_extension("db"));
+    let engine = LogEngine::open(&dir.join("store")).unwrap();
+    let file = dir.with_extension("db");
     kube_store::snapshot::save(engine, File::create_new(&file).unwrap()).await.unwrap();
     file
 }
@@ -81,11 +82,12 @@ async fn restore_rejects_corrupt_foreign_or_undecryptable_files() {
     let temp = tempfile::tempdir().unwrap();
     let [one, other, empty, key, bad] =
         ["one", "other", "empty", "key", "bad"].map(|name| temp.path().join(name));
-    let (snapshot, identity) =
-        (create_data_dir(&one, DEFAULT_NAMESPACE_KEY, "first").await, age::x25519::Identity::generate());
+    let snapshot = create_data_dir(&one, DEFAULT_NAMESPACE_KEY, "first").await;
+    let identity = age::x25519::Identity::generate();
     fs::write(&key, format!("\u{feff}# mine\r\n{}\r\n", identity.to_string().expose_secret())).unwrap();
     fs::create_dir(&empty).unwrap();
-    let (mut backup, mut config) = (Backup::new(&one, "one", now()), RestoreConfig::new(now()));
+    let mut backup = Backup::new(&one, "one", now());
+    let mut config = RestoreConfig::new(now());
     backup.write(&snapshot, &one.join("plain")).unwrap();
     backup.recipients.push(identity.to_public().to_string().parse().unwrap());
     backup.write(&snapshot, &one.join("sealed")).unwrap();

@@ -43,7 +43,9 @@ impl Backup {
     pub fn write(&self, snapshot: &Path, to: &Path) -> Result<Manifest> {
         kube_store::snapshot::verify(snapshot)
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
-        let (files, mut manifest, io_error) = (self.read_files()?, self.manifest(), Error::io_at(to));
+        let files = self.read_files()?;
+        let mut manifest = self.manifest();
+        let io_error = Error::io_at(to);
         let parent_dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let partial = PartialFile::create(parent_dir).map_err(io_error)?;
         let mut identities = Vec::new();

@@ -78,7 +78,8 @@ impl ComponentAssembler {
     pub async fn grant_addon_roles(&self) {
         let write = |admin: Client| async move {
             let policies = rbac::grant_policies(&admin).await;
-            let (dns, ingress) = (rbac::grant_dns(&admin).await, rbac::grant_ingress(&admin).await);
+            let dns = rbac::grant_dns(&admin).await;
+            let ingress = rbac::grant_ingress(&admin).await;
             policies.and(dns).and(ingress).and(rbac::grant_provisioner(&admin).await)
         };
         self.reconcile("the roles of built-in components", write).await;

@@ -50,7 +50,8 @@ impl ComponentAssembler {
     ) where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        let (admin, (attempted, first_attempt)) = (self.admin_without_retries(), oneshot::channel());
+        let admin = self.admin_without_retries();
+        let (attempted, first_attempt) = oneshot::channel();
         self.supervisor.spawn_until_shutdown(
             description,
             reconcile(description, resync, move || write(admin.clone()), attempted),
@@ -66,7 +67,9 @@ async fn reconcile<F: Future<Output = Result<(), Failure>>>(
     write: impl Fn() -> F,
     attempted: oneshot::Sender<()>,
 ) {
-    let (mut attempted, mut backoff, mut last_error) = (Some(attempted), INITIAL_BACKOFF, None);
+    let mut attempted = Some(attempted);
+    let mut backoff = INITIAL_BACKOFF;
+    let mut last_error = None;
     loop {
         let failure = write().await.err().map(|error| (explained(&*error), is_unavailable(&*error)));
         let (error, is_outage) = failure.unzip();

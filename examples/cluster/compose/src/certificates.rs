@@ -91,7 +91,8 @@ pub fn reissue(data_dir: &Path, now: Timestamp) -> Result<Vec<PathBuf>, PkiError
 /// Returns the directory, name and relative path of each certificate in a directory that has a CA.
 fn issued_certificates(data_dir: &Path) -> impl Iterator<Item = (PathBuf, String, PathBuf)> {
     CertificateFile::all(data_dir).into_iter().filter_map(|CertificateFile { path, .. }| {
-        let (dir, name) = (data_dir.join(path.parent()?), path.file_stem()?.to_str()?.to_owned());
+        let dir = data_dir.join(path.parent()?);
+        let name = path.file_stem()?.to_str()?.to_owned();
         dir.join("ca.crt").exists().then_some((dir, name, path))
     })
 }

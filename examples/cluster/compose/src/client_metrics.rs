@@ -49,7 +49,8 @@ where
     }
 
     fn call(&mut self, request: Request<In>) -> Self::Future {
-        let (recorder, method) = (Arc::clone(&self.recorder), request.method().clone());
+        let recorder = Arc::clone(&self.recorder);
+        let method = request.method().clone();
         let pending = PendingRequest { recorder, method, started: Instant::now() };
         let record: RecordFn<Result<S::Response, S::Error>> = |(response, pending)| {
             let status = response.as_ref().ok().map(Response::status);

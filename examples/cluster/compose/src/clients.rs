@@ -49,7 +49,8 @@ pub(crate) fn direct_transport(api: ApiServer) -> InProcessTransport {
 /// and would otherwise go on talking to a cluster in which nothing runs.
 pub(crate) fn until_dropped(next: InProcessTransport, dropped: CancellationToken) -> InProcessTransport {
     Arc::new(move |user, request| {
-        let (next, dropped) = (next.clone(), dropped.clone());
+        let next = next.clone();
+        let dropped = dropped.clone();
         Box::pin(async move {
             if dropped.is_cancelled() {
                 return unavailable(
@@ -142,7 +143,8 @@ fn impersonation_headers(user: &User) -> Option<HeaderMap> {
 
 fn with_headers(admin: Client, headers: Option<HeaderMap>) -> Client {
     let send = move |mut request: Request<Body>| {
-        let (admin, headers) = (admin.clone(), headers.clone());
+        let admin = admin.clone();
+        let headers = headers.clone();
         async move {
             let headers = headers.ok_or_else(|| kube::Error::Service("invalid user name".into()))?;
             request.headers_mut().extend(headers);
@@ -156,8 +158,9 @@ fn with_headers(admin: Client, headers: Option<HeaderMap>) -> Client {
 /// requests that are safe to repeat, such as those during startup.
 pub(crate) fn with_retries(client: Client) -> Client {
     let send = move |request: Request<Body>| {
-        let (client, (head, body), deadline) =
-            (client.clone(), request.into_parts(), Instant::now() + RETRY_TIMEOUT);
+        let client = client.clone();
+        let (head, body) = request.into_parts();
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         async move {
             let body = body.collect_bytes().await?;
             loop {

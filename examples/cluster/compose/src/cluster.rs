@@ -127,10 +127,8 @@ impl Cluster {
             seed: self.seed.unwrap_or(config.seed),
             ..config
         };
-        let (manager, clients) = (
-            ControllerManager::new(self.assembly.clients.system(NAME), config),
-            self.assembly.clients.clone(),
-        );
+        let manager = ControllerManager::new(self.assembly.clients.system(NAME), config);
+        let clients = self.assembly.clients.clone();
         let manager = change(manager.acting_as(move |account| clients.controller(account)));
         let ready = manager.ready();
         self.roles.controllers.mark_started(ready.clone());
@@ -197,7 +195,8 @@ impl Cluster {
     }
 
     fn start_unique_node(&self, node: Node) -> Result<RunningNode> {
-        let (name, mut running) = (node.config.node_name.clone(), self.running_nodes.lock());
+        let name = node.config.node_name.clone();
+        let mut running = self.running_nodes.lock();
         running.retain(|_, stop| !stop.is_cancelled());
         if running.contains_key(&name) {
             return Err(Error::Invalid(format!(

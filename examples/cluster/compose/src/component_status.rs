@@ -15,7 +15,8 @@ pub(crate) struct ComponentStatuses {
 impl ComponentStatuses {
     /// Registers the components' health checks with the API server, which serves them as ComponentStatuses.
     pub(crate) fn register(&self, builder: Builder) -> Builder {
-        let (scheduler, controllers) = (self.scheduler.clone(), self.controllers.clone());
+        let scheduler = self.scheduler.clone();
+        let controllers = self.controllers.clone();
         let builder = builder.component("controller-manager", move || controllers.check());
         builder.component("scheduler", move || scheduler.check())
     }
@@ -51,7 +52,8 @@ mod tests {
 
     #[test]
     fn component_status_is_healthy_only_while_running_and_ready() {
-        let (health, (sender, ready)) = (ComponentHealth::default(), watch::channel(false));
+        let health = ComponentHealth::default();
+        let (sender, ready) = watch::channel(false);
         assert!(health.check().is_err());
         health.mark_started(ready);
         assert_eq!(health.check(), Err("it is not ready yet".to_owned()));

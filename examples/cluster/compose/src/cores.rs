@@ -23,10 +23,12 @@ impl PerCoreRuntimes {
     /// # Errors
     /// Returns an error if the system is out of threads or file descriptors.
     pub fn start(name: &str) -> std::io::Result<Self> {
-        let (shutdown, count) = (CancellationToken::new(), available_parallelism()?.get());
+        let shutdown = CancellationToken::new();
+        let count = available_parallelism()?.get();
         let start = |n| {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            let (handle, cancelled) = (runtime.handle().clone(), shutdown.clone().cancelled_owned());
+            let handle = runtime.handle().clone();
+            let cancelled = shutdown.clone().cancelled_owned();
             std::thread::Builder::new()
                 .name(format!("{name}-{n}"))
                 .spawn(move || runtime.block_on(cancelled))?;

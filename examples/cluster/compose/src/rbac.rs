@@ -119,7 +119,8 @@ pub(crate) const GATEWAY_RESOURCES: [[&str; 5]; 2] = [
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
 pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
-    let (ingresses, gateways) = ("networking.k8s.io", "gateway.networking.k8s.io");
+    let ingresses = "networking.k8s.io";
+    let gateways = "gateway.networking.k8s.io";
     let statuses = ["gatewayclasses/status", "gateways/status", "httproutes/status", "grpcroutes/status"];
     let more_statuses = GATEWAY_RESOURCES[1].map(|resource| format!("{resource}/status"));
     let rules = [
@@ -191,7 +192,8 @@ pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
 /// a real metrics-server are recognized by their labels and kept.
 #[doc(hidden)]
 pub async fn revoke_old_metrics(admin: &Client) -> Result<(), Failure> {
-    let (roles, bindings) = (all::<ClusterRole>(admin), all::<ClusterRoleBinding>(admin));
+    let roles = all::<ClusterRole>(admin);
+    let bindings = all::<ClusterRoleBinding>(admin);
     for (api, name) in [
         (&bindings, "system:metrics-server"),
         (&roles, "system:metrics-server"),

@@ -142,8 +142,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn supervisor_stops_on_failure_and_aborts_hung_task() {
-        let (parent, held) = (CancellationToken::new(), Arc::new(()));
-        let (supervisor, hanging) = (TaskSupervisor::new(&parent), held.clone());
+        let parent = CancellationToken::new();
+        let held = Arc::new(());
+        let supervisor = TaskSupervisor::new(&parent);
+        let hanging = held.clone();
         supervisor.spawn_infallible("hangs", std::future::pending().map(move |()| drop(hanging)));
         supervisor.spawn("fails", async { Err("broken") });
         let result = tokio::time::timeout(2 * GRACE_PERIOD, supervisor.wait()).await.unwrap();

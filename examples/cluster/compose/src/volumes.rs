@@ -33,7 +33,8 @@ impl VolumeDirectories for LocalFolders {
     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         let Some(bytes) = request.bytes else { return self.make(&request.volume).await };
         let mut volume = NewVolume::new(&request.volume, bytes);
-        (volume.block, volume.fs_type) = (request.block, request.fs_type.clone());
+        volume.block = request.block;
+        volume.fs_type = request.fs_type.clone();
         let created = LocalVolumes::new(self.0.clone()).create(&volume).await;
         created.map(|_| String::new()).map_err(|error| error.to_string())
     }

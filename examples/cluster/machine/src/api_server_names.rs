@@ -32,7 +32,8 @@ pub(super) fn approver(
 }
 
 pub(super) async fn publish(machine: &MachineConfig, assembly: &ComponentAssembler) {
-    let (node, names) = (machine.node_name(), reserved_names(machine).join("\n"));
+    let node = machine.node_name();
+    let names = reserved_names(machine).join("\n");
     assembly
         .reconcile("the API server's reserved names", move |admin| {
             sync_config_map(admin, node.clone(), names.clone())

@@ -160,7 +160,8 @@ fn pod_mount_points(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
 /// Decodes a `/proc/self/mounts` field, in which the kernel escapes spaces, tabs, newlines and backslashes as
 /// a backslash and three octal digits.
 fn unescape(text: &OsStr) -> OsString {
-    let (mut rest, mut decoded) = (text.as_bytes(), Vec::new());
+    let mut rest = text.as_bytes();
+    let mut decoded = Vec::new();
     while let Some((first, after)) = rest.split_first() {
         let code = after.first_chunk::<3>().filter(|_| *first == b'\\');
         let code = code.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());

@@ -100,7 +100,8 @@ fn install(machine: &MachineConfig, files: &CniPluginFiles) -> Result<(), Failur
     // veth pairs at its next start.
     list["plugins"][0]["delWithoutServer"] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
-    let (executable, text) = (std::env::current_exe()?, format!("{list:#}\n"));
+    let executable = std::env::current_exe()?;
+    let text = format!("{list:#}\n");
     let with_path = |file: &Path, error: io::Error| format!("{}: {error}", file.display());
     for dir in [&files.link, &files.conflist].into_iter().filter_map(|file| file.parent()) {
         fs::create_dir_all(dir).map_err(|error| with_path(dir, error))?;
@@ -149,7 +150,8 @@ mod tests {
             |machine: &MachineConfig, dirs: &RuntimeDirs| desired_files(machine, dirs).is_some();
         let mut dirs = RuntimeDirs::default();
         assert!(!should_install(&default_config, &dirs), "the runtime does not say where");
-        (dirs.conf_dir, dirs.bin_dirs) = (Some(dir.path().into()), vec!["/bin".into()]);
+        dirs.conf_dir = Some(dir.path().into());
+        dirs.bin_dirs = vec!["/bin".into()];
         fs::write(dir.path().join(CONFLIST), "").unwrap();
         assert!(should_install(&default_config, &dirs));
         assert!(!should_install(&cni, &dirs) && !should_install(&external, &dirs));

@@ -53,7 +53,8 @@ pub(crate) async fn start(
             in_process::serve_store(machine, store.inner, supervisor.shutdown(), progress).await?,
         );
     }
-    let (pki, mut scheduler_metrics) = (pki::open(machine)?, Registry::default());
+    let pki = pki::open(machine)?;
+    let mut scheduler_metrics = Registry::default();
     let (proxies, builder) =
         with_api_server(Cluster::builder().store(store.wrapped.clone()), machine, &pki, supervisor)?;
     let builder =
@@ -120,7 +121,8 @@ fn with_api_server(
     supervisor: &TaskSupervisor,
 ) -> Result<(FrontProxies, Builder), Failure> {
     let (proxies, proxy_client) = pki::front_proxy(pki)?;
-    let (mut headers, options) = (RequestHeaders::default(), machine.api_server_options()?);
+    let mut headers = RequestHeaders::default();
+    let options = machine.api_server_options()?;
     headers.allowed_names.push(pki::FRONT_PROXY.into());
     let config = kube_api::Config {
         service_cidr: machine.ranges.services,
@@ -131,10 +133,13 @@ fn with_api_server(
         service_account_key: Some(pki.service_account_key().into()),
         ..options.config()?
     };
-    let (ca, trusted, supervisor) = (pki.ca_pem().to_owned(), proxies.clone(), supervisor.clone());
+    let ca = pki.ca_pem().to_owned();
+    let trusted = proxies.clone();
+    let supervisor = supervisor.clone();
     let builder = builder.api_config(|api| *api = config).try_api_server(|api| async move {
         let applied = options.apply(api).await?;
-        let (api, audit) = (applied.builder, applied.audit);
+        let api = applied.builder;
+        let audit = applied.audit;
         if let Some((sink, shutdown)) = audit.zip(Some(supervisor.shutdown())) {
             supervisor.spawn_infallible("audit", async move {
                 shutdown.cancelled().await;
@@ -149,7 +154,9 @@ fn with_api_server(
 fn with_controllers(builder: Builder, machine: &MachineConfig, pki: &Pki) -> Result<Builder, Failure> {
     let settings = machine.controller_options()?.settings;
     let config = kube_ctrl::Config { root_ca: pki.ca_pem().into(), ..settings.config()? };
-    let (signer, rates, machine) = (pki::signer(pki)?, settings.rates(), machine.clone());
+    let signer = pki::signer(pki)?;
+    let rates = settings.rates();
+    let machine = machine.clone();
     Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(move |manager| {
         let manager =
             with_local_provisioners(&machine, with_cluster_controllers(&machine, manager)).evicting(rates);
@@ -178,11 +185,13 @@ async fn listen(
     proxies: FrontProxies,
     api: &kube_api::ApiServer,
 ) -> Result<(), Failure> {
-    let (tls, mut config) = (proxies.tls_config(&pki::api_server(machine, pki)?)?, ServeConfig::default());
+    let tls = proxies.tls_config(&pki::api_server(machine, pki)?)?;
+    let mut config = ServeConfig::default();
     pki::reload_api_server_certificate(pki, &mut config)?;
-    let (listener, supervisor) =
-        (bind(wildcard_address(machine.control_plane.secure_port)).await?, assembly.supervisor());
-    let (serving, api) = (serve(listener, tls, api.clone(), config, supervisor.shutdown()), api.clone());
+    let listener = bind(wildcard_address(machine.control_plane.secure_port)).await?;
+    let supervisor = assembly.supervisor();
+    let serving = serve(listener, tls, api.clone(), config, supervisor.shutdown());
+    let api = api.clone();
     supervisor.spawn_infallible("kube-apiserver", async move {
         serving.await;
         api.flush_traces().await;
@@ -209,7 +218,8 @@ async fn start_controllers(
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let (controller_metrics, mut metrics) = (kube_ctrl::Metrics::default(), Registry::default());
+    let controller_metrics = kube_ctrl::Metrics::default();
+    let mut metrics = Registry::default();
     controller_metrics.register(&mut metrics);
     let observe = |manager: ControllerManager| {
         health_endpoint::serve(
@@ -233,7 +243,8 @@ pub(crate) fn with_cluster_controllers(
     machine: &MachineConfig,
     mut manager: ControllerManager,
 ) -> ControllerManager {
-    let (range, explicit_range) = (machine.ranges.load_balancers, machine.cluster.load_balancer_range);
+    let range = machine.ranges.load_balancers;
+    let explicit_range = machine.cluster.load_balancer_range;
     if machine.cluster.has(BuiltinComponent::LoadBalancer) {
         manager = manager.with_account("service-controller", move |informers| {
             let balancers = match explicit_range {

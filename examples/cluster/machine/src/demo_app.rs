@@ -72,7 +72,8 @@ pub(super) async fn poll_all_replicas(
                 responded.insert(pod);
             }
             _ if Instant::now() > deadline => {
-                let (count, why) = (responded.len(), not_ready_reasons(client).await?);
+                let count = responded.len();
+                let why = not_ready_reasons(client).await?;
                 return Err(
                     format!("{count} of {REPLICAS} replicas answer at http://{address}/; {why}").into()
                 );

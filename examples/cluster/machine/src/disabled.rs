@@ -20,9 +20,8 @@ const KUBE_PROXY_DISABLED_MARKER: &str = "kube-proxy.disabled";
 
 /// Removes the nftables rules of disabled components from this host.
 pub(super) async fn clean_up_host(machine: &MachineConfig) -> Result<(), Failure> {
-    let (marker, rules) = (machine.data_dir.join(KUBE_PROXY_DISABLED_MARKER), || {
-        Nftables::new(kube_netproxy::Config::default())
-    });
+    let marker = machine.data_dir.join(KUBE_PROXY_DISABLED_MARKER);
+    let rules = || Nftables::new(kube_netproxy::Config::default());
     if machine.cluster.has(BuiltinComponent::KubeProxy) {
         json_file::remove(&marker)?;
     } else if !marker.exists() {
@@ -90,7 +89,8 @@ async fn release_load_balancers(machine: &MachineConfig, admin: &Client) -> Resu
             address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_in_range);
         if has_managed_ip && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
             let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
-            let (name, params) = (service.name_any(), PatchParams::default());
+            let name = service.name_any();
+            let params = PatchParams::default();
             api.patch_status(
                 &name,
                 &params,

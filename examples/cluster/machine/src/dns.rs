@@ -43,7 +43,8 @@ pub(crate) async fn add(
     progress: &Progress,
 ) -> Result<Node, Failure> {
     reach::proxy::bypass_domain(&machine.cluster.cluster_domain);
-    let (is_enabled, reason) = (machine.cluster.has(BuiltinComponent::Dns), unavailable_reason(machine));
+    let is_enabled = machine.cluster.has(BuiltinComponent::Dns);
+    let reason = unavailable_reason(machine);
     if let Some(reason) = reason.filter(|_| is_enabled) {
         progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
     }
@@ -58,8 +59,8 @@ pub(crate) async fn add(
     let clients = [machine.cluster_cidrs(), vec![machine.node_ip().into(), LOOPBACK]].concat();
     let config =
         Config { clients, cluster_domain: machine.cluster.cluster_domain.clone(), ..Config::default() };
-    let (dns, upstreams) =
-        (bind(machine, config).await?, host::follow(move || Some(host_upstreams(service_ip))));
+    let dns = bind(machine, config).await?;
+    let upstreams = host::follow(move || Some(host_upstreams(service_ip)));
     Ok(node.dns(
         dns.service_ip(service_ip)
             .configure(|server| server.with_clients(other_nodes).with_upstreams(upstreams)),
@@ -82,7 +83,8 @@ async fn bind(machine: &MachineConfig, config: Config) -> Result<ClusterDnsServe
         false => stop_standby().await.map(|()| None)?,
     };
     let Some(handover) = handover else { return Ok(ClusterDnsServer::bind(address, config).await?) };
-    let ((udp, tcp), (sender, snapshots)) = (handover.sockets.register()?, watch::channel(Vec::new()));
+    let (udp, tcp) = handover.sockets.register()?;
+    let (sender, snapshots) = watch::channel(Vec::new());
     let has_predecessor = handover.predecessor.is_some();
     tokio::spawn(handover.run(snapshots, machine.data_dir.clone()));
     Ok(ClusterDnsServer::from_sockets(udp, tcp, config)?.configure(move |server| {

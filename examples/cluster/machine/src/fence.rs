@@ -71,7 +71,8 @@ pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<RecoveryEpoch, Failu
 /// come from startup flags that are not available here. A certificate that the cluster did not issue is left
 /// unchanged.
 pub(super) fn reissue(dir: &Path) -> Result<(), Failure> {
-    let (mut names, pki) = (api_server_sans(dir), Pki::open(dir.join("pki"), Timestamp::now())?);
+    let mut names = api_server_sans(dir);
+    let pki = Pki::open(dir.join("pki"), Timestamp::now())?;
     names.dns.retain(|name| RecoveryEpoch::parse(name).is_none());
     names.dns.extend(read_epochs(dir)?.into_iter().map(RecoveryEpoch::server_name));
     let dns = Vec::from_iter(names.dns.iter().map(String::as_str));
@@ -110,7 +111,8 @@ struct SubjectAltNames {
 
 impl SubjectAltNames {
     fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let (parsed, mut names) = (x509_parser::parse_x509_certificate(certificate).ok()?.1, Self::default());
+        let parsed = x509_parser::parse_x509_certificate(certificate).ok()?.1;
+        let mut names = Self::default();
         for name in &parsed.subject_alternative_name().ok()??.value.general_names {
             match name {
                 GeneralName::DNSName(name) => names.dns.push((*name).to_owned()),
@@ -137,8 +139,10 @@ mod tests {
 
     #[test]
     fn recovery_epochs_increase_and_preserve_other_sans() {
-        let (temp_dir, ip) = (tempfile::tempdir().unwrap(), IpAddr::from([192, 0, 2, 1]));
-        let (dir, now) = (temp_dir.path(), Timestamp::now());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let ip = IpAddr::from([192, 0, 2, 1]);
+        let dir = temp_dir.path();
+        let now = Timestamp::now();
         Pki::open(dir.join("pki"), now)
             .unwrap()
             .server("apiserver", "kube-apiserver", &["api.test"], &[ip])

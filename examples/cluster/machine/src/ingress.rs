@@ -31,7 +31,8 @@ pub(crate) async fn start(
     control_plane: Option<&ControlPlaneHandle>,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let (cluster, node) = (&machine.cluster, machine.node_name());
+    let cluster = &machine.cluster;
+    let node = machine.node_name();
     if !cluster.has(BuiltinComponent::Ingress)
         || (control_plane.is_none() && !cluster.has(BuiltinComponent::IngressOnWorkers))
     {
@@ -94,12 +95,13 @@ fn with_control_plane_config(
 ) -> Result<IngressController, Failure> {
     let fallback = pki.server("ingress", "ingress", &["localhost"], &machine.node_ips())?;
     ingress.config.fallback = Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
-    (ingress.classes, ingress.gateway_api) =
-        (machine.cluster.ingress_class.clone(), machine.cluster.gateway_api);
+    ingress.classes = machine.cluster.ingress_class.clone();
+    ingress.gateway_api = machine.cluster.gateway_api;
     ingress.share_secrets = machine.cluster.has(BuiltinComponent::IngressOnWorkers);
     ingress.leader_election = ControlPlaneMembership::read(&machine.data_dir)?.is_some();
     let renewed = IdentityFiles::open(pki.dir().join("ingress.crt"), pki.dir().join("ingress.key"))?;
-    let (assembly, ca_pem) = (assembly.clone(), pki.ca_pem().to_owned());
+    let assembly = assembly.clone();
+    let ca_pem = pki.ca_pem().to_owned();
     Ok(ingress.configure(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);

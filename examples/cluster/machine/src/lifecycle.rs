@@ -93,7 +93,8 @@ pub(crate) async fn run(
     shutdown: CancellationToken,
     start: impl AsyncFnOnce(&TaskSupervisor, &mut Progress) -> Result<RunningMachine, Failure>,
 ) -> Result<(), Failure> {
-    let (supervisor, mut progress) = (TaskSupervisor::new(&shutdown), Progress::new());
+    let supervisor = TaskSupervisor::new(&shutdown);
+    let mut progress = Progress::new();
     let mut stop_message = None;
     let ended = supervisor
         .shutdown()

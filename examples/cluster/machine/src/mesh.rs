@@ -12,7 +12,8 @@ use crate::{MachineConfig, Runtime, host_setup};
 /// Returns the mesh configuration for this machine, under the node name `node`.
 pub(super) fn config(machine: &MachineConfig, node: &str) -> MeshConfig {
     let mut config = MeshConfig::new(node);
-    (config.mode, config.cluster_cidrs) = (machine.cluster.pod_network, machine.cluster_cidrs());
+    config.mode = machine.cluster.pod_network;
+    config.cluster_cidrs = machine.cluster_cidrs();
     config.masquerade = matches!(machine.runtime(), Runtime::Cri(_)) || machine.node.cni.is_on();
     config.probes = machine.has_built_in_network();
     config.state_dir = Some(machine.data_dir.join("network"));

@@ -37,10 +37,8 @@ pub(crate) async fn start(machine: &MachineConfig, assembly: &ComponentAssembler
 
 /// Removes the legacy metrics Service and its APIService, unless they belong to an installed metrics-server.
 pub(super) async fn remove_legacy_objects(admin: &Client) -> Result<(), Failure> {
-    let (services, slices) = (
-        objects::namespaced::<Service>(admin, "kube-system"),
-        objects::namespaced::<EndpointSlice>(admin, "kube-system"),
-    );
+    let services = objects::namespaced::<Service>(admin, "kube-system");
+    let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
     let is_managed = |slice: &DynamicObject| {
         slice.labels().get("endpointslice.kubernetes.io/managed-by").is_some_and(|by| by == "cluster")
     };

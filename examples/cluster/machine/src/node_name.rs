@@ -55,7 +55,8 @@ pub(crate) fn as_number(requested: &str) -> Option<String> {
 
 /// Returns the node name that a start would use.
 pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
-    let (dir, file) = (&machine.data_dir, machine.data_dir.join(FILE));
+    let dir = &machine.data_dir;
+    let file = machine.data_dir.join(FILE);
     let stored = match ControlPlaneMembership::read(dir)? {
         Some(membership)
             if machine.node.name.as_ref().is_some_and(|requested| *requested != membership.node) =>

@@ -43,7 +43,8 @@ pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity,
 
 /// Returns the DNS names and IP addresses under which clients reach the API server.
 pub(super) fn api_server_names(machine: &MachineConfig) -> Result<(Vec<String>, Vec<IpAddr>), Failure> {
-    let (host, service_name) = (machine.node_name(), machine.cluster.api_server_name());
+    let host = machine.node_name();
+    let service_name = machine.cluster.api_server_name();
     let names =
         ["kubernetes", "kubernetes.default", "kubernetes.default.svc", &service_name, "localhost", &host];
     let service_ip = nth_address(machine.ranges.services, 1).ok_or("the Service CIDR has no addresses")?;
@@ -165,8 +166,8 @@ pub(super) fn write_all(machine: &MachineConfig) -> Result<(), Failure> {
 
 /// Updates the existing kubeconfigs with renewed certificates.
 pub(super) fn renew_kubeconfigs(machine: &MachineConfig) -> Result<(), Failure> {
-    let (pki, kubeconfig_path) =
-        (open(machine)?, |name: &str| machine.data_dir.join(format!("{name}.kubeconfig")));
+    let pki = open(machine)?;
+    let kubeconfig_path = |name: &str| machine.data_dir.join(format!("{name}.kubeconfig"));
     let components = KUBECONFIG_USERS.map(|(name, _)| (name, kubeconfig_path(name)));
     for (name, path) in components
         .into_iter()

@@ -25,7 +25,8 @@ pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervis
         false => Arc::new(Userspace::new(UserspaceConfig::default())),
     };
     let ports = HealthPorts::new(machine.node_ips(), settings.sync_period * 2);
-    let (spared, supervisor) = (host_setup::watch_overlapping_networks(machine), supervisor.clone());
+    let spared = host_setup::watch_overlapping_networks(machine);
+    let supervisor = supervisor.clone();
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);

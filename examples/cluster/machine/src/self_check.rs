@@ -62,7 +62,8 @@ async fn request_from_pod(machine: &MachineConfig, pod: &str, url: &str) -> Resu
             .await?;
     let streams = AttachParams::default().stdout(false);
     let mut process = Api::<Pod>::default_namespaced(client).exec(pod, ["get", url], &streams).await?;
-    let (status, mut stderr) = (process.take_status().ok_or("no status")?, String::new());
+    let status = process.take_status().ok_or("no status")?;
+    let mut stderr = String::new();
     process.stderr().ok_or("no output")?.take(4096).read_to_string(&mut stderr).await?;
     match status.await.and_then(|status| status.status).as_deref() {
         Some("Success") => Ok(()),

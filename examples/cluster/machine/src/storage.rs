@@ -48,7 +48,8 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
         "spec": {"attachRequired": false, "fsGroupPolicy": "File"}});
     objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
     let mut sized = volumes::class(false);
-    (sized["metadata"], sized["parameters"]) = (json!({"name": "local-sized"}), json!({"sized": "true"}));
+    sized["metadata"] = json!({"name": "local-sized"});
+    sized["parameters"] = json!({"sized": "true"});
     objects::ensure(&classes, sized).await
 }
 

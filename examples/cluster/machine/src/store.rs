@@ -29,7 +29,8 @@ pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
         Store::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
         Store::Memory | Store::Etcd(_) => return Ok(()),
     };
-    let (dir, other) = (machine.data_dir.join(dir_name), machine.data_dir.join(other));
+    let dir = machine.data_dir.join(dir_name);
+    let other = machine.data_dir.join(other);
     format.check(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
         let other = other.display();

@@ -49,14 +49,14 @@ pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
 }
 
 pub(crate) fn start(machine: &MachineConfig, assembly: &ComponentAssembler, progress: &Progress) {
-    let (settings, node, port) =
-        (machine.cluster.clone(), machine.node_name(), machine.control_plane.secure_port);
-    let (supervisor, services) = (assembly.supervisor(), assembly.component("kube-proxy"));
+    let settings = machine.cluster.clone();
+    let node = machine.node_name();
+    let port = machine.control_plane.secure_port;
+    let supervisor = assembly.supervisor();
+    let services = assembly.component("kube-proxy");
     let api = assembly.is_control_plane().then(|| assembly.admin());
-    let (api, range) = (
-        settings.virtual_ip.zip(api),
-        settings.load_balancer_range.filter(|_| settings.has(BuiltinComponent::LoadBalancer)),
-    );
+    let api = settings.virtual_ip.zip(api);
+    let range = settings.load_balancer_range.filter(|_| settings.has(BuiltinComponent::LoadBalancer));
     let named: Vec<_> = api.iter().map(|(ip, _)| *ip).chain(range.map(|(first, _)| first)).collect();
     if named.is_empty() || !host::is_root() {
         return;
@@ -77,7 +77,8 @@ pub(crate) fn start(machine: &MachineConfig, assembly: &ComponentAssembler, prog
 }
 
 async fn offer_while_ready(ip: IpAddr, (api, port): (Client, u16), offered: &AnnounceableIps) {
-    let ([period, probe_timeout], mut ready_at) = (PROBE_INTERVAL_AND_TIMEOUT, None::<Instant>);
+    let [period, probe_timeout] = PROBE_INTERVAL_AND_TIMEOUT;
+    let mut ready_at = None::<Instant>;
     let probe = async || api.request_text(http::Request::get("/readyz").body(Vec::new()).ok()?).await.ok();
     loop {
         if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
@@ -109,7 +110,8 @@ async fn offer_load_balancer_ips(
     let mut slices =
         WatchedMap::of(Source::all::<EndpointSlice>(client, seed_for(node)), ready_endpoint_nodes)
             .paced(max_pause);
-    let (mut by_service, mut local) = (BTreeMap::new(), BTreeSet::new());
+    let mut by_service = BTreeMap::new();
+    let mut local = BTreeSet::new();
     loop {
         tokio::select! {
             all = services.changed(None) => by_service.clone_from(all),
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn shared_virtual_ip_needs_an_endpoint_of_each_local_service() {
-        let (shared, own) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
+        let shared = IpAddr::from([192, 0, 2, 1]);
+        let own = IpAddr::from([192, 0, 2, 2]);
         let services = [("a", shared, false), ("b", shared, true), ("c", own, false)];
         let services = services.map(|(name, ip, is_local)| (name.to_owned(), (vec![ip], is_local))).into();
         assert_eq!(Vec::from_iter(served_ips(&services, &BTreeSet::new())), [own]);

@@ -100,8 +100,8 @@ impl ServiceAccountAuth {
             expiration_seconds: Some(TOKEN_LIFETIME_SECONDS),
             ..TokenRequestSpec::default()
         };
-        let (params, token_request) =
-            (PostParams::default(), TokenRequest { spec: Field::of(spec), ..TokenRequest::default() });
+        let params = PostParams::default();
+        let token_request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
         match accounts.create_token_request(&self.name, &params, &token_request).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             response => return response,

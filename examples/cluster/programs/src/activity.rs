@@ -79,7 +79,8 @@ impl Screen {
 }
 
 fn redraw() {
-    let (mut screen, timer) = (SCREEN.lock(), Condvar::new());
+    let mut screen = SCREEN.lock();
+    let timer = Condvar::new();
     loop {
         timer.wait_for(&mut screen, REDRAW_INTERVAL);
         screen.tasks.retain(|task| task.strong_count() > 0);

@@ -191,7 +191,8 @@ mod tests {
     async fn audit_flags_match_upstream() {
         AuditFlagsTestParser::command().debug_assert();
         let dir = tempfile::tempdir().expect("a folder");
-        let (policy, log) = (dir.path().join("policy.yaml"), dir.path().join("audit.log"));
+        let policy = dir.path().join("policy.yaml");
+        let log = dir.path().join("audit.log");
         let text = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}";
         std::fs::write(&policy, text).expect("written");
         let paths = [

@@ -16,7 +16,8 @@ pub const REJOIN_OR_RESTORE: &str = "check the disk. If other members have a quo
 /// Adds the directory to an error from opening the store in `dir`, and the `remedy` if it is corruption. Other
 /// errors than those of the store and its engine are returned unchanged.
 pub fn explain(error: impl Into<Failure>, dir: &Path, remedy: &str) -> Failure {
-    let (error, shown) = (error.into(), dir.display());
+    let error = error.into();
+    let shown = dir.display();
     let corrupt = |what: String| format!("the store in {shown} is corrupt: {what}; {remedy}").into();
     let io_error = match error.downcast_ref::<kube_store::Error>() {
         // Intact data of another member, or of another kind of store, has its remedy in the message.

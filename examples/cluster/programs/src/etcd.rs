@@ -110,7 +110,8 @@ impl EtcdFlags {
         urls: &[String],
     ) -> Result<(Arc<dyn Store>, Option<String>), Failure> {
         let config = self.config(urls)?;
-        let (deadline, mut outage) = (Instant::now() + STARTUP_TIMEOUT, Outage::default());
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
+        let mut outage = Outage::default();
         let store = loop {
             match EtcdStore::open(config.clone()).await {
                 Err(error) if Instant::now() < deadline => {
@@ -121,7 +122,8 @@ impl EtcdFlags {
             }
         };
         if self.etcd_compaction_interval.is_positive() {
-            let (compacted, interval) = (store.clone(), self.etcd_compaction_interval.unsigned_abs());
+            let compacted = store.clone();
+            let interval = self.etcd_compaction_interval.unsigned_abs();
             tokio::spawn(async move { compacted.compact_every(interval).await });
         }
         let store: Arc<dyn Store> = Arc::new(store);
@@ -138,7 +140,8 @@ impl EtcdFlags {
 
     /// Waits without a timeout until etcd serves a linearizable read, then opens the store.
     pub(crate) async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
-        let (config, mut outage) = (self.config(urls)?, Outage::default());
+        let config = self.config(urls)?;
+        let mut outage = Outage::default();
         let read = async || {
             EtcdStore::open(config.clone())
                 .await?

@@ -135,7 +135,8 @@ impl Health {
         let authority = self.gate.as_ref().and_then(|gate| gate.client_ca.as_ref()).unwrap_or(&serving_ca);
         let tls = limits.config(&identity, authority)?;
         let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
-            let (health, pages) = (self.clone(), pages.clone());
+            let health = self.clone();
+            let pages = pages.clone();
             async move { Ok::<_, Infallible>(health.handle(&request, pages.as_deref()).await) }
         });
         serve(listener, tls, service, ServeConfig::default(), shutdown).await;
@@ -157,7 +158,9 @@ impl Health {
             }
             if request.uri().path() == "/metrics" {
                 let page = metrics::render(&self.metrics, pages, request);
-                (status, content_type, body) = (StatusCode::OK, page.content_type, page.body);
+                status = StatusCode::OK;
+                content_type = page.content_type;
+                body = page.body;
             }
         }
         let mut response = Response::new(Full::from(body));
@@ -257,7 +260,8 @@ mod tests {
 
     #[tokio::test]
     async fn health_server_serves_probes_metrics_and_configz() {
-        let (ready, counter) = (Arc::new(AtomicBool::new(false)), Counter::<u64>::default());
+        let ready = Arc::new(AtomicBool::new(false));
+        let counter = Counter::<u64>::default();
         let mut registry = Registry::default();
         registry.register("things", "Things", counter.clone());
         counter.inc();

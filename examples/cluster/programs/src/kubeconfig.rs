@@ -163,7 +163,8 @@ mod tests {
     #[test]
     fn security_kubeconfig_merge_keeps_other_clusters_and_symlink() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, link) = (dir.path().join("config"), dir.path().join("link"));
+        let file = dir.path().join("config");
+        let link = dir.path().join("link");
         let other =
             "apiVersion: v1\nkind: Config\nclusters: [{name: work, cluster: {server: https://work}}]\n";
         fs::write(&file, other).unwrap();

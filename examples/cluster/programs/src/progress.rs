@@ -26,7 +26,8 @@ impl Progress {
     /// Reports that `component` is ready, with a human-readable `detail`.
     pub fn ready(&mut self, component: &str, detail: &str) {
         let now = Instant::now();
-        let (step, total) = ((now - self.last).as_millis(), (now - self.start).as_millis());
+        let step = (now - self.last).as_millis();
+        let total = (now - self.start).as_millis();
         self.last = now;
         role_logs::say(component, &format!("ready after {total} ms: {detail}"));
         self.say(&format!("  {component:<22} ready in {step:>5} ms  (at {total:>5} ms)  {detail}"));

@@ -97,7 +97,8 @@ impl ComponentFlagSet {
     /// Validates `NAME=VALUE` and returns it as a command-line argument. File paths are made absolute, so
     /// that they stay valid in static pods and after restarts.
     pub fn argument(&self, text: &str) -> Result<String, String> {
-        let (command, flag) = ((self.command)(&(self.ignored)()), name(text));
+        let command = (self.command)(&(self.ignored)());
+        let flag = name(text);
         if text.is_empty() {
             return Ok(String::new());
         }
@@ -125,7 +126,8 @@ impl ComponentFlagSet {
 
     /// Returns the path in an argument whose value is a file.
     pub fn file<'a>(&self, argument: &'a str) -> Option<&'a Path> {
-        let (command, (_, value)) = ((self.command)(&[]), argument.split_once('=')?);
+        let command = (self.command)(&[]);
+        let (_, value) = argument.split_once('=')?;
         let arg = command.get_arguments().find(|arg| arg.get_long() == Some(name(argument)))?;
         // `-` is a standard stream, and `@name` an abstract socket.
         let is_path = !matches!(value, "" | "-") && !value.starts_with('@');
@@ -134,8 +136,8 @@ impl ComponentFlagSet {
 
     /// Parses the arguments and warns about those that have no effect.
     pub fn read<F: FromArgMatches>(&self, arguments: &[String]) -> Result<F, Failure> {
-        let (ignored, given) =
-            ((self.ignored)(), arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty()));
+        let ignored = (self.ignored)();
+        let given = arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty());
         let command = (self.command)(&ignored);
         let matches = command.clone().try_get_matches_from([self.name].into_iter().chain(given));
         let matches = matches.map_err(|error| format!("--{}-arg: {}", self.name, cause(&error)))?;

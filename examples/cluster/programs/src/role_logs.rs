@@ -57,7 +57,8 @@ pub fn say(component: &str, text: &str) {
 }
 
 fn write(role: &'static str, text: &[u8]) {
-    let (mut logs, now) = (LOGS.lock(), Timestamp::now());
+    let mut logs = LOGS.lock();
+    let now = Timestamp::now();
     let log = logs.entry(role).or_default();
     for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         let entry = [format!("{now} stderr F ").as_bytes(), line, b"\n"].concat();
@@ -141,7 +142,8 @@ mod tests {
     #[test]
     fn component_log_receives_events_from_its_crate() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (path, old) = (dir.path().join("a/0.log"), dir.path().join("old"));
+        let path = dir.path().join("a/0.log");
+        let old = dir.path().join("old");
         keep();
         say("kube-scheduler", "early");
         say("kubelet", "of no role");

@@ -105,7 +105,8 @@ impl ServingFlags {
             address: SocketAddr::new(self.bind_address, self.secure_port.unwrap_or(port)),
             identity: self.tls_cert_file.clone().zip(self.tls_private_key_file.clone()),
         };
-        let (is_port_explicit, limits) = (self.secure_port.is_some(), self.tls.limits());
+        let is_port_explicit = self.secure_port.is_some();
+        let limits = self.tls.limits();
         async move {
             let served = health.serve_with_tls_limits(endpoint, &limits, shutdown).await;
             if is_port_explicit {

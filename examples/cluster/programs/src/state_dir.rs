@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn make_private_restricts_new_and_existing_state_dirs() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (fresh, old) = (temp_dir.path().join("a/b"), temp_dir.path().join("old"));
+        let fresh = temp_dir.path().join("a/b");
+        let old = temp_dir.path().join("old");
         make_private(&fresh).unwrap();
         fs::create_dir_all(old.join("pki")).unwrap();
         fs::set_permissions(&old, Permissions::from_mode(0o755)).unwrap();

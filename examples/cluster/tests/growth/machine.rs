@@ -69,16 +69,21 @@ impl SimulatedMachine {
 
     fn configure(&self, config: &mut Config) {
         let path = |name| self.dir.path().join(name);
-        (config.files, config.root_dir, config.log_dir) =
-            (PodFilesMode::Write, path("kubelet"), path("pods"));
+        config.files = PodFilesMode::Write;
+        config.root_dir = path("kubelet");
+        config.log_dir = path("pods");
         config.container_log_links = Some(path("containers"));
         config.node_ips = vec![[198, 18, 0, self.number].into()];
         config.image_gc_high_percent = 100;
-        (config.lease_renew, config.lease_duration, config.status_report) =
-            (10 * MINUTE, 25 * MINUTE, 60 * MINUTE);
+        config.lease_renew = 10 * MINUTE;
+        config.lease_duration = 25 * MINUTE;
+        config.status_report = 60 * MINUTE;
         let period = 10 * MINUTE;
-        (config.status_check, config.relist, config.file_check) = (period, period, period);
-        (config.container_log_check, config.image_gc_check) = (period, period);
+        config.status_check = period;
+        config.relist = period;
+        config.file_check = period;
+        config.container_log_check = period;
+        config.image_gc_check = period;
     }
 }
 

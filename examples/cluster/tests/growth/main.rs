@@ -44,10 +44,12 @@ fn no_resource_leak_in_simulated_month() {
 /// Runs the simulation, and returns one sample from the end of each cycle.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn simulate(days: u32) -> Vec<UsageSample> {
-    let (cluster, cycles) = (start_cluster().await, days * CYCLES_PER_DAY);
+    let cluster = start_cluster().await;
+    let cycles = days * CYCLES_PER_DAY;
     let mut machines = [SimulatedMachine::boot(&cluster, 1).await, SimulatedMachine::boot(&cluster, 2).await];
     workload::install(&cluster).await;
-    let (start, mut samples) = (Instant::now(), Vec::with_capacity(cycles as usize));
+    let start = Instant::now();
+    let mut samples = Vec::with_capacity(cycles as usize);
     for number in 0..cycles {
         timeout(CYCLE, run_cycle(&cluster, &mut machines, number)).await.expect("the cycle ends in time");
         // Samples are taken between two CronJob runs.
@@ -64,11 +66,13 @@ async fn start_cluster() -> TestCluster {
     let api = |config: &mut kube_api::Config| {
         // Shrinks the watch cache history, which is bounded but would take weeks to fill for a resource that
         // rarely changes.
-        (config.watch_ring_bytes, config.bookmark_interval) = (4 << 10, 3 * MINUTE);
+        config.watch_ring_bytes = 4 << 10;
+        config.bookmark_interval = 3 * MINUTE;
     };
     let controllers = |config: &mut kube_ctrl::Config| {
         // The default heartbeat periods would dominate the test's run time.
-        (config.node_monitor_period, config.node_monitor_grace) = (5 * MINUTE, 25 * MINUTE);
+        config.node_monitor_period = 5 * MINUTE;
+        config.node_monitor_grace = 25 * MINUTE;
     };
     let builder = TestCluster::builder().nodes(0).history_limit(0);
     builder.with(|cluster| cluster.controller_config(controllers).api_config(api)).start().await.unwrap()

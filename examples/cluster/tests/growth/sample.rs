@@ -38,7 +38,8 @@ const METRICS: [UsageMetric; 7] = [
 
 impl UsageSample {
     pub(crate) async fn take(cluster: &TestCluster, [first, second]: &[SimulatedMachine; 2]) -> Self {
-        let (store, heap) = (cluster.store().status().await.unwrap(), HEAP.stats());
+        let store = cluster.store().status().await.unwrap();
+        let heap = HEAP.stats();
         Self {
             files: (first.file_count() + second.file_count()) as u64,
             containers: (first.container_count().await + second.container_count().await) as u64,
@@ -59,9 +60,11 @@ impl UsageSample {
 /// a sample taken under load does not count as growth.
 pub(crate) fn assert_no_growth(samples: &[UsageSample], heap_bytes_per_cycle: u64) {
     let quarter = samples.len() / 4;
-    let (early, late) = (&samples[quarter..2 * quarter], &samples[3 * quarter..]);
+    let early = &samples[quarter..2 * quarter];
+    let late = &samples[3 * quarter..];
     let growth = |&(name, value, tolerance): &UsageMetric| {
-        let (before, after) = (early.iter().map(value).max()?, late.iter().map(value).min()?);
+        let before = early.iter().map(value).max()?;
+        let after = late.iter().map(value).min()?;
         (after > before + tolerance).then(|| format!("{name} grew from {before} to {after}"))
     };
     let heap: UsageMetric = ("heap bytes", |sample| sample.heap_bytes, heap_bytes_per_cycle * quarter as u64);

@@ -88,7 +88,8 @@ pub(crate) async fn assert_active(cluster: &TestCluster, elapsed: Duration) {
 
 /// Returns the manifests of a Deployment with probes and volumes, its ConfigMap and its Service.
 fn application_manifests(namespace: &str, version: u32) -> String {
-    let (metadata, image) = (format!("metadata: {{name: web, namespace: {namespace}}}"), image(version));
+    let metadata = format!("metadata: {{name: web, namespace: {namespace}}}");
+    let image = image(version);
     format!(
         "{{apiVersion: v1, kind: ConfigMap, {metadata}, data: {{version: '{version}'}}}}
 ---

@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 #[tokio::test]
 async fn dns_resolves_service_cluster_ip() -> Result<()> {
     let dns = ClusterDnsServer::bind(([127, 0, 0, 1], 0).into(), Default::default()).await?;
-    let (server, socket) = (dns.local_addr(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
+    let server = dns.local_addr();
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let _cluster = TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.dns(dns)).start().await?;
     let query =
         b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\x01\0\x01";
@@ -32,12 +33,13 @@ async fn ingress_routes_host_with_default_class() -> Result<()> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, ingress) =
-        (listener.local_addr().unwrap(), kube_cluster::IngressController::new(Some(listener), None));
+    let address = listener.local_addr().unwrap();
+    let ingress = kube_cluster::IngressController::new(Some(listener), None);
     let cluster =
         TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.ingress(ingress)).start().await?;
     let status = async || {
-        let (mut stream, mut line) = (tokio::net::TcpStream::connect(address).await.unwrap(), [0; 12]);
+        let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+        let mut line = [0; 12];
         stream.write_all(b"GET / HTTP/1.1\r\nHost: web.test\r\n\r\n").await.unwrap();
         stream.read_exact(&mut line).await.unwrap();
         line

@@ -61,10 +61,8 @@ impl Runtime for MinimalRuntime {
 
 #[tokio::test(start_paused = true)]
 async fn minimal_runtime_supports_full_pod_lifecycle() -> Result<()> {
-    let (store, inner) = (
-        Arc::new(MemoryStore::new()),
-        FakeRuntime::new(kube_api::Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]),
-    );
+    let store = Arc::new(MemoryStore::new());
+    let inner = FakeRuntime::new(kube_api::Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]);
     let node = Node::simulated("mine", Arc::new(MinimalRuntime(inner.clone())));
     let cluster = TestCluster::builder()
         .nodes(0)
@@ -87,10 +85,8 @@ async fn minimal_runtime_supports_full_pod_lifecycle() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn minimal_runtime_passes_runtime_suite() {
-    let (fake, logs) = (
-        FakeRuntime::new(kube_api::Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]),
-        tempfile::tempdir().unwrap(),
-    );
+    let fake = FakeRuntime::new(kube_api::Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]);
+    let logs = tempfile::tempdir().unwrap();
     let workload = |image: &str, script| {
         fake.script(image, Script { logs: vec!["up".to_owned()], ..script });
         Workload { image: image.to_owned(), command: Vec::new() }
@@ -111,8 +107,8 @@ async fn minimal_runtime_passes_runtime_suite() {
 
 #[tokio::test(start_paused = true)]
 async fn node_dataplane_receives_services() -> Result<()> {
-    let (cluster, dataplane) =
-        (crate::start_cluster().await, Arc::new(kube_netproxy::testing::FakeDataplane::default()));
+    let cluster = crate::start_cluster().await;
+    let dataplane = Arc::new(kube_netproxy::testing::FakeDataplane::default());
     let node = Node::simulated("proxied", Arc::new(cluster.node("node-1").runtime()));
     cluster.add_node(node.dataplane(dataplane.clone(), kube_netproxy::Config::default())).await?;
     assert!(format!("{dataplane:?}").contains("10.96.0.1"), "{dataplane:?}");
@@ -171,7 +167,8 @@ async fn dropping_cluster_stops_all_tasks() {
 
 #[tokio::test]
 async fn generated_kubeconfig_connects_to_cluster() -> Result<()> {
-    let (cluster, dir) = (crate::start_cluster().await, tempfile::tempdir().unwrap());
+    let cluster = crate::start_cluster().await;
+    let dir = tempfile::tempdir().unwrap();
     let kubeconfig = kube::config::Kubeconfig::read_from(cluster.kubeconfig(dir.path()).await?).unwrap();
     let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &Default::default()).await.unwrap();
     config.proxy_url = None;

@@ -86,8 +86,8 @@ const OPERATIONS: [Operation; 21] = {
 
 impl Operation {
     async fn run(self, cluster: &TestCluster, random: &mut Rng) -> Result<()> {
-        let (node, pods) =
-            (&cluster.nodes()[random.usize(..2)], Api::<Pod>::default_namespaced(cluster.admin()));
+        let node = &cluster.nodes()[random.usize(..2)];
+        let pods = Api::<Pod>::default_namespaced(cluster.admin());
         let names =
             Vec::from_iter(pods.list_metadata(&Default::default()).await?.iter().map(ResourceExt::name_any));
         let pod = random.choice(names).unwrap_or_else(|| "none".to_owned());
@@ -169,14 +169,17 @@ fn random_fault(random: &mut Rng) -> Fault {
 async fn record(seed: u64) -> Result<Vec<String>> {
     // Pods are evicted early, because every simulated minute of heartbeats costs real time.
     let mut admission = kube_api::admission::AdmissionConfig::default();
-    (admission.not_ready_seconds, admission.unreachable_seconds) = (10, 10);
+    admission.not_ready_seconds = 10;
+    admission.unreachable_seconds = 10;
     let builder =
         TestCluster::builder().with(|cluster| cluster.api_server(|api| api.admission_config(admission)));
     let builder = builder.seed(seed).timeout(Duration::from_secs(10));
     let cluster = builder.nodes(1).node(NodeConfig::new("zonal").zone("a")).start().await?;
     cluster.apply(&format!("{CRD}---\n{DATABASE}\n---\n{}", deployment_manifest("web", 2))).await?;
     cluster.spawn(run_operator(cluster.client()));
-    let (mut random, mut operations, mut lines) = (Rng::with_seed(seed), OPERATIONS, Vec::new());
+    let mut random = Rng::with_seed(seed);
+    let mut operations = OPERATIONS;
+    let mut lines = Vec::new();
     random.shuffle(&mut operations);
     for operation in operations {
         // An operation may fail, for example on a pod that is not running. The error must repeat too.

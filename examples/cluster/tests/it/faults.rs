@@ -78,11 +78,13 @@ async fn fault_after_commit_hits_named_object_and_is_logged() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn delay_holds_request_or_response() {
-    let (cluster, delay) = (start_cluster().await, Duration::from_secs(10));
+    let cluster = start_cluster().await;
+    let delay = Duration::from_secs(10);
     for (name, fault) in [("request", Fault::delay(delay)), ("response", Fault::delay(delay).after_commit())]
     {
         cluster.inject(fault);
-        let (start, created) = (Instant::now(), tokio::spawn(create_config_map(cluster.client(), name)));
+        let start = Instant::now();
+        let created = tokio::spawn(create_config_map(cluster.client(), name));
         sleep(delay / 2).await;
         assert_eq!(cluster.get::<ConfigMap>(name).await.is_ok(), name == "response");
         assert!(created.await.unwrap() == 200 && start.elapsed() >= delay, "{name}");
@@ -182,7 +184,8 @@ async fn kubelet_restores_own_node_conditions_and_preserves_others() -> Result<(
     use serde_json::json;
 
     let cluster = start_cluster().await;
-    let (nodes, name) = (Api::<Node>::all(cluster.admin()), cluster.nodes()[0].name());
+    let nodes = Api::<Node>::all(cluster.admin());
+    let name = cluster.nodes()[0].name();
     let is_condition_true = |node: &Node, kind: &str| {
         let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
         conditions

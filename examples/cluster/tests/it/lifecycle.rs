@@ -99,7 +99,9 @@ async fn dropped_cluster_refuses_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn restart_over_store_repeats_no_uid_and_no_time() -> Result<()> {
-    let (store, mut uids, mut last) = (Arc::new(MemoryStore::new()), BTreeSet::new(), Timestamp::MIN);
+    let store = Arc::new(MemoryStore::new());
+    let mut uids = BTreeSet::new();
+    let mut last = Timestamp::MIN;
     for run in 0..3 {
         let cluster = TestCluster::builder().with(|cluster| cluster.store(store.clone())).start().await?;
         assert!(cluster.clock().now() > last);
@@ -138,7 +140,8 @@ async fn replaced_api_config_keeps_clock_and_seed() -> Result<()> {
         cluster.apply(&config_map("map")).await?;
         cluster.get::<ConfigMap>("map").await.map(|map| map.metadata)
     };
-    let (first, second) = (create().await?, create().await?);
+    let first = create().await?;
+    let second = create().await?;
     assert_eq!(first.uid, second.uid);
     assert!(first.creation_timestamp.unwrap().0.to_string().starts_with("2030-01-01"));
     Ok(())
@@ -196,7 +199,8 @@ async fn history_outlives_compaction_and_refuses_truncation() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn apply_dir_installs_definitions_first_and_names_bad_file() -> Result<()> {
-    let (cluster, dir) = (start_cluster().await, tempfile::tempdir().unwrap());
+    let cluster = start_cluster().await;
+    let dir = tempfile::tempdir().unwrap();
     assert!(cluster.apply_dir(dir.path()).await.unwrap_err().to_string().contains("no manifests"));
     std::fs::create_dir(dir.path().join("crds")).unwrap();
     for (name, text) in [("a.yml", DATABASE), ("crds/database.yaml", CRD), ("README.md", "a: [")] {

@@ -37,8 +37,10 @@ async fn probes_and_lifecycle_hooks_succeed_without_network() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn slow_start_delays_readiness_and_hang_fails_liveness() -> Result<()> {
-    let (cluster, start) = (start_cluster().await, Instant::now());
-    let (listens_after, hangs_after) = (Duration::from_secs(45), Some(Duration::from_secs(200)));
+    let cluster = start_cluster().await;
+    let start = Instant::now();
+    let listens_after = Duration::from_secs(45);
+    let hangs_after = Some(Duration::from_secs(200));
     cluster.script("app", Script { listens_after, hangs_after, ..Script::default() });
     cluster.apply(&pod_manifest("readinessProbe: {httpGet: {port: 80}}, livenessProbe: {tcpSocket: {port: 80}, initialDelaySeconds: 60}", "")).await?;
     cluster.wait_ready::<Pod>("p").await?;
@@ -78,8 +80,8 @@ async fn logs_and_exec_work_through_api_server() -> Result<()> {
     let pods = Api::<Pod>::default_namespaced(cluster.client());
     assert_eq!(pods.logs("p", &LogParams::default()).await?, "one\ntwo\n");
     assert_eq!(pods.logs("p", &LogParams { tail_lines: Some(1), ..LogParams::default() }).await?, "two\n");
-    let (mut process, mut output) =
-        (pods.exec("p", ["greet"], &AttachParams::default()).await?, String::new());
+    let mut process = pods.exec("p", ["greet"], &AttachParams::default()).await?;
+    let mut output = String::new();
     process.stdout().unwrap().read_to_string(&mut output).await.unwrap();
     assert_eq!(output, "hello");
     Ok(())

@@ -73,7 +73,8 @@ async fn timeout_reports_unmatched_script_and_running_init_container() -> Result
 
 #[tokio::test(start_paused = true)]
 async fn wait_ready_fails_as_soon_as_job_fails() -> Result<()> {
-    let (cluster, start) = (start_cluster().await, Instant::now());
+    let cluster = start_cluster().await;
+    let start = Instant::now();
     cluster
         .script("task", Script { run_for: Some(Duration::from_secs(1)), exit_code: 1, ..Script::default() });
     cluster.apply(&job_manifest("backoffLimit: 0")).await?;
@@ -102,13 +103,15 @@ async fn unscripted_logs_and_exec_say_simulated_and_terminal_can_be_left() -> Re
     cluster.wait_ready::<Pod>("p").await?;
     let pods = Api::<Pod>::default_namespaced(cluster.client());
     assert!(pods.logs("p", &LogParams::default()).await?.contains("is simulated"));
-    let (mut process, mut output) = (pods.exec("p", ["ls"], &AttachParams::default()).await?, String::new());
+    let mut process = pods.exec("p", ["ls"], &AttachParams::default()).await?;
+    let mut output = String::new();
     process.stderr().unwrap().read_to_string(&mut output).await.unwrap();
     assert!(output.contains("is simulated"), "{output}");
 
-    let (mut shell, mut output) =
-        (pods.exec("p", ["sh"], &AttachParams::interactive_tty()).await?, String::new());
-    let (mut stdin, mut stdout) = (shell.stdin().unwrap(), shell.stdout().unwrap());
+    let mut shell = pods.exec("p", ["sh"], &AttachParams::interactive_tty()).await?;
+    let mut output = String::new();
+    let mut stdin = shell.stdin().unwrap();
+    let mut stdout = shell.stdout().unwrap();
     stdin.write_all(b"exit\r").await.unwrap();
     timeout(Duration::from_secs(60), stdout.read_to_string(&mut output)).await.unwrap().unwrap();
     assert!(output.ends_with("Press Ctrl-D to leave.\r\nexit\r\n"), "{output:?}");

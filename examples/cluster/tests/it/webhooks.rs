@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 const PATCH: &str = "W3sib3AiOiJhZGQiLCJwYXRoIjoiL2RhdGEiLCJ2YWx1ZSI6eyJhIjoiYiJ9fV0=";
 
 async fn webhook(path: String, review: Value) -> Result<Value, String> {
-    let (request, uid) = (&review["request"], &review["request"]["uid"]);
+    let request = &review["request"];
+    let uid = &review["request"]["uid"];
     let response = match (path.as_str(), request["name"].as_str()) {
         (_, Some("broken")) => return Err("out of order".to_owned()),
         ("/mutate", _) => json!({"uid": uid, "allowed": true, "patchType": "JSONPatch", "patch": PATCH}),

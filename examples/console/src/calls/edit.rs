@@ -29,7 +29,8 @@ pub(super) struct EditRequest {
 
 /// Returns the diff and the conflicts. Nothing is saved while there is a conflict that the user has not seen.
 pub(super) async fn update(client: &Client, request: EditRequest) -> Result<Value> {
-    let (mut base, mut mine) = (from_yaml(&request.base)?, from_yaml(&request.yaml)?);
+    let mut base = from_yaml(&request.base)?;
+    let mut mine = from_yaml(&request.yaml)?;
     for pointer in ["/apiVersion", "/kind", "/metadata/namespace", "/metadata/name", "/metadata/uid"] {
         if mine.pointer(pointer) != base.pointer(pointer) {
             return Err(invalid(format!("{} cannot be changed", pointer[1..].replace('/', "."))));

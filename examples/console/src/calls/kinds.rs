@@ -41,7 +41,8 @@ async fn get(client: &Client, path: String) -> Result<Value> {
 }
 
 fn listable(list: &Value) -> impl Iterator<Item = Value> {
-    let (group_version, resources) = (text(&list["groupVersion"]), items(&list["resources"]));
+    let group_version = text(&list["groupVersion"]);
+    let resources = items(&list["resources"]);
     let (group, version) = group_version.split_once('/').unwrap_or(("", group_version));
     resources.iter().filter(|it| items(&it["verbs"]).iter().any(|verb| verb == "list")).map(move |it| {
         let scale = format!("{}/scale", text(&it["name"]));

@@ -24,7 +24,8 @@ pub(super) async fn show(client: &Client, ObjectRequest { target, reveal }: Obje
     if hidden {
         redact_secret(&mut object);
     }
-    let (spec, is_pod) = (&object["spec"], target.group.is_empty() && object["kind"] == "Pod");
+    let spec = &object["spec"];
+    let is_pod = target.group.is_empty() && object["kind"] == "Pod";
     let containers = if is_pod { Container::all(&object) } else { Vec::new() };
     let describe =
         |it: &Container<'_>| json!({"name": it.name(), "role": it.noun(), "running": it.is_running()});

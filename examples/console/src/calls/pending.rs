@@ -29,7 +29,8 @@ pub(super) async fn explain(client: &Client, pod: ResourceRef) -> Result<Value> 
 }
 
 fn verdict(snapshot: &Snapshot, pod: &PodInfo) -> Value {
-    let (profile, view) = (Profile::default(), snapshot.gate_view());
+    let profile = Profile::default();
+    let view = snapshot.gate_view();
     let mut gates = profile.plugins.iter().filter_map(|enabled| enabled.plugin.as_pre_enqueue());
     let message = match &pod.node_name {
         Some(node) => Some(format!("is scheduled to {node}")),

@@ -32,9 +32,11 @@ pub(super) struct ConnectivityQuery {
 pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<Value> {
     let protocol =
         Protocol::parse(Some(&query.protocol)).ok_or_else(|| invalid("the protocol is TCP, UDP or SCTP"))?;
-    let (from, to) = (query.from.trim(), query.to.trim());
+    let from = query.from.trim();
+    let to = query.to.trim();
     let mut loader = PolicyLoader::new(client, [from, to]);
-    let (from, to) = (loader.load_endpoint(from).await?, loader.load_endpoint(to).await?);
+    let from = loader.load_endpoint(from).await?;
+    let to = loader.load_endpoint(to).await?;
     let mut pairs = from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to)));
     let pair = pairs.find(|(from, to)| from.is_ipv4() == to.is_ipv4());
     let (from, to) = pair.ok_or_else(|| invalid("the two have no IP family in common"))?;
@@ -113,7 +115,8 @@ impl<'a> PolicyLoader<'a> {
     }
 
     async fn load_policies(&mut self, namespace: &str) -> Result<()> {
-        let (client, all) = (self.client, ResourceRef::of::<NetworkPolicy>().named(namespace, ""));
+        let client = self.client;
+        let all = ResourceRef::of::<NetworkPolicy>().named(namespace, "");
         let listed = all.each(client, |policy| {
             self.uses_namespace_labels |= uses_namespace_labels(&policy);
             self.policies.set_policy(&policy);
@@ -151,7 +154,8 @@ async fn get_pod(client: &Client, endpoint: &str) -> Result<(Pod, Vec<IpAddr>)> 
 async fn pod_with_address(client: &Client, namespace: &str, address: IpAddr) -> Result<Option<Pod>> {
     let fields =
         format!("status.podIP={address},spec.hostNetwork=false,status.phase!=Succeeded,status.phase!=Failed");
-    let (pods, mut found) = (ResourceRef { fields, ..ResourceRef::of::<Pod>().named(namespace, "") }, None);
+    let pods = ResourceRef { fields, ..ResourceRef::of::<Pod>().named(namespace, "") };
+    let mut found = None;
     pods.each(client, |pod| found = Some(pod)).await?;
     Ok(found)
 }
@@ -192,7 +196,7 @@ fn describe_decision(direction: &str, pod: Option<&str>, address: IpAddr, decisi
         Decision::Near => ("is allowed: a pod's own traffic and its node's are exempt".into(), Vec::new()),
         _ => ("is not subject to NetworkPolicies".into(), Vec::new()),
     };
-    let (subject, denied) =
-        (pod.map_or_else(|| address.to_string(), Into::into), matches!(decision, Decision::Denied { .. }));
+    let subject = pod.map_or_else(|| address.to_string(), Into::into);
+    let denied = matches!(decision, Decision::Denied { .. });
     json!({"text": format!("The {direction} of {subject} {text}"), "policies": policies, "denied": denied})
 }

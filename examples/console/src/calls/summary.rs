@@ -44,7 +44,8 @@ pub(super) async fn findings(client: &Client, targets: Vec<ResourceRef>) -> Resu
 
 /// Runs `compute` until it asks for no further objects.
 async fn evaluate(client: &Client, compute: impl Fn(&Observed) -> Value) -> Value {
-    let (mut observed, mut budget) = (Observed::default(), MAX_QUERIES);
+    let mut observed = Observed::default();
+    let mut budget = MAX_QUERIES;
     loop {
         let result = compute(&observed);
         let queries = Vec::from_iter(observed.take_unanswered().into_iter().take(budget));

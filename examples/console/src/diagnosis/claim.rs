@@ -42,7 +42,8 @@ fn pre_bound(claim: &Value, volume_name: &str, observed: &Observed) -> Finding {
     match observed.get(VOLUME, "", volume_name) {
         Lookup::Missing => return Finding::error(format!("{title}, which the claim names, does not exist")),
         Lookup::Found(volume) => {
-            let (owner, meta) = (&volume["spec"]["claimRef"], &claim["metadata"]);
+            let owner = &volume["spec"]["claimRef"];
+            let meta = &claim["metadata"];
             if ["namespace", "name", "uid"]
                 .into_iter()
                 .any(|key| owner[key].is_string() && owner[key] != meta[key])

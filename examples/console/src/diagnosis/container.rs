@@ -80,7 +80,8 @@ impl<'a> Container<'a> {
             let has_completed = exit["exitCode"] == 0 && runs_once && self.role != Role::Sidecar;
             return (!is_stopped && !has_completed).then(|| self.crash(exit, observed));
         }
-        let (waiting, title) = (state.get("waiting")?, self.title());
+        let waiting = state.get("waiting")?;
+        let title = self.title();
         let cannot_start = || Finding::error(format!("{title} cannot start")).detail(explanation(waiting));
         match text(&waiting["reason"]) {
             "" | "ContainerCreating" | "PodInitializing" => None,
@@ -103,7 +104,8 @@ impl<'a> Container<'a> {
         if !self.is_running() || (self.status["ready"] == true && self.role != Role::Init) {
             return None;
         }
-        let (title, started) = (self.title(), text(&self.status["state"]["running"]["startedAt"]));
+        let title = self.title();
+        let started = text(&self.status["state"]["running"]["startedAt"]);
         let is_starting = self.status["started"] == false && self.spec["startupProbe"].is_object();
         let probe = if is_starting { "Startup" } else { "Readiness" };
         let failure = self.probe_failure(probe, observed).filter(|(time, _)| !is_before(time, started));
@@ -122,14 +124,17 @@ impl<'a> Container<'a> {
     /// Returns a note on the last restart of a container that runs now.
     pub(super) fn restart_note(&self) -> Option<Finding> {
         let exit = self.last_exit().filter(|_| self.is_running())?;
-        let (title, restarts) = (self.title(), counted(self.restarts(), "restart"));
+        let title = self.title();
+        let restarts = counted(self.restarts(), "restart");
         let text =
             format!("the pod is ready, but {title} had {restarts}, the last after {}", describe_exit(exit));
         Some(self.with_log(Finding::info(text), Some(exit)))
     }
 
     fn crash(&self, exit: &Value, observed: &Observed) -> Finding {
-        let (title, code, reason) = (self.title(), &exit["exitCode"], text(&exit["reason"]));
+        let title = self.title();
+        let code = &exit["exitCode"];
+        let reason = text(&exit["reason"]);
         let restarts = match self.restarts() {
             0 => String::new(),
             count => format!(" ({})", counted(count, "restart")),

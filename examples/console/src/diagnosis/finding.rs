@@ -39,7 +39,8 @@ impl Link {
 
     pub(crate) fn to(target: &Value) -> Self {
         let (group, kind) = object::group_kind(target);
-        let (namespace, name) = (object::namespace(target).into(), object::name(target).into());
+        let namespace = object::namespace(target).into();
+        let name = object::name(target).into();
         Self { group: group.into(), kind: kind.into(), namespace, name }
     }
 }

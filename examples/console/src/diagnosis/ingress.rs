@@ -53,7 +53,8 @@ impl<'a> Rule<'a> {
             None if self.host.is_empty() => 0,
             None => (self.host == host).then_some(2)?,
         };
-        let (own, is_exact) = (text(&self.path["path"]), self.path["pathType"] == "Exact");
+        let own = text(&self.path["path"]);
+        let is_exact = self.path["pathType"] == "Exact";
         let matches = match text(&self.path["pathType"]) {
             "Exact" => path == own,
             "Prefix" => path
@@ -121,7 +122,8 @@ fn matching_rules<'a>(ingress: &'a Value, url: &str) -> Result<Vec<Rule<'a>>, Bo
     let absolute = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
     let uri: Uri =
         absolute.parse().map_err(|_| Finding::warning(format!("{url:?} is not a URL with a host")))?;
-    let (host, path) = (uri.host().unwrap_or_default().to_ascii_lowercase(), uri.path());
+    let host = uri.host().unwrap_or_default().to_ascii_lowercase();
+    let path = uri.path();
     let matching = rules.into_iter().filter_map(|rule| Some((rule.precedence(&host, path)?, rule)));
     match matching.max_by(|(a, _), (b, _)| a.cmp(b)) {
         Some((_, rule)) => Ok(vec![rule]),
@@ -233,7 +235,8 @@ fn certificate(namespace: &str, entry: &Value, observed: &Observed) -> Finding {
 }
 
 fn gateway(route: &Value, parent: &Value, observed: &Observed) -> Finding {
-    let (scope, kind) = (parent["namespace"].as_str().unwrap_or(namespace(route)), text(&parent["kind"]));
+    let scope = parent["namespace"].as_str().unwrap_or(namespace(route));
+    let kind = text(&parent["kind"]);
     let link = Link::new(GATEWAY, scope, text(&parent["name"]));
     let title = format!("Gateway {:?}", link.name);
     let gateway = match observed.get(GATEWAY, scope, &link.name) {

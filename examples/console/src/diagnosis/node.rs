@@ -18,7 +18,8 @@ const FAULTS: [(&str, &str, &str); 4] = [
 ];
 
 pub(super) fn diagnose(node: &Value) -> Finding {
-    let (title, ready) = (format!("node {:?}", name(node)), condition(node, "Ready"));
+    let title = format!("node {:?}", name(node));
+    let ready = condition(node, "Ready");
     match ready["status"].as_str() {
         Some("True") => {}
         Some("False") => return Finding::error(format!("{title} is not ready")).detail(explanation(ready)),

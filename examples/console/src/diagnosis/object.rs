@@ -74,8 +74,8 @@ pub(crate) fn selector_string(selector: &Value) -> String {
     let labels = selector.get("matchLabels").unwrap_or(selector).as_object().into_iter().flatten();
     let labels = labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)));
     let expressions = items(&selector["matchExpressions"]).iter().map(|it| {
-        let (key, values) =
-            (text(&it["key"]), Vec::from_iter(items(&it["values"]).iter().map(text)).join(","));
+        let key = text(&it["key"]);
+        let values = Vec::from_iter(items(&it["values"]).iter().map(text)).join(",");
         match text(&it["operator"]) {
             "Exists" => key.to_owned(),
             "DoesNotExist" => format!("!{key}"),

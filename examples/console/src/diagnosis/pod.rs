@@ -80,7 +80,8 @@ pub(super) fn node_failure(pod: &Value, observed: &Observed) -> Option<Finding> 
 }
 
 fn unscheduled(pod: &Value, observed: &Observed) -> Finding {
-    let (spec, scheduled) = (&pod["spec"], condition(pod, "PodScheduled"));
+    let spec = &pod["spec"];
+    let scheduled = condition(pod, "PodScheduled");
     if let Some(gate) = items(&spec["schedulingGates"]).first() {
         return Finding::warning(format!("the pod is held by scheduling gate {:?}", text(&gate["name"])))
             .remedy("The controller that added the gate removes it.");

@@ -111,7 +111,8 @@ impl<'a> PolicyModel<'a> {
         let Some(flow) = pod_ips(backend.pod).into_iter().find_map(pair) else {
             return Finding::warning(format!("client {client} has no address in the pods' IP family"));
         };
-        let (verdict, target) = (self.policies.decide(&flow), describe(backend));
+        let verdict = self.policies.decide(&flow);
+        let target = describe(backend);
         let (direction, policies) = match (&verdict.egress, &verdict.ingress) {
             (Decision::Denied { policies }, _) => ("egress", policies),
             (_, Decision::Denied { policies }) => ("ingress", policies),
@@ -134,8 +135,8 @@ impl<'a> PolicyModel<'a> {
     }
 
     fn for_any_client(&self, all: &[Value], backend: &Backend<'_>, client: &Client<'_>) -> Finding {
-        let (open, node) =
-            (Finding::ok("no NetworkPolicy restricts its clients"), &backend.pod["status"]["hostIP"]);
+        let open = Finding::ok("no NetworkPolicy restricts its clients");
+        let node = &backend.pod["status"]["hostIP"];
         let Some(&to) = pod_ips(backend.pod).first() else { return open };
         let anywhere: IpAddr =
             if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -149,7 +150,8 @@ impl<'a> PolicyModel<'a> {
         }
         let selects = |policy: &&Value| policies.iter().any(|it| it.split('/').nth(1) == Some(name(policy)));
         let mut rules = all.iter().filter(selects).flat_map(|policy| items(&policy["spec"]["ingress"]));
-        let (names, target) = (policies.join(", "), describe(backend));
+        let names = policies.join(", ");
+        let target = describe(backend);
         let finding = match rules.any(|rule| covers_port(rule, backend)) {
             true => Finding::info(format!("NetworkPolicy {names} allows only some clients")),
             false => Finding::error(format!("NetworkPolicy {names} allows no client to reach {target}"))

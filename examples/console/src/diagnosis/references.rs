@@ -22,7 +22,8 @@ impl<'a> Reference<'a> {
     /// Reads a volume source or key selector, whose field `name_field` names the object.
     fn parse(kind: Kind, source: &'a Value, name_field: &str, user: &str) -> Option<Self> {
         let keys = items(&source["items"]).iter().chain([source]).filter_map(|it| it["key"].as_str());
-        let (name, optional) = (source[name_field].as_str()?.to_owned(), source["optional"] == true);
+        let name = source[name_field].as_str()?.to_owned();
+        let optional = source["optional"] == true;
         Some(Self { kind, name, keys: keys.collect(), optional, user: user.to_owned() })
     }
 
@@ -69,14 +70,15 @@ pub(crate) fn of_volumes(spec: &Value) -> Vec<Reference<'_>> {
 }
 
 pub(crate) fn of_environment(container: &Value) -> Vec<Reference<'_>> {
-    let (mut all, owner) = (Vec::new(), format!("container {:?}", text(&container["name"])));
+    let mut all = Vec::new();
+    let owner = format!("container {:?}", text(&container["name"]));
     for source in items(&container["envFrom"]) {
         all.extend(Reference::parse(CONFIG_MAP, &source["configMapRef"], "name", &owner));
         all.extend(Reference::parse(SECRET, &source["secretRef"], "name", &owner));
     }
     for variable in items(&container["env"]) {
-        let (source, user) =
-            (&variable["valueFrom"], format!("variable {} of {owner}", text(&variable["name"])));
+        let source = &variable["valueFrom"];
+        let user = format!("variable {} of {owner}", text(&variable["name"]));
         all.extend(Reference::parse(CONFIG_MAP, &source["configMapKeyRef"], "name", &user));
         all.extend(Reference::parse(SECRET, &source["secretKeyRef"], "name", &user));
     }

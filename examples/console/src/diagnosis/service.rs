@@ -116,7 +116,8 @@ fn target_port(port: &Value, pods: &[&Value]) -> Finding {
         format!("{}/{}{name}", it["containerPort"], protocol(it))
     };
     let declared = Vec::from_iter(declared_ports(pod).map(describe)).join(", ");
-    let (wanted, pod_name) = (format!("target port {target}/{}", protocol(port)), name(pod));
+    let wanted = format!("target port {target}/{}", protocol(port));
+    let pod_name = name(pod);
     // A numeric target port works without being declared, so a mismatch is only likely to be the fault.
     let finding = match (target.is_string(), declared.is_empty()) {
         (false, true) => {

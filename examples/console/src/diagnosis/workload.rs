@@ -20,8 +20,8 @@ struct Replicas {
 
 impl Replicas {
     fn of(workload: &Value) -> Self {
-        let (spec, count) =
-            (&workload["spec"], |field: &str| workload["status"][field].as_u64().unwrap_or(0));
+        let spec = &workload["spec"];
+        let count = |field: &str| workload["status"][field].as_u64().unwrap_or(0);
         let mut replicas = match text(&workload["kind"]) {
             "DaemonSet" => Self {
                 desired: count("desiredNumberScheduled"),

@@ -7,13 +7,15 @@ const MAX_CELLS: usize = 4 << 20;
 
 /// Returns the changed lines with their context, each prefixed with `-`, `+` or a space. `…` marks a gap.
 pub(crate) fn diff(before: &str, after: &str) -> Vec<String> {
-    let (old, new) = (Vec::from_iter(before.lines()), Vec::from_iter(after.lines()));
+    let old = Vec::from_iter(before.lines());
+    let new = Vec::from_iter(after.lines());
     let head = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
     let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
     let mut lines = Vec::from_iter(old[..head].iter().map(|line| (' ', *line)));
     lines.extend(align(&old[head..old.len() - tail], &new[head..new.len() - tail]));
     lines.extend(old[old.len() - tail..].iter().map(|line| (' ', *line)));
-    let (mut shown, mut next) = (Vec::new(), 0);
+    let mut shown = Vec::new();
+    let mut next = 0;
     for (at, (sign, line)) in lines.iter().enumerate() {
         if lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)].iter().any(|it| it.0 != ' ') {
             shown.extend((at > next).then(|| "…".to_owned()));
@@ -26,7 +28,10 @@ pub(crate) fn diff(before: &str, after: &str) -> Vec<String> {
 
 /// Aligns two lists along their longest common subsequence.
 fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
-    let (mut lines, mut i, mut j, width) = (Vec::new(), 0, 0, new.len() + 1);
+    let mut lines = Vec::new();
+    let mut i = 0;
+    let mut j = 0;
+    let width = new.len() + 1;
     if (old.len() + 1).saturating_mul(width) <= MAX_CELLS {
         // The length of the longest common subsequence of `old[i..]` and `new[j..]`, at `i * width + j`.
         let mut common = vec![0_u32; (old.len() + 1) * width];
@@ -47,7 +52,8 @@ fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
                 '+'
             };
             lines.push((sign, if sign == '+' { *b } else { *a }));
-            (i, j) = (i + usize::from(sign != '+'), j + usize::from(sign != '-'));
+            i = i + usize::from(sign != '+');
+            j = j + usize::from(sign != '-');
         }
     }
     lines.extend(old[i..].iter().map(|line| ('-', *line)));

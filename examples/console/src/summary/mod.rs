@@ -46,7 +46,8 @@ fn condition(condition: &Value) -> Value {
 }
 
 fn container(container: &Container<'_>) -> Value {
-    let (state, resources) = (&container.status["state"], &container.spec["resources"]);
+    let state = &container.status["state"];
+    let resources = &container.spec["resources"];
     let state = match (state["waiting"]["reason"].as_str(), state.get("terminated")) {
         _ if container.is_running() => "Running",
         (Some(reason), _) => reason,

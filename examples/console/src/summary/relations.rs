@@ -43,7 +43,8 @@ pub(super) fn of(object: &Value, observed: &Observed) -> Vec<Relation> {
 fn owners(object: &Value, observed: &Observed) -> Vec<Link> {
     let direct = |of: &Value| {
         Vec::from_iter(items(&of["metadata"]["ownerReferences"]).iter().map(|owner| {
-            let ((group, kind), name) = (group_kind(owner), text(&owner["name"]).into());
+            let (group, kind) = group_kind(owner);
+            let name = text(&owner["name"]).into();
             Link { group: group.into(), kind: kind.into(), namespace: namespace(object).into(), name }
         }))
     };
@@ -77,12 +78,13 @@ fn dependents<'a>(object: &Value, observed: &'a Observed) -> Vec<&'a Value> {
 }
 
 fn uses(object: &Value) -> Vec<Link> {
-    let (spec, scope) = (&object["spec"], namespace(object));
+    let spec = &object["spec"];
+    let scope = namespace(object);
     let link = |kind: Kind, name: &Value| Link::new(kind, scope, text(name));
     let of_pod = |spec: &Value| {
         let named = references::of_spec(spec).into_iter().map(|it| Link::new(it.kind, scope, &it.name));
-        let (node, account) =
-            (link(NODE, &spec["nodeName"]), link(SERVICE_ACCOUNT, &spec["serviceAccountName"]));
+        let node = link(NODE, &spec["nodeName"]);
+        let account = link(SERVICE_ACCOUNT, &spec["serviceAccountName"]);
         Vec::from_iter([node].into_iter().chain(named).chain([account]))
     };
     match group_kind(object) {

@@ -7,8 +7,8 @@ use super::GatewayFixture;
 
 /// Creates each spec in a dry run. It must be accepted if its text is empty, and otherwise be refused with that text.
 async fn check(version: &str, kind: &str, cases: Vec<(Value, &str)>) {
-    let (fixture, api_version) =
-        (GatewayFixture::start().await, format!("gateway.networking.k8s.io/{version}"));
+    let fixture = GatewayFixture::start().await;
+    let api_version = format!("gateway.networking.k8s.io/{version}");
     let path = format!(
         "/apis/{api_version}/namespaces/default/{}s?dryRun=All&fieldValidation=Strict",
         kind.to_lowercase()

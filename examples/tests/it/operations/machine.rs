@@ -68,7 +68,8 @@ impl MachineFixture {
     /// Like [`start`](Self::start), but adds only `--data-dir` to the command line.
     pub(super) async fn launch(&mut self, line: &str) {
         self.stop().await;
-        let (log, mut command) = (File::create(self.path("log")).unwrap(), self.command(CLUSTER));
+        let log = File::create(self.path("log")).unwrap();
+        let mut command = self.command(CLUSTER);
         command.args(line.split_whitespace()).args(["--data-dir", self.data_dir]);
         self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
         wait_until(|| self.has_exited() || self.log().contains("Ctrl-C")).await;

@@ -53,8 +53,8 @@ async fn rejected_built_in_objects_are_logged_and_retried() {
 async fn startup_ignores_unavailable_api_service_and_conversion_webhook() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
-    let (service, schema) =
-        (json!({"namespace": "default", "name": "down"}), json!({"openAPIV3Schema": {"type": "object"}}));
+    let service = json!({"namespace": "default", "name": "down"});
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let version =
         |name: &str| json!({"name": name, "served": true, "storage": name == "v1", "schema": schema});
     let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "trees.example.test"},

@@ -38,7 +38,8 @@ pub(crate) async fn run() -> Result<Vec<Measurement>, Failure> {
 type NamedValues = Vec<(&'static str, f64)>;
 
 async fn measure_starts() -> Result<NamedValues, Failure> {
-    let (mut fresh, mut restart) = (Vec::new(), Vec::new());
+    let mut fresh = Vec::new();
+    let mut restart = Vec::new();
     for _ in 0..STARTS {
         let dir = tempfile::tempdir()?;
         for times in [&mut fresh, &mut restart] {

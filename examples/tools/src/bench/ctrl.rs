@@ -42,7 +42,8 @@ pub(crate) async fn run(
         Some(program) => program.clone(),
         None => std::env::current_exe()?.with_file_name(PROGRAM),
     };
-    let (mut figures, percent) = (Vec::new(), options.percent.into());
+    let mut figures = Vec::new();
+    let percent = options.percent.into();
     let is_selected = |workload: &ControllerWorkload| options.workload.is_none_or(|only| only == *workload);
     for workload in ControllerWorkload::ALL.into_iter().filter(is_selected) {
         let mut measured = workload.run(&ours, percent).await?;

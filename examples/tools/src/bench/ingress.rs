@@ -90,7 +90,8 @@ fn compare(
         }
     }
     let medians: Vec<_> = proxies.into_iter().map(|(_, samples)| super::netproxy::median(samples)).collect();
-    let (prefix, peer) = (protocol.prefix(), medians.get(ours.len()).copied());
+    let prefix = protocol.prefix();
+    let peer = medians.get(ours.len()).copied();
     let figures = ours.iter().zip(medians).map(|((variant, _), ours)| Measurement {
         name: format!("ingress/{prefix}{variant}requests-per-core"),
         ours,
@@ -105,7 +106,9 @@ fn measure(
     proxy: &dyn ProxyUnderTest,
     requests: usize,
 ) -> Result<f64, Failure> {
-    let (address, protocol, before) = (proxy.address(protocol), protocol.clone(), proxy.cpu_time()?);
+    let address = proxy.address(protocol);
+    let protocol = protocol.clone();
+    let before = proxy.cpu_time()?;
     netns.run(move || protocol.send_requests(address, requests))??;
     Ok(requests as f64 / proxy.cpu_time()?.saturating_sub(before).as_secs_f64())
 }

@@ -65,7 +65,8 @@ pub(crate) async fn run(
     if !rustix::process::geteuid().is_root() {
         return Err("network namespaces need root".into());
     }
-    let (mut figures, is_selected) = (Vec::new(), |part| options.part.is_none_or(|only| only == part));
+    let mut figures = Vec::new();
+    let is_selected = |part| options.part.is_none_or(|only| only == part);
     if is_selected(NetproxyBenchmark::Rules) {
         figures.extend(rules().await?);
     }
@@ -88,7 +89,9 @@ pub(crate) async fn run(
 }
 
 async fn rules() -> Result<Vec<Measurement>, Failure> {
-    let (ours, theirs, mut figures) = (NetNamespace::new()?, NetNamespace::new()?, Vec::new());
+    let ours = NetNamespace::new()?;
+    let theirs = NetNamespace::new()?;
+    let mut figures = Vec::new();
     for services in COMPARED_SIZES {
         figures.push(
             measure_full_sync(&ours, Some(&theirs), GeneratedServices::standard(services, "TCP")).await?,
@@ -130,7 +133,8 @@ async fn measure_full_sync(
     theirs: Option<&NetNamespace>,
     shape: GeneratedServices,
 ) -> Result<Measurement, Failure> {
-    let (mut our_times, mut peer_times) = (Vec::new(), Vec::new());
+    let mut our_times = Vec::new();
+    let mut peer_times = Vec::new();
     let script =
         theirs.filter(|_| peer::has_nft()).map(|_| NftScript::full_sync(shape.services)).transpose()?;
     for _ in 0..ROUNDS {
@@ -158,8 +162,8 @@ async fn measure_partial_sync(
     theirs: Option<&NetNamespace>,
     shape: GeneratedServices,
 ) -> Result<Measurement, Failure> {
-    let (our_times, GeneratedServices { services, protocol, .. }) =
-        (partial_sync_times(ours, shape).await?, shape);
+    let our_times = partial_sync_times(ours, shape).await?;
+    let GeneratedServices { services, protocol, .. } = shape;
     let name = format!("netproxy/change-{}-at-{services}-us", protocol.to_lowercase());
     let Some(netns) = theirs.filter(|_| peer::has_nft()) else {
         return Ok(Measurement::new(name, median(our_times)));
@@ -175,7 +179,9 @@ async fn measure_partial_sync(
 }
 
 async fn partial_sync_times(netns: &NetNamespace, shape: GeneratedServices) -> Result<Vec<f64>, Failure> {
-    let (dataplane, mut compiler, mut times) = (dataplane(netns).await?, loaded_compiler(shape)?, Vec::new());
+    let dataplane = dataplane(netns).await?;
+    let mut compiler = loaded_compiler(shape)?;
+    let mut times = Vec::new();
     dataplane.apply(compiler.refresh()).await?;
     for round in 0..CHANGES {
         let n = round * 37 % shape.services;

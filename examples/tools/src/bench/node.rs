@@ -67,7 +67,8 @@ pub(crate) async fn run(peer: Option<&Path>, options: NodeBenchOptions) -> Resul
 }
 
 async fn measure(node: &NodeUnderTest, options: NodeBenchOptions) -> Result<Vec<Measurement>, Failure> {
-    let (pods, many) = (PodLauncher::new(node), options.pods);
+    let pods = PodLauncher::new(node);
+    let many = options.pods;
     let one = median_startup(&pods, PodVolumes::Token, options.samples).await?;
     let claim = median_startup(&pods, PodVolumes::Claim, options.samples).await?;
     let all = pods.start(many, PodVolumes::Token).await?;

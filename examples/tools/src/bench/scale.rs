@@ -89,7 +89,8 @@ async fn run_size(
     nodes: usize,
     options: &ScaleBenchOptions,
 ) -> Result<Vec<Measurement>, Failure> {
-    let (peer_bin, options) = (peer_bin.map(Path::to_owned), options.clone());
+    let peer_bin = peer_bin.map(Path::to_owned);
+    let options = options.clone();
     crate::namespace::isolated(async move || {
         let mut harness = ScaleHarness::start(peer_bin.as_deref(), nodes, &options).await?;
         match phases::run_all(&mut harness, peer_bin.is_none() && !options.no_faults).await {

@@ -46,14 +46,19 @@ pub(crate) async fn run(peer_bin: Option<&Path>, only: Option<&str>) -> Result<V
 
 /// Measures scheduling decisions for all pods in sequence, each seeing the earlier placements.
 fn measure_decisions(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure> {
-    let (replay, profile) = (Replay::new(shape)?, Profile::default());
+    let replay = Replay::new(shape)?;
+    let profile = Profile::default();
     let pods = replay.pods().len();
-    let (mut rate, mut pairs, mut allocations) = (0.0_f64, 0, 0);
+    let mut rate = 0.0_f64;
+    let mut pairs = 0;
+    let mut allocations = 0;
     for seed in 0..RUNS {
-        let (before, started) = (alloc::count(), Instant::now());
+        let before = alloc::count();
+        let started = Instant::now();
         let replayed = replay.run(&profile, seed);
         rate = rate.max(per_second(pods, started));
-        (pairs, allocations) = (replayed.pairs, alloc::count() - before);
+        pairs = replayed.pairs;
+        allocations = alloc::count() - before;
         if replayed.placed < pods {
             return Err(format!("{}: {} of {pods} pods found a place", shape.name, replayed.placed).into());
         }

@@ -31,8 +31,8 @@ pub(crate) struct SimulationSizeFlags {
 /// Simulates one day per seed, and returns whether all runs passed.
 pub(crate) fn run(seeds: Range<u64>, size: &SimulationSizeFlags) -> Result<bool, Failure> {
     let SimulationSizeFlags { hours, deployments, stateful_sets, cron_jobs, nodes } = *size;
-    let (size, mut passed) =
-        (day::SimulationSize { hours, deployments, stateful_sets, cron_jobs, nodes }, true);
+    let size = day::SimulationSize { hours, deployments, stateful_sets, cron_jobs, nodes };
+    let mut passed = true;
     for seed in seeds {
         let start = Timestamp::now();
         match day::simulate_day(seed, &size) {

@@ -94,7 +94,8 @@ fn or_fail(passed: Result<bool, Failure>) -> bool {
 
 /// Runs each seed, prints those that fail, and returns whether all passed.
 fn run_seeds(seeds: Range<u64>, run: impl Fn(u64) -> Result<(), Failure>) -> bool {
-    let (count, mut failed) = (seeds.end.saturating_sub(seeds.start), 0);
+    let count = seeds.end.saturating_sub(seeds.start);
+    let mut failed = 0;
     for seed in seeds {
         if let Err(violation) = run(seed) {
             failed += 1;

@@ -47,7 +47,8 @@ impl ApiServerFixture {
         std::fs::write(dir.path().join("accounts.key"), service_account_key.serialize_pem()).unwrap();
         std::fs::write(dir.path().join("accounts.pub"), service_account_key.public_key_pem()).unwrap();
         std::fs::write(dir.path().join("tokens"), format!("{ADMIN_TOKEN},admin,1,system:masters\n")).unwrap();
-        let (store_address, api_address) = (free_address(), free_address());
+        let store_address = free_address();
+        let api_address = free_address();
         let mut fixture = Self { dir, store_address, api_address, store_process: None, apiserver: None };
         fixture.start_store();
         fixture.apiserver = Some(fixture.start_apiserver(binary));

@@ -107,7 +107,8 @@ async fn kubeadm_flags_enforce_client_certs_and_serve_probes() {
     }
     let revoked_serial = ca.sign("lost", "good.example");
     ca.revoke(revoked_serial);
-    let (client_address, metrics_address) = (free_address(), free_address());
+    let client_address = free_address();
+    let metrics_address = free_address();
     let extra_args = [
         format!("--client-crl-file={}", ca.file("revoked", "crl")),
         "--client-cert-allowed-hostname=good.example,server.example".to_owned(),
@@ -147,7 +148,8 @@ async fn der_crl_rejects_revoked_client_certificate() {
     }
     let revoked_serial = ca.sign("lost", "localhost");
     ca.revoke(revoked_serial);
-    let (client_address, metrics_address) = (free_address(), free_address());
+    let client_address = free_address();
+    let metrics_address = free_address();
     let list = format!("--client-crl-file={}", ca.file("revoked", "der"));
     let _server = start(dir.path(), &client_address, &metrics_address, &[list]);
     wait_for_response(&metrics_address, "/health", "\"true\"").await;
@@ -173,7 +175,9 @@ async fn auto_tls_and_unix_socket_listeners_serve_clients() {
     }
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (client_address, peer_address, metrics_address) = (free_address(), free_address(), free_address());
+    let client_address = free_address();
+    let peer_address = free_address();
+    let metrics_address = free_address();
     let file = format!("unix://{}", path("socket"));
     let started = Command::new(BINARY)
         .args(["--auto-tls", "--peer-auto-tls", &format!("--data-dir={}", path("data"))])

@@ -116,8 +116,10 @@ fn check_engine(engine: &str) {
     let path = |name: &str| dir.path().join(name);
     let flag = format!("--engine={engine}");
     let server = check_crash_recovery(&path("ours"), &flag);
-    let (ours, theirs) = (path("ours.db"), path("theirs.db"));
-    let (ours, theirs) = (ours.to_str().unwrap(), theirs.to_str().unwrap());
+    let ours = path("ours.db");
+    let theirs = path("theirs.db");
+    let ours = ours.to_str().unwrap();
+    let theirs = theirs.to_str().unwrap();
     server.save_snapshot(ours);
     let etcd = start_etcd_from_snapshot(&path("stock"), ours);
     assert_eq!(etcd.run_ok(&["get", "k07"]), "k07\nsecond\n");

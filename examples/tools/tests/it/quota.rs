@@ -17,7 +17,8 @@ struct QuotaFixture {
 
 impl QuotaFixture {
     fn start(dir: &std::path::Path) -> Self {
-        let (address, peers) = (free_address(), format!("http://{}", free_address()));
+        let address = free_address();
+        let peers = format!("http://{}", free_address());
         let server = Command::new(env!("CARGO_BIN_EXE_kube-store"))
             .arg(format!("--data-dir={}", dir.join("data").display()))
             .args([

@@ -139,7 +139,8 @@ fn regex_functions_follow_go_semantics() {
 fn reserved_word_field_resolves_with_or_without_escaping() {
     let schema =
         json!({"type": "object", "properties": {"namespace": {"type": "string"}, "if": {"type": "string"}}});
-    let (of, data) = (Type::of_schema(&schema, false).unwrap(), json!({"namespace": "n"}));
+    let of = Type::of_schema(&schema, false).unwrap();
+    let data = json!({"namespace": "n"});
     let environment = Environment::new().with("self", of.clone());
     let program =
         environment.compile("self.namespace == self.__namespace__ && has(self.namespace) && !has(self.if)");
@@ -168,8 +169,8 @@ fn runtime_cost_limit_accepts_data_near_upstream_limit() {
         ("self.all(a, a in self)", names(937)),
         ("self.split(',').size() > 0", json!("abcdefg,".repeat(250_000))),
     ] {
-        let (program, mut scope) =
-            (environment.compile(expression).unwrap(), Scope::new(&environment, vec![Value::json(&data)]));
+        let program = environment.compile(expression).unwrap();
+        let mut scope = Scope::new(&environment, vec![Value::json(&data)]);
         assert!(
             matches!(scope.evaluate(&program, &mut crate::MAX_COST.clone()), Ok(Value::Bool(true))),
             "{expression}"

@@ -130,7 +130,8 @@ fn authorizer_checks_suspend_evaluation_and_are_limited_to_two() {
         .with("authorizer", Type::authorizer())
         .with("authorizer.requestResource", Type::resource_check());
     let mut resource = AuthorizerCheck::default();
-    (resource.resource, resource.namespace) = ("pods".to_owned(), "n".to_owned());
+    resource.resource = "pods".to_owned();
+    resource.namespace = "n".to_owned();
     let values = || vec![Value::authorizer(), Value::resource_check(resource.clone())];
     let mut decisions = AuthorizerDecisions::new();
     let expression = "authorizer.group('apps').resource('deployments').namespace('n').check('create').allowed() \

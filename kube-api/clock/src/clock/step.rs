@@ -36,8 +36,10 @@ impl ClockReading {
         reason = "the monotonic clock that a test cannot pause is the point"
     )]
     fn read_timed() -> (Self, Duration) {
-        let (before, monotonic) = (tokio::time::Instant::now(), std::time::Instant::now());
-        let (wall, took) = (Timestamp::now(), monotonic.elapsed());
+        let before = tokio::time::Instant::now();
+        let monotonic = std::time::Instant::now();
+        let wall = Timestamp::now();
+        let took = monotonic.elapsed();
         let is_paused = !took.is_zero() && before.elapsed().is_zero();
         (Self { wall, monotonic, is_paused }, took)
     }

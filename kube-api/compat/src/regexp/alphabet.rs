@@ -45,7 +45,8 @@ impl ReducedAlphabet {
 
     /// Assigns each interval an equivalence class. Intervals that belong to the same sets get the same class.
     fn partition(&self, sets: &SetCounts) -> Option<Vec<usize>> {
-        let (mut parts, mut work) = (vec![0; self.starts.len()], 0);
+        let mut parts = vec![0; self.starts.len()];
+        let mut work = 0;
         for (set, count) in sets {
             let mut split = HashMap::new();
             for interval in set.iter().flat_map(|range| self.intervals(*range)) {

@@ -75,8 +75,8 @@ impl PatternCursor<'_> {
     /// Returns the class of the code points from `first` to `last`. Surrogates are excluded, because no
     /// string contains them.
     pub(super) fn range(&mut self, case: CaseSensitivity, first: u32, last: u32) -> ClassUnicode {
-        let (first, last) =
-            (char::from_u32(first).unwrap_or('\u{e000}'), char::from_u32(last).unwrap_or('\u{d7ff}'));
+        let first = char::from_u32(first).unwrap_or('\u{e000}');
+        let last = char::from_u32(last).unwrap_or('\u{d7ff}');
         self.finish_class(
             case,
             ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last))),
@@ -88,7 +88,8 @@ impl PatternCursor<'_> {
     pub(super) fn parse_bracketed_class(&mut self, case: CaseSensitivity) -> Result<ClassUnicode, Error> {
         let whole = self.rest;
         self.eat("[");
-        let (negated, mut ranges) = (self.eat("^"), Vec::new());
+        let negated = self.eat("^");
+        let mut ranges = Vec::new();
         loop {
             if self.rest.is_empty() {
                 return Err(Error::new("missing closing ]", whole));
@@ -137,9 +138,11 @@ impl PatternCursor<'_> {
         &mut self,
         case: CaseSensitivity,
     ) -> Option<Result<ClassUnicode, Error>> {
-        let (start, mut ahead) = (*self, *self);
+        let start = *self;
+        let mut ahead = *self;
         let letter = ahead.eat("\\").then(|| ahead.next())??;
-        let (negated, letter) = (letter.is_ascii_uppercase(), letter.to_ascii_lowercase());
+        let negated = letter.is_ascii_uppercase();
+        let letter = letter.to_ascii_lowercase();
         let found = match letter {
             'p' => ahead.parse_unicode_property().map(|(class, inverted)| (class, negated != inverted)),
             _ => Some((

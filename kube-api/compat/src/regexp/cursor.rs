@@ -103,7 +103,8 @@ impl<'p> PatternCursor<'p> {
 
     fn parse_hex(&mut self) -> Option<u32> {
         if !self.eat("{") {
-            let (high, low) = (self.next()?, self.next());
+            let high = self.next()?;
+            let low = self.next();
             return Some(high.to_digit(16)? * 16 + low?.to_digit(16)?);
         }
         let mut code = self.next()?.to_digit(16)?;

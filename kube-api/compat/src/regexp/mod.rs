@@ -129,7 +129,8 @@ impl Regex {
         let hir = without_groups_after(&self.hir, last_group);
         let Some(automaton) = build(&hir, WhichCaptures::All) else { return text.to_owned() };
 
-        let (mut replaced, mut done) = (String::new(), 0);
+        let mut replaced = String::new();
+        let mut done = 0;
         for captures in automaton.captures_iter(&*translated) {
             let Some(whole) = captures.get_match() else { continue };
             replaced.push_str(part(done, whole.start()));

@@ -51,7 +51,8 @@ struct RegexParser<'p> {
 
 /// Parses a pattern, and returns its syntax tree and the names of its capture groups.
 pub(super) fn parse(pattern: &str) -> Result<(Subexpression, Vec<String>), Error> {
-    let (cursor, group) = (PatternCursor { rest: pattern, class_work: 0 }, UnclosedGroup::default());
+    let cursor = PatternCursor { rest: pattern, class_work: 0 };
+    let group = UnclosedGroup::default();
     let mut parser = RegexParser { pattern, cursor, group, outer: Vec::new(), names: Vec::new() };
     parser.check_size(pattern.len() <= MAX_SIZE)?;
     while !parser.cursor.rest.is_empty() {
@@ -84,7 +85,8 @@ impl RegexParser<'_> {
     }
 
     fn parse_token(&mut self) -> Result<(), Error> {
-        let (start, flags) = (self.cursor, self.group.flags);
+        let start = self.cursor;
+        let flags = self.group.flags;
         if let Some(counts) = self.cursor.parse_repetition() {
             return self.apply_repetition(counts, start, None);
         }
@@ -196,7 +198,9 @@ impl RegexParser<'_> {
 
     /// Parses the flags in `(?i-s)` or `(?i-s:`, after the `?`.
     fn parse_flags(&mut self) -> Option<()> {
-        let (mut flags, mut on, mut last) = (self.group.flags, true, '?');
+        let mut flags = self.group.flags;
+        let mut on = true;
+        let mut last = '?';
         loop {
             let char = self.cursor.next()?;
             match char {

@@ -78,7 +78,8 @@ impl<'t> YamlParser<'t> {
 
     /// Parses the next node at nesting level `depth`; `None` at the end of the collection or of the input.
     fn parse_node(&mut self, depth: usize) -> Result<Option<YamlNode>, Error> {
-        let ((event, line), before) = (self.next_event()?, self.total);
+        let (event, line) = self.next_event()?;
+        let before = self.total;
         self.total.height = depth;
         let found = match event {
             Event::Alias(anchor) => Some((self.resolve_alias(anchor, depth, line)?, 0)),
@@ -121,7 +122,8 @@ impl<'t> YamlParser<'t> {
     }
 
     fn parse_mapping(&mut self, depth: usize, line: u32) -> Result<YamlNodeKind, Error> {
-        let (mut children, mut entries) = (self.parse_children(depth, line)?.into_iter(), Vec::new());
+        let mut children = self.parse_children(depth, line)?.into_iter();
+        let mut entries = Vec::new();
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
             entries.push((key.into_key()?, value));
         }

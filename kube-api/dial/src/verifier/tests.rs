@@ -76,7 +76,8 @@ async fn trusted_self_signed_cert_is_checked_for_name_validity_and_usage() {
 
 #[tokio::test]
 async fn verifier_rejects_copied_or_lookalike_certificate() {
-    let (trusted, attacker_key) = (self_signed(&key(), |_| {}), key());
+    let trusted = self_signed(&key(), |_| {});
+    let attacker_key = key();
     let verifier = || Verifier::new([trusted.clone()]);
     assert!(handshake(verifier, &trusted, &attacker_key).await.contains("BadSignature"));
     let lookalike = self_signed(&attacker_key, |_| {});
@@ -87,7 +88,8 @@ async fn verifier_rejects_copied_or_lookalike_certificate() {
 
 #[tokio::test]
 async fn verifier_accepts_leaf_signed_by_trusted_ca() {
-    let (ca_key, key) = (key(), key());
+    let ca_key = key();
+    let key = key();
     let mut leaf = CertificateParams::new(["reg.test".to_owned()]).unwrap();
     leaf.distinguished_name.push(rcgen::DnType::CommonName, "leaf");
     let leaf = leaf.signed_by(&key, &Issuer::new(ca_params(), &ca_key)).unwrap().der().clone();
@@ -167,7 +169,8 @@ fn verifier_accepts_only_valid_ca_as_issuer() {
         (|params| params.not_after = date_time_ymd(2001, 1, 1), false),
     ];
     for (at, (change, signs)) in changes.into_iter().enumerate() {
-        let (own_key, intermediate) = (key(), named("middle", change));
+        let own_key = key();
+        let intermediate = named("middle", change);
         let der =
             intermediate.signed_by(&own_key, &Issuer::new(ca_params(), &issuer_key)).unwrap().der().clone();
         let leaf = named("leaf", |_| {})

@@ -164,7 +164,8 @@ fn quality(range: &str) -> f32 {
 
 /// Returns the representation and format that a media range selects, if the endpoint supports them.
 fn negotiate(range: &str, supported: SupportedEncodings) -> Option<(ObjectRepresentation, ResponseFormat)> {
-    let (essence, form) = (essence(range), requested_representation(range)?);
+    let essence = essence(range);
+    let form = requested_representation(range)?;
     let is_stream = parameters(range).any(|(key, value)| key == "stream" && !value.is_empty());
     let matches = |format: &ResponseFormat| {
         let is_match = matches!(essence, "*/*" | "application/*") || essence == format.media_type();

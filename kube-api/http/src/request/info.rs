@@ -121,7 +121,8 @@ impl RequestInfo {
     fn parse_resource_path(&mut self, rest: &[&str]) -> Result<()> {
         let rest = match rest {
             ["namespaces", name, sub @ ("status" | "finalize")] => {
-                (self.resource, self.subresource) = ("namespaces".to_owned(), (*sub).to_owned());
+                self.resource = "namespaces".to_owned();
+                self.subresource = (*sub).to_owned();
                 self.name = decode_segment(name)?;
                 self.namespace = self.name.clone();
                 return Ok(());

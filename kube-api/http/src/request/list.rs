@@ -76,7 +76,8 @@ fn parse_label_selector(text: &str) -> Result<LabelSelector> {
 fn validate_list_options(query: &QueryParams<'_>, watch: bool) -> Vec<FieldError> {
     let [rule, version, token] =
         [VERSION_MATCH_PARAM, "resourceVersion", "continue"].map(|name| query.text(name));
-    let (has_rule, initial) = (!rule.is_empty(), query.get("sendInitialEvents").is_some());
+    let has_rule = !rule.is_empty();
+    let initial = query.get("sendInitialEvents").is_some();
     #[rustfmt::skip]
     let checks = [
         (watch && initial && rule != "NotOlderThan", VERSION_MATCH_PARAM, "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"),

@@ -44,7 +44,8 @@ impl WriteOptions {
             FieldValidation::Strict
         });
         ensure_valid_options(kind, errors)?;
-        let (manager, force) = (query.text("fieldManager").to_owned(), query.flag("force"));
+        let manager = query.text("fieldManager").to_owned();
+        let force = query.flag("force");
         Ok(Self { dry_run, validation, manager, force })
     }
 }
@@ -124,7 +125,8 @@ impl DeleteOptions {
 
     fn validate_propagation(&self) -> Option<FieldError> {
         const POLICIES: [&str; 4] = ["Foreground", "Background", "Orphan", "nil"];
-        let (path, policy) = ("propagationPolicy", self.propagation.as_deref()?);
+        let path = "propagationPolicy";
+        let policy = self.propagation.as_deref()?;
         if self.orphan.is_some() {
             return Some(FieldError::invalid(
                 path,

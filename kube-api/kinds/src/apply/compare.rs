@@ -66,14 +66,16 @@ pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, shape: MergeStra
     let mut changes = match shape {
         MergeStrategy::Atomic => return FieldChanges::for_leaf(new),
         MergeStrategy::Set | MergeStrategy::Keyed(..) => {
-            let (before, after) = (items(old), items(new));
+            let before = items(old);
+            let after = items(new);
             if before.is_empty() && after.is_empty() {
                 return FieldChanges::for_leaf(new);
             }
             compare_lists(before, after, shape)
         }
         MergeStrategy::Struct(_) | MergeStrategy::Map(_) | MergeStrategy::Deduced => {
-            let (before, after) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
+            let before = old.and_then(Value::as_object);
+            let after = new.and_then(Value::as_object);
             if before.is_none_or(Map::is_empty) && after.is_none_or(Map::is_empty) {
                 return FieldChanges::for_leaf(new);
             }

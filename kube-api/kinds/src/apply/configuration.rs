@@ -55,8 +55,8 @@ pub fn apply(
     });
     let object = live.map_or(&empty, |(object, _)| object);
     let before = managers.entry_for(manager).cloned();
-    let (last_applied_fields, fields) =
-        (before.as_ref().map(ManagedFieldsEntry::fields), scope.applied_fields(config));
+    let last_applied_fields = before.as_ref().map(ManagedFieldsEntry::fields);
+    let fields = scope.applied_fields(config);
     managers.set_owned(manager, &fields);
     let mut merged = object.clone();
     merge(&mut merged, config, scope.shape());

@@ -142,11 +142,13 @@ impl FieldSet {
     }
 
     fn scan(scanner: &mut JsonScanner<'_>, depth: usize) -> Option<Self> {
-        let (mut has_more, depth) = (scanner.open(*b"{}")?, depth.checked_sub(1)?);
+        let mut has_more = scanner.open(*b"{}")?;
+        let depth = depth.checked_sub(1)?;
         if !has_more {
             return Some(Self::member());
         }
-        let (mut is_member, mut children) = (false, Vec::new());
+        let mut is_member = false;
+        let mut children = Vec::new();
         while has_more {
             let key = scanner.key()?;
             let is_member_key = *key == *MEMBER_KEY.as_bytes();

@@ -58,7 +58,8 @@ fn merge_lists(live: &mut Vec<Value>, config: &[Value], shape: MergeStrategy<'_>
     let (items, mut existing) =
         partition_live_items(live, config.iter().map(|(element, _)| element.as_str()), shape);
     let shared: Vec<&String> = config.iter().map(|(e, _)| e).filter(|e| existing.contains_key(*e)).collect();
-    let (mut items, mut shared) = (items.into_iter().peekable(), shared.into_iter().peekable());
+    let mut items = items.into_iter().peekable();
+    let mut shared = shared.into_iter().peekable();
     let is_next = |item: &LiveListItem, next: Option<&&String>| matches!((item, next), (LiveListItem::Applied(e), Some(next)) if e == *next);
     for (element, item) in &config {
         while let Some(other) = items.next_if(|item| !is_next(item, shared.peek())) {

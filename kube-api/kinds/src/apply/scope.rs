@@ -68,12 +68,14 @@ impl ManagedFieldsScope {
 
     /// Returns the tracked fields that differ between two objects.
     pub fn changes(&self, old: &Value, new: &Value) -> FieldChanges {
-        let (old, new) = (old.as_object(), new.as_object());
+        let old = old.as_object();
+        let new = new.as_object();
         let shape = self.shape();
         let is_tracked = |name: &str| name != "metadata" && self.tracks(name);
         let mut changes = compare_maps(old, new, shape, &is_tracked);
         if self.tracks("metadata") {
-            let (old, new) = (metadata(old), metadata(new));
+            let old = metadata(old);
+            let new = metadata(new);
             let inner = compare_maps(old, new, shape.field("metadata"), &|name| self.tracks_metadata(name));
             changes.added_or_modified.union_with(under_metadata(inner.added_or_modified));
             changes.removed.union_with(under_metadata(inner.removed));

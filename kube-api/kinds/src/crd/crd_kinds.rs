@@ -40,7 +40,8 @@ pub fn build_kinds(level: Level, crd: &Value, converter_factory: ConverterFactor
     let decoder = StoredCustomResourceDecoder::new(level, crd, stored, converter_factory);
     let mut kinds = CrdKinds::default();
     for version in versions(crd) {
-        let (name, is_served) = (text(version, "/name"), is_true(version, "/served"));
+        let name = text(version, "/name");
+        let is_served = is_true(version, "/served");
         let is_stored = name == stored_name;
         if !is_stored && !is_served {
             continue;
@@ -123,9 +124,10 @@ fn owned_texts(crd: &Value, pointer: &str) -> Vec<CowStr> {
 fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustomResourceDecoder) -> Kind {
     const VERBS: [&str; 8] =
         ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
-    let (group, name) = (owned_text(crd, "/spec/group"), owned_text(version, "/name"));
-    let (kind, plural) =
-        (owned_text(crd, "/status/acceptedNames/kind"), owned_text(crd, "/status/acceptedNames/plural"));
+    let group = owned_text(crd, "/spec/group");
+    let name = owned_text(version, "/name");
+    let kind = owned_text(crd, "/status/acceptedNames/kind");
+    let plural = owned_text(crd, "/status/acceptedNames/plural");
     let is_namespaced = text(crd, "/spec/scope") == "Namespaced";
     Kind {
         schema: envelope_schema(&group, &name, &kind),
@@ -228,7 +230,8 @@ fn deprecation_warning(crd: &Value, version: &Value) -> Option<String> {
     if let Some(given) = version.get("deprecationWarning").and_then(Value::as_str) {
         return Some(given.to_owned());
     }
-    let (group, kind) = (text(crd, "/spec/group"), text(crd, "/spec/names/kind"));
+    let group = text(crd, "/spec/group");
+    let kind = text(crd, "/spec/names/kind");
     let name = text(version, "/name");
     let preferred = versions(crd).iter().filter(|v| is_true(v, "/served") && !is_true(v, "/deprecated"));
     let preferred = preferred.map(|version| text(version, "/name")).min_by_key(|name| version_priority(name));

@@ -45,6 +45,7 @@ fn default_and_validate(mut crd: Value) -> Result<Value> {
     if errors.is_empty() {
         return Ok(crd);
     }
-    let (group, name) = (GROUP.to_owned(), text(&crd, "/metadata/name").to_owned());
+    let group = GROUP.to_owned();
+    let name = text(&crd, "/metadata/name").to_owned();
     Err(Error::Invalid { kind: kind.kind.to_string(), group, name, errors })
 }

@@ -122,7 +122,8 @@ fn parse_name(text: &str) -> (String, &str) {
 /// Splits text that starts with `[` into the bracket's content and the remaining text.
 fn split_bracket(text: &str) -> Option<(&str, &str)> {
     let inside = text.strip_prefix('[')?;
-    let (mut depth, mut quote) = (0, None);
+    let mut depth = 0;
+    let mut quote = None;
     for (at, c) in inside.char_indices() {
         match (quote, c) {
             (Some(open), c) if c == open => quote = None,

@@ -183,7 +183,8 @@ mod tests {
 
     #[track_caller]
     fn check(schema: Value, given: Value, expected: Value, unknown: &[&str]) {
-        let (schema, mut object) = (StructuralSchema::parse(&schema), given);
+        let schema = StructuralSchema::parse(&schema);
+        let mut object = given;
         assert_eq!(prune(&schema, &mut object), unknown);
         apply_defaults(&schema, &mut object);
         assert_eq!(object, expected);

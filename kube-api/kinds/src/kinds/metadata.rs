@@ -195,8 +195,8 @@ const IMMUTABLE_METADATA_FIELDS: [&str; 6] =
 
 pub(super) fn validate_update(_kind: &Kind, new: &Value, old: &Value) -> Vec<FieldError> {
     let empty = Value::Null;
-    let (metadata, old_metadata) =
-        (new.get("metadata").unwrap_or(&empty), old.get("metadata").unwrap_or(&empty));
+    let metadata = new.get("metadata").unwrap_or(&empty);
+    let old_metadata = old.get("metadata").unwrap_or(&empty);
     let mut errors = Vec::new();
     if old_metadata.get("deletionTimestamp").is_some_and(|t| !t.is_null()) {
         errors.extend(validate_no_new_finalizers(metadata, old_metadata));
@@ -211,7 +211,8 @@ pub(super) fn validate_update(_kind: &Kind, new: &Value, old: &Value) -> Vec<Fie
         errors.push(FieldError::invalid("metadata.generation", new_value, "must not be decremented"));
     }
     for key in IMMUTABLE_METADATA_FIELDS {
-        let (new_value, old_value) = (metadata.get(key), old_metadata.get(key));
+        let new_value = metadata.get(key);
+        let old_value = old_metadata.get(key);
         if new_value.filter(|v| !v.is_null()) != old_value.filter(|v| !v.is_null()) {
             let value = new_value.cloned().unwrap_or_default();
             errors.push(FieldError::invalid(format!("metadata.{key}"), value, "field is immutable"));
@@ -222,7 +223,8 @@ pub(super) fn validate_update(_kind: &Kind, new: &Value, old: &Value) -> Vec<Fie
 }
 
 fn validate_no_new_finalizers(metadata: &Value, old_metadata: &Value) -> Option<FieldError> {
-    let (new_value, old_value) = (strings(metadata, "finalizers"), strings(old_metadata, "finalizers"));
+    let new_value = strings(metadata, "finalizers");
+    let old_value = strings(old_metadata, "finalizers");
     let added: Vec<String> = new_value.difference(&old_value).map(|f| format!("{f:?}")).collect();
     (!added.is_empty()).then(|| {
         FieldError::forbidden(

@@ -36,7 +36,8 @@ pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
         };
     }
     for list in CONTAINER_LISTS {
-        let (after, before) = (items(new, list), items(old, list));
+        let after = items(new, list);
+        let before = items(old, list);
         let Some(containers) = spec.get_mut(list).and_then(Value::as_array_mut) else { continue };
         if !has_same_names(after, before) {
             *containers = after.to_vec();
@@ -79,7 +80,8 @@ pub(super) fn validate(
     if !reason.is_empty() {
         return vec![FieldError::forbidden("", reason)];
     }
-    let (after, before) = (qos_class(&new["spec"]), qos_class(&old["spec"]));
+    let after = qos_class(&new["spec"]);
+    let before = qos_class(&old["spec"]);
     if after != before {
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid("spec", before, detail));
@@ -99,7 +101,8 @@ fn validate_resource_changes(level: Level, new: &Value, old: &Value) -> Vec<Fiel
     let mut errors = Vec::new();
     container(&mut errors, &new["spec"], &old["spec"], None, "spec.resources");
     for list in CONTAINER_LISTS {
-        let (after, before) = (items(new, list), items(old, list));
+        let after = items(new, list);
+        let before = items(old, list);
         let path = format!("spec.{list}");
         if after.len() != before.len() {
             errors.push(FieldError::forbidden(path, format!("{list} may not be added or removed on resize")));
@@ -134,7 +137,8 @@ fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Op
     };
     let mut others_unchanged = new.at("/resources/claims") == old.at("/resources/claims");
     for part in ["requests", "limits"] {
-        let (after, before) = (amounts(new, part), amounts(old, part));
+        let after = amounts(new, part);
+        let before = amounts(old, part);
         if before.keys().any(|name| !after.contains_key(name)) {
             let detail = format!("resource {part} cannot be removed");
             errors.push(FieldError::forbidden(format!("{path}.{part}"), detail));
@@ -176,7 +180,8 @@ mod tests {
         let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
         let old =
             pod(&json!([container("a", &json!({"requests": {"cpu": "1"}})), container("b", &json!({}))]));
-        let (mut new, mut old) = (pod(containers), old);
+        let mut new = pod(containers);
+        let mut old = old;
         old["status"] = status.clone();
         new["spec"]["priority"] = json!(7);
         ResourceOrSubresource::Resize.prepare(kind, &mut new, &old);

@@ -66,12 +66,13 @@ fn builtin_kinds_round_trip_through_protobuf() {
     for kind in Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter()) {
         for depth in [0, 12] {
             let mut object = populated_struct(&kind.schema, depth);
-            (object["apiVersion"], object["kind"]) = (kind.api_version().into(), (*kind.kind).into());
+            object["apiVersion"] = kind.api_version().into();
+            object["kind"] = (*kind.kind).into();
             let object = normalize_for_storage(&kind.schema, object);
             let bytes = encode(&object).unwrap_or_else(|| panic!("{} has no message", kind.kind));
             let read = decode(&bytes).unwrap_or_else(|error| panic!("{}: {error}", kind.kind));
-            let (read, object) =
-                (format!("{:#}", normalize_for_storage(&kind.schema, read)), format!("{object:#}"));
+            let read = format!("{:#}", normalize_for_storage(&kind.schema, read));
+            let object = format!("{object:#}");
             let difference = read.lines().zip(object.lines()).find(|(read, written)| read != written);
             assert_eq!(difference, None, "{} {}", kind.group, kind.kind);
         }

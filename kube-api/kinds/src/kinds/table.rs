@@ -87,7 +87,8 @@ impl Kinds {
     /// resource must be added in discovery order.
     #[doc(hidden)]
     pub fn insert_sorted<K: Ord>(&mut self, row: Arc<Kind>, first: usize, key: impl Fn(&Kind) -> K) {
-        let (first, own) = (first.min(self.kinds.len()), key(&row));
+        let first = first.min(self.kinds.len());
+        let own = key(&row);
         self.insert_at(first + self.kinds[first..].partition_point(|other| key(other) < own), row);
     }
 
@@ -152,7 +153,8 @@ impl Kinds {
 
     /// Returns all API groups except the core group, in discovery order.
     pub fn groups(&self) -> Vec<GroupVersion> {
-        let (mut groups, mut positions) = (Vec::new(), HashMap::new());
+        let mut groups = Vec::new();
+        let mut positions = HashMap::new();
         for row in self.kinds.iter().filter(|row| !row.group.is_empty()) {
             let at = *positions.entry(&row.group).or_insert_with(|| {
                 groups.push(GroupVersion { group: row.group.to_string(), versions: Vec::new() });

@@ -91,7 +91,8 @@ impl CelRuleEvaluator {
         (new, old): NewAndOldValue<'_>,
         unchanged: bool,
     ) -> Result<(), EvaluationLimitReached> {
-        let (of, before) = (&variables.self_type, old.map(|old| Cel::typed(old, &variables.self_type)));
+        let of = &variables.self_type;
+        let before = old.map(|old| Cel::typed(old, &variables.self_type));
         let optional = Cel::Optional(before.clone().map(Into::into));
         for rule in &node.rules {
             if rule.is_transition && old.is_none() && !rule.optional_old_self {

@@ -99,7 +99,8 @@ impl CelRuleCompiler {
             return None;
         }
         let kind = text(schema, "/type").to_owned();
-        let (items, additional) = (items.map(Box::new), additional.map(Box::new));
+        let items = items.map(Box::new);
+        let additional = additional.map(Box::new);
         Some(CelRuleNode {
             schema_type: kind,
             rules,

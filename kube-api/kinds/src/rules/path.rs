@@ -4,7 +4,9 @@ use serde_json::Value;
 
 /// Returns the path as formatted in field errors, or `None` if the schema has no such field.
 pub(super) fn field_path(path: &str, schema: &Value) -> Option<String> {
-    let (mut rest, mut schema, mut formatted) = (path, schema, String::new());
+    let mut rest = path;
+    let mut schema = schema;
+    let mut formatted = String::new();
     while !rest.is_empty() {
         let (name, after) = split_first_segment(rest)?;
         rest = after;

@@ -56,7 +56,8 @@ impl CelValidationRule {
             vec![FieldError::invalid_struct(format!("{at}.{field}"), &FIELDS, rule, &detail)]
         };
         let optional = rule.get("optionalOldSelf").is_some_and(|optional| *optional == true);
-        let (environment, expression) = (variables.environment(optional), text(rule, "/rule"));
+        let environment = variables.environment(optional);
+        let expression = text(rule, "/rule");
         let program = environment.compile(expression);
         let program = program.map_err(|error| invalid("rule", format!("compilation failed: {error}")))?;
         if !program.result().is_bool() && !program.result().is_dynamic() {
@@ -106,7 +107,8 @@ fn compile_message_expression(environment: &Environment, text: &str) -> Result<P
 /// Validates a rule's fields without compiling its expressions.
 fn validate_rule_fields(rule: &Value, schema: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let (expression, message) = (text(rule, "/rule").trim(), text(rule, "/message"));
+    let expression = text(rule, "/rule").trim();
+    let message = text(rule, "/message");
     let has_line_breaks = |text: &str| text.contains(['\n', '\r']);
     if expression.is_empty() {
         errors.push(FieldError::required(format!("{at}.rule"), "rule is not specified"));

@@ -12,8 +12,10 @@ pub fn human_duration(seconds: i64) -> String {
         0..120 => return format!("{seconds}s"),
         _ => {}
     }
-    let (minutes, hours, days, years) =
-        (seconds / 60, seconds / 3600, seconds / 86_400, seconds / (86_400 * 365));
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
+    let years = seconds / (86_400 * 365);
     let two = |first: i64, a: &str, second: i64, b: &str| {
         if second == 0 { format!("{first}{a}") } else { format!("{first}{a}{second}{b}") }
     };

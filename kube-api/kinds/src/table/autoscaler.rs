@@ -7,7 +7,8 @@ use super::cell_format::{list, scalar_to_string};
 const MAX_METRICS_SHOWN: usize = 2;
 
 pub(super) fn targets(object: &Value) -> Value {
-    let (metrics, current) = (list(object, "/spec/metrics"), &object["status"]["currentMetrics"]);
+    let metrics = list(object, "/spec/metrics");
+    let current = &object["status"]["currentMetrics"];
     let shown: Vec<_> = metrics
         .iter()
         .take(MAX_METRICS_SHOWN)
@@ -24,7 +25,8 @@ pub(super) fn targets(object: &Value) -> Value {
 fn target(metric: &Value, current: &Value) -> String {
     let source = metric.as_object().into_iter().flatten().find(|(_, source)| source.is_object());
     let Some((kind, source)) = source else { return "<unknown type>".to_owned() };
-    let (target, resource) = (&source["target"], source["name"].as_str());
+    let target = &source["target"];
+    let resource = source["name"].as_str();
     let (field, unit, note) = match (target.get("averageValue"), resource) {
         (Some(_), None) if kind != "pods" => ("averageValue", "", " (avg)"),
         (Some(_), _) => ("averageValue", "", ""),

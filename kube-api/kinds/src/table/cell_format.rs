@@ -119,7 +119,8 @@ pub(super) fn slice_endpoints(object: &Value) -> Value {
 
 pub(super) fn service_ports(object: &Value) -> Value {
     let port = |p: &Value| {
-        let (port, protocol) = (number(p, "/port"), text(p, "/protocol"));
+        let port = number(p, "/port");
+        let protocol = text(p, "/protocol");
         match number(p, "/nodePort") {
             0 => format!("{port}/{protocol}"),
             node_port => format!("{port}:{node_port}/{protocol}"),
@@ -305,7 +306,8 @@ pub(super) fn quota(object: &Value, limits: bool) -> Value {
 pub(super) fn controller(object: &Value) -> Value {
     let owner = list(object, "/metadata/ownerReferences").iter().find(|o| o["controller"] == true);
     let Some(owner) = owner else { return "<none>".into() };
-    let (kind, name) = (text(owner, "/kind").to_lowercase(), text(owner, "/name"));
+    let kind = text(owner, "/kind").to_lowercase();
+    let name = text(owner, "/name");
     match text(owner, "/apiVersion").split_once('/') {
         Some((group, _)) => format!("{kind}.{group}/{name}").into(),
         None => format!("{kind}/{name}").into(),

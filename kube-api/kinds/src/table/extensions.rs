@@ -97,7 +97,8 @@ fn param_kind(policy: &Value) -> String {
 }
 
 fn param_ref(binding: &Value) -> String {
-    let (name, namespace) = (text(binding, "/spec/paramRef/name"), text(binding, "/spec/paramRef/namespace"));
+    let name = text(binding, "/spec/paramRef/name");
+    let namespace = text(binding, "/spec/paramRef/namespace");
     match (name, binding.at("/spec/paramRef/selector")) {
         ("", Some(selector)) => {
             super::cell_format::selector(Some(selector)).as_str().unwrap_or_default().to_owned()

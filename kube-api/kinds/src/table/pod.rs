@@ -109,7 +109,8 @@ impl PodStatusSummary {
 
     /// Recounts restarts after initialization: only sidecars count, not regular init containers.
     fn count_sidecars_only(&mut self, pod: &Value) {
-        (self.restarts, self.last_restart) = (0, None);
+        self.restarts = 0;
+        self.last_restart = None;
         let specs = list(pod, "/spec/initContainers");
         for status in list(pod, "/status/initContainerStatuses") {
             if specs.iter().any(|c| c.get("name") == status.get("name") && is_sidecar(c)) {
@@ -119,7 +120,8 @@ impl PodStatusSummary {
     }
 
     fn process_containers(&mut self, pod: &Value) {
-        let (mut running, mut error) = (false, None);
+        let mut running = false;
+        let mut error = None;
         for status in list(pod, "/status/containerStatuses").iter().rev() {
             self.count_restarts(status);
             let waiting = text(status, "/state/waiting/reason");

@@ -252,7 +252,8 @@ fn parse_subject(leaf: &X509Certificate<'_>) -> Option<Subject> {
     };
     let common_name = name(Box::new(leaf.subject().iter_common_name()));
     let organization = name(Box::new(leaf.subject().iter_organization()));
-    let (mut dns, mut ips) = (BTreeSet::new(), BTreeSet::new());
+    let mut dns = BTreeSet::new();
+    let mut ips = BTreeSet::new();
     for general in
         leaf.subject_alternative_name().ok().flatten().iter().flat_map(|ext| &ext.value.general_names)
     {

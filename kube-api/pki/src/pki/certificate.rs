@@ -45,7 +45,8 @@ impl Certificate {
     /// midnight UTC and has a fixed length. A record of issued certificates would miss those from earlier
     /// releases.
     pub fn is_managed(&self) -> bool {
-        let (begins, ends) = (self.not_before.as_second(), self.not_after.as_second());
+        let begins = self.not_before.as_second();
+        let ends = self.not_after.as_second();
         let days = (ends - begins) / SECONDS_PER_DAY - 1;
         let has_our_length = match self.is_ca {
             true => {

@@ -99,7 +99,8 @@ fn parse(existing: &str) -> Result<KubeconfigFile, KubeconfigError> {
 /// CA keeps.
 fn has_matching_ca(entry: &NamedKubeconfigEntry, ca_pem: &str) -> bool {
     let entry_ca = STANDARD.decode(entry.text("cluster", "certificate-authority-data")).unwrap_or_default();
-    let (entry_ca, ours) = (String::from_utf8_lossy(&entry_ca), public_keys(ca_pem));
+    let entry_ca = String::from_utf8_lossy(&entry_ca);
+    let ours = public_keys(ca_pem);
     entry_ca == ca_pem || public_keys(&entry_ca).iter().any(|key| ours.contains(key))
 }
 
@@ -111,7 +112,8 @@ fn merge_cluster(
     user: &str,
 ) -> KubeconfigFile {
     let authority = STANDARD.encode(ca_pem);
-    let (clusters, users) = (config.clusters.get_or_insert_default(), config.users.get_or_insert_default());
+    let clusters = config.clusters.get_or_insert_default();
+    let users = config.users.get_or_insert_default();
     let contexts = config.contexts.get_or_insert_default();
     let existing_cluster = clusters.iter().find(|entry| has_matching_ca(entry, ca_pem));
     let cluster =
@@ -128,7 +130,8 @@ fn merge_cluster(
         "cluster",
         json!({"server": server, "certificate-authority-data": authority}),
     );
-    let (cert, key) = (STANDARD.encode(&identity.cert_pem), STANDARD.encode(to_sec1(&identity.key_pem)));
+    let cert = STANDARD.encode(&identity.cert_pem);
+    let key = STANDARD.encode(to_sec1(&identity.key_pem));
     upsert_entry(users, &user, "user", json!({"client-certificate-data": cert, "client-key-data": key}));
     upsert_entry(contexts, &context, "context", json!({"cluster": cluster, "user": user}));
     config.current_context = Some(context);

@@ -223,7 +223,8 @@ impl Pki {
 /// Loads the CA from `dir`. A new CA key is generated only if neither `ca.crt` nor `ca.key` exists, because
 /// clients that trust the old CA would be locked out.
 fn load_or_create_ca(dir: &Path, now: Timestamp) -> Result<CertificateAuthority, PkiError> {
-    let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
+    let cert = dir.join("ca.crt");
+    let key = dir.join("ca.key");
     if let Some(cert_pem) = files::read(&cert)? {
         let mut authority = CertificateAuthority::load(&cert, cert_pem, files::read(&key)?)?;
         if authority.renew(now)? {

@@ -69,7 +69,8 @@ impl Rotation {
     pub fn with_ca(mut self, subdir: &str, now: Timestamp) -> Result<Self, PkiError> {
         // Use a distinct common name, so that a verifier that looks up issuers by name cannot confuse the old
         // and new CA.
-        let (name, key) = (format!("{CA_COMMON_NAME}@{}", now.as_second()), generate_key(CA_COMMON_NAME)?);
+        let name = format!("{CA_COMMON_NAME}@{}", now.as_second());
+        let key = generate_key(CA_COMMON_NAME)?;
         let path = |file| Path::new(subdir).join(file).display().to_string();
         self.files
             .insert(path("ca.crt"), CertificateAuthority::from_key(&key, &name, now)?.cert_pem().to_owned());
@@ -216,10 +217,8 @@ impl Rotation {
         let subdirs = self.files.keys().filter_map(|file| file.strip_suffix("/ca.key"));
         let _locks = subdirs.map(|subdir| files::lock(&dir.join(subdir))).collect::<Result<Vec<_>, _>>()?;
         for (file, new) in &self.files {
-            let (path, write) = (
-                dir.join(file),
-                if file.ends_with(".crt") { files::write_public } else { files::write_secret },
-            );
+            let path = dir.join(file);
+            let write = if file.ends_with(".crt") { files::write_public } else { files::write_secret };
             let mut list = read_pem_entries(&path)?;
             change(&mut list, new);
             write(&path, &list.concat())?;

@@ -15,7 +15,8 @@ fn ca_and_certificates_persist_across_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let subject = Subject::new("kubernetes-admin").organization("system:masters");
     let first = open_pki(dir.path(), now());
-    let (ca, admin) = (first.ca_pem().to_owned(), first.client("admin", &subject).unwrap());
+    let ca = first.ca_pem().to_owned();
+    let admin = first.client("admin", &subject).unwrap();
     let second = open_pki(dir.path(), now());
     assert_eq!(second.ca_pem(), ca);
     assert_eq!(second.service_account_key(), first.service_account_key());
@@ -39,7 +40,8 @@ fn certificate_is_reissued_on_san_change_or_near_expiry() {
 
 #[test]
 fn ca_rejects_certificate_from_other_ca() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let one = tempfile::tempdir().unwrap();
+    let two = tempfile::tempdir().unwrap();
     let subject = Subject::new("someone");
     let identity = open_pki(one.path(), now()).client("a", &subject).unwrap();
     assert!(!open_pki(two.path(), now()).authority.is_valid_for(&identity, &subject, now()));
@@ -70,7 +72,8 @@ fn malformed_ca_error_includes_file_name() {
 fn security_missing_ca_key_does_not_create_new_ca() {
     let dir = tempfile::tempdir().unwrap();
     let pki = open_pki(dir.path(), now());
-    let (ca, admin) = (pki.ca_pem().to_owned(), pki.client("admin", &Subject::new("admin")).unwrap());
+    let ca = pki.ca_pem().to_owned();
+    let admin = pki.client("admin", &Subject::new("admin")).unwrap();
     std::fs::remove_file(dir.path().join("ca.key")).unwrap();
     let keyless = open_pki(dir.path(), now());
     assert_eq!(keyless.ca_pem(), ca);

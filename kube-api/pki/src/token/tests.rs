@@ -141,7 +141,8 @@ fn pem_with_multiple_keys_is_parsed() {
 #[test]
 fn es512_token_signed_by_openssl_is_verified() {
     let fixture: serde_json::Value = serde_json::from_str(include_str!("testdata/es512.json")).unwrap();
-    let (key, token) = (PublicKey::from_jwk(&fixture["jwk"]).unwrap(), fixture["token"].as_str().unwrap());
+    let key = PublicKey::from_jwk(&fixture["jwk"]).unwrap();
+    let token = fixture["token"].as_str().unwrap();
     assert!(UnverifiedToken::parse(token).unwrap().is_signed_by(&key));
     let [ann, eve] = ["ann", "eve"].map(|name| URL_SAFE_NO_PAD.encode(format!(r#"{{"sub":"{name}"}}"#)));
     assert!(!UnverifiedToken::parse(&token.replace(&ann, &eve)).unwrap().is_signed_by(&key));

@@ -45,7 +45,8 @@ thread_local!(static VALUE_BUDGET: Cell<RemainingMemoryBudget> = const { Cell::n
 /// Runs `step` with the memory budget for decoding a body of `length` bytes.
 pub fn with_decode_budget<T>(length: usize, step: impl FnOnce() -> T) -> Result<T, MemoryBudgetExceeded> {
     let length = length.max(DEFAULT_MAX_BODY_BYTES);
-    let (memory, text) = (length.saturating_mul(MEMORY_PER_BYTE), length.saturating_mul(TEXT_PER_BYTE));
+    let memory = length.saturating_mul(MEMORY_PER_BYTE);
+    let text = length.saturating_mul(TEXT_PER_BYTE);
     match run_with_budget(&VALUE_BUDGET, RemainingMemoryBudget::Limited(MemoryCost { memory, text }), step) {
         (done, true) => Ok(done),
         (_, false) => Err(MemoryBudgetExceeded),

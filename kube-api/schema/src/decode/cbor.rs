@@ -28,7 +28,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
 fn item_costs(mut rest: &[u8]) -> impl Iterator<Item = MemoryCost> {
     std::iter::from_fn(move || {
         let (head, after) = rest.split_first()?;
-        let (major, short) = (head >> 5, head & 31);
+        let major = head >> 5;
+        let short = head & 31;
         let (long, after) =
             after.split_at_checked(if (24..28).contains(&short) { 1 << (short - 24) } else { 0 })?;
         let long = long.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));

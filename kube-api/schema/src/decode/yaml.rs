@@ -6,8 +6,8 @@ use super::json::JsonDecodeState;
 use super::{DecodeError, Decoded};
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
-    let (document, state) =
-        (Document::from_slice(body).map_err(to_decode_error)?, JsonDecodeState::default());
+    let document = Document::from_slice(body).map_err(to_decode_error)?;
+    let state = JsonDecodeState::default();
     let value = state.deserialize_value(document.deserializer()).map_err(to_decode_error)?;
     Ok(Decoded { value, duplicates: state.duplicates.into_inner() })
 }

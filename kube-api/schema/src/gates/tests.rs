@@ -58,8 +58,8 @@ fn feature_gate_defaults_and_locks_depend_on_version() {
 #[test]
 fn gated_fields_are_dropped_unless_enabled_or_in_use() {
     let job = |container: Value| json!({"spec": {"template": {"spec": {"containers": [{}, container]}}}});
-    let (with, without) =
-        (job(json!({"lifecycle": {"stopSignal": "SIGINT"}})), job(json!({"lifecycle": {}})));
+    let with = job(json!({"lifecycle": {"stopSignal": "SIGINT"}}));
+    let without = job(json!({"lifecycle": {}}));
     let elsewhere = json!({"spec": {"template": {"spec": {"initContainers": [{"lifecycle": {"stopSignal": "SIGHUP"}}]}}}});
     let mut gates = FeatureGates::default();
     for (old, expected) in [(None, &without), (Some(&without), &without), (Some(&elsewhere), &with)] {

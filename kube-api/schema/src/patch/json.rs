@@ -35,7 +35,8 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooMany { max: MAX_OPERATIONS, got: operations.len() });
     }
-    let (mut result, mut cost) = (target.clone(), JsonPatchCost::default());
+    let mut result = target.clone();
+    let mut cost = JsonPatchCost::default();
     for operation in operations {
         let operation: &PatchOperation = &serde_json::from_value(normalize_operation(&result, operation))
             .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;

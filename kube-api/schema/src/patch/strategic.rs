@@ -202,7 +202,8 @@ fn merge_list(
         None => patch,
         Some(Value::Array(order)) if matches_element_order(patch, order, key) => order,
         Some(Value::Array(order)) => {
-            let (patch, order) = (Value::from(patch), Value::from(order.as_slice()));
+            let patch = Value::from(patch);
+            let order = Value::from(order.as_slice());
             let text = format!(
                 "The order in patch list:\n{patch}\n doesn't match $setElementOrder list:\n{order}\n"
             );
@@ -339,10 +340,12 @@ fn apply_element_order(
     key: Option<&str>,
 ) -> Vec<Value> {
     let ranks = first_positions(order, key);
-    let (mut listed, mut others) = (Vec::new(), Vec::new());
+    let mut listed = Vec::new();
+    let mut others = Vec::new();
     for item in items {
         let id = element_key(&item, key);
-        let (rank, position) = (ranks.get(&id).copied(), before.get(&id).copied());
+        let rank = ranks.get(&id).copied();
+        let position = before.get(&id).copied();
         match rank {
             Some(rank) => listed.push((rank, position, item)),
             None => others.push((position, item)),

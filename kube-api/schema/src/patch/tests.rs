@@ -114,7 +114,8 @@ fn strategic_merge_adds_env_var_to_nested_list() {
 #[test]
 fn strategic_merge_rejects_element_without_merge_key() {
     let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
-    let (before, patch) = (containers(json!([{"name": "a"}])), containers(json!([{"image": "x"}])));
+    let before = containers(json!([{"name": "a"}]));
+    let patch = containers(json!([{"image": "x"}]));
     let error = strategic_merge(&before, &patch, &deployment).unwrap_err();
     assert_eq!(error.to_string(), "map: map[image:x] does not contain declared merge key: name");
 }

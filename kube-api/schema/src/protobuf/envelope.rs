@@ -20,7 +20,8 @@ pub(super) const SUFFIX: &[u8] = &[0x1a, 0, 0x22, 0];
 pub fn encode(object: &Value) -> Option<Vec<u8>> {
     let map = object.as_object()?;
     let text = |key: &str| map.get(key).and_then(Value::as_str).unwrap_or_default();
-    let (version, kind) = (text("apiVersion"), text("kind"));
+    let version = text("apiVersion");
+    let kind = text("kind");
     let message = table::message_for_kind(version, kind)?;
     let mut out = ReverseWriter::default();
     out.raw(SUFFIX);

@@ -24,7 +24,9 @@ impl ProtobufItemEncoder {
     }
 
     pub(super) fn parse_and_encode(self, json: &[u8]) -> Option<Vec<u8>> {
-        let (object, empty, mut out) = (nesting::parse(json).ok()?, Map::new(), ReverseWriter::default());
+        let object = nesting::parse(json).ok()?;
+        let empty = Map::new();
+        let mut out = ReverseWriter::default();
         out.nested(OBJECT_FIELD, |out| {
             write::encode_message(out, self.0, object.as_object().unwrap_or(&empty))
         });
@@ -93,7 +95,8 @@ pub fn encode_stored(json: &[u8]) -> Option<Vec<u8>> {
     let mut head = JsonScanner::new(json);
     let kind = head.literal(b"{\"kind\":").and_then(|()| head.string())?;
     let version = head.literal(b",\"apiVersion\":").and_then(|()| head.string())?;
-    let (version, kind) = (std::str::from_utf8(&version).ok()?, std::str::from_utf8(&kind).ok()?);
+    let version = std::str::from_utf8(&version).ok()?;
+    let kind = std::str::from_utf8(&kind).ok()?;
     let message = table::message_for_kind(version, kind)?;
     let mut out = envelope::prefix(version, kind);
     out.reserve(json.len());

@@ -30,7 +30,8 @@ enum EntryMember<'b> {
 /// none, is malformed, or has its fields in an unusual order; [`decode`](super::decode) handles those.
 pub(crate) fn decode_splitting_managed_fields(body: &[u8]) -> Option<(Value, Box<RawValue>)> {
     let ProtobufEnvelope { version, kind, raw } = parse_envelope(body.strip_prefix(MAGIC)?)?;
-    let (message, mut rest) = (table::message_for_kind(version, kind)?, WireReader(raw));
+    let message = table::message_for_kind(version, kind)?;
+    let mut rest = WireReader(raw);
     let (METADATA, WireValue::Bytes(metadata)) = rest.next()?? else { return None };
     let meta_message = field_message(message, METADATA).filter(|message| message.name() == "ObjectMeta")?;
     let (metadata, entries) = split_before(metadata, MANAGED_FIELDS)?;

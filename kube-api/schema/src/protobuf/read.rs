@@ -94,7 +94,8 @@ fn decode_repeated(
 
 /// Decodes a map entry. A missing key or value is treated as empty.
 fn decode_map_entry(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -> Option<(String, Value)> {
-    let (mut key, mut value) = (String::new(), WireValue::Bytes(&[]));
+    let mut key = String::new();
+    let mut value = WireValue::Bytes(&[]);
     for field in WireReader(bytes) {
         match field? {
             (1, WireValue::Bytes(text)) => key = decode_string(text)?,
@@ -168,7 +169,8 @@ fn decode_schema_union(
     bytes: &[u8],
     depth: usize,
 ) -> Option<Value> {
-    let (mut is_allowed, mut schemas) = (false, Vec::new());
+    let mut is_allowed = false;
+    let mut schemas = Vec::new();
     for field in WireReader(bytes) {
         match (either, field?) {
             (SchemaUnion::Bool, (1, WireValue::Number(number))) => is_allowed = number != 0,

@@ -37,7 +37,8 @@ pub(super) fn write_time(out: &mut ReverseWriter, value: &Value, is_micro: bool)
 
 /// Decodes a protobuf `Time` or `MicroTime`. Returns `None` if the message is malformed.
 pub(super) fn read_time(bytes: &[u8], is_micro: bool) -> Option<Value> {
-    let (mut seconds, mut nanos) = (GO_ZERO_TIME, 0);
+    let mut seconds = GO_ZERO_TIME;
+    let mut nanos = 0;
     for field in WireReader(bytes) {
         match field? {
             (1, WireValue::Number(number)) => seconds = number.cast_signed(),
@@ -57,7 +58,9 @@ pub(super) fn read_time(bytes: &[u8], is_micro: bool) -> Option<Value> {
 }
 
 pub(super) fn read_int_or_string(bytes: &[u8]) -> Option<Value> {
-    let (mut is_text, mut number, mut text) = (false, 0, "");
+    let mut is_text = false;
+    let mut number = 0;
+    let mut text = "";
     for field in WireReader(bytes) {
         match field? {
             (1, WireValue::Number(kind)) => is_text = kind == 1,

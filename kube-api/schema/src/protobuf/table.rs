@@ -88,7 +88,9 @@ struct MessageDescriptorTable {
 }
 
 static TABLE: LazyLock<MessageDescriptorTable> = LazyLock::new(|| {
-    let (mut messages, mut packages, mut package) = (Vec::new(), HashMap::new(), "");
+    let mut messages = Vec::new();
+    let mut packages = HashMap::new();
+    let mut package = "";
     for line in TABLE_SOURCE.lines() {
         match line.strip_prefix(' ') {
             Some(line) => messages.push(parse_message(package, line)),
@@ -229,7 +231,8 @@ mod tests {
     fn protobuf_descriptors_all_parse() {
         assert!(TABLE.messages.len() > 700);
         for message in &TABLE.messages {
-            let (fields, field_specs) = (message.fields(), message.field_specs.split_whitespace().count());
+            let fields = message.fields();
+            let field_specs = message.field_specs.split_whitespace().count();
             assert_eq!(fields.len(), field_specs, "{}.{}", message.package, message.name);
             assert!(fields.is_sorted_by_key(|field| field.number));
         }

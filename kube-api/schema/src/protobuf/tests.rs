@@ -131,7 +131,8 @@ fn managed_config_map(entries: &Value) -> Vec<u8> {
 }
 
 fn managed_fields_entries() -> Value {
-    let (time, fields) = ("2026-01-02T03:04:05Z", json!({"f:data": {".": {}, "f:k": {}}}));
+    let time = "2026-01-02T03:04:05Z";
+    let fields = json!({"f:data": {".": {}, "f:k": {}}});
     json!([
         {"apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": fields, "manager": "a", "time": time},
         {"fieldsV1": {}, "operation": "Update", "subresource": "status"},

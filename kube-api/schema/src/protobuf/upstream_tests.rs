@@ -24,13 +24,16 @@ fn check(definition: &SchemaRef, file: &Path) -> Result<(), String> {
     let bytes = |extension| std::fs::read(file.with_extension(extension)).unwrap();
     let expected: Value = serde_json::from_slice(&bytes("json")).unwrap();
     let written = serde_saphyr::to_string(&expected).unwrap().into_bytes();
-    let (json, yaml, protobuf) = (MediaType::Json, MediaType::Yaml, MediaType::Protobuf);
+    let json = MediaType::Json;
+    let yaml = MediaType::Yaml;
+    let protobuf = MediaType::Protobuf;
     for (media, body) in
         [(json, bytes("json")), (yaml, bytes("yaml")), (yaml, written), (protobuf, bytes("pb"))]
     {
         let mut read = decode(&body, media).map_err(|error| error.to_string())?.value;
         definition.check(&mut read, &[], FieldValidation::Strict).map_err(|error| error.to_string())?;
-        let (read, expected) = (format!("{read:#}"), format!("{expected:#}"));
+        let read = format!("{read:#}");
+        let expected = format!("{expected:#}");
         if let Some(lines) = read.lines().zip(expected.lines()).find(|(one, other)| one != other) {
             return Err(format!("{media:?}: {lines:?}"));
         }

@@ -27,7 +27,9 @@ fn table(level: Level) -> &'static BuiltinDefinitions {
 /// descriptions file.
 fn split_definitions(level: Level) -> Vec<LazyDefinition> {
     let text = level.tables().structure;
-    let (mut slots, mut start, mut line) = (Vec::new(), 0, 0);
+    let mut slots = Vec::new();
+    let mut start = 0;
+    let mut line = 0;
     while start < text.len() {
         let rest = text.get(start..).unwrap_or_default();
         let (name, body) = rest.split_once('\n').unwrap_or((rest, ""));

@@ -178,7 +178,8 @@ impl Definition {
     #[doc(hidden)]
     pub fn go_type(&self) -> String {
         let mut parts = self.name.rsplit('.');
-        let (name, package) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let name = parts.next().unwrap_or_default();
+        let package = parts.next().unwrap_or_default();
         format!("{package}.{name}")
     }
 }

@@ -150,7 +150,8 @@ impl<'s> SchemaChecker<'s> {
             return Err(self.mismatch(value, owner, &format!("[]{}", go_type(&item.ty))));
         };
         let length = self.path.len();
-        let (mut at, mut result) = (0, Ok(()));
+        let mut at = 0;
+        let mut result = Ok(());
         items.retain_mut(|value| {
             // Writing to a `String` cannot fail.
             _ = write!(self.path, "[{at}]");

@@ -76,7 +76,8 @@ impl EndpointAdvertiser {
 
     /// Spawns a task that reconciles the endpoints periodically until the registry is stopped or dropped.
     pub(crate) fn spawn_reconcile_loop(self: &Arc<Self>, registry: &Arc<Registry>) {
-        let (stop, work) = (registry.stop.clone(), Arc::clone(self).run(Arc::downgrade(registry)));
+        let stop = registry.stop.clone();
+        let work = Arc::clone(self).run(Arc::downgrade(registry));
         tokio::spawn(async move { stop.run_until_cancelled(work).await });
     }
 

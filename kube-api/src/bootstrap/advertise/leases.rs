@@ -47,7 +47,8 @@ pub(crate) async fn hold_key(
     let list = async { store.list(prefix).await.map_err(Error::from) };
     let (id, listed) = tokio::try_join!(id, list)?;
     *lease = Some(id);
-    let (key, listed) = (format!("{prefix}{name}"), listed.kvs);
+    let key = format!("{prefix}{name}");
+    let listed = listed.kvs;
     let existing = listed.iter().find(|kv| kv.key == key.as_bytes());
     if existing.is_none_or(|existing| existing.lease != id) {
         let previous = existing.and_then(|existing| decode_lease(&existing.value));
@@ -139,7 +140,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn master_lease_revocation_keeps_new_server_with_same_address() {
         let store = MemoryStore::new();
-        let (mut old, mut new) = (None, None);
+        let mut old = None;
+        let mut new = None;
         renew(&store, OWN, &mut old).await.unwrap();
         renew(&store, OWN, &mut new).await.unwrap();
         assert_eq!(revoke(&store, old).await.unwrap().len(), 1);

@@ -13,7 +13,8 @@ pub(crate) fn extract_api(mut document: Value, api_path: &str) -> Value {
     let mut paths = take_object(&mut document, "paths");
     paths.retain(|path, _| path.starts_with(&prefix) || *path == prefix[..prefix.len() - 1]);
     let mut all_definitions = take_object(&mut document, "definitions");
-    let (paths, mut definitions) = (Value::Object(paths), Map::new());
+    let paths = Value::Object(paths);
+    let mut definitions = Map::new();
     let mut pending = Vec::new();
     collect_references(&paths, &mut pending);
     // Follow `$ref`s transitively, to include definitions that no path references directly.

@@ -114,7 +114,8 @@ fn expand_embedded_resource(spec_version: OpenApiVersion, schema: &mut Value) {
 /// Removes the keywords that OpenAPI v2 lacks, and those that would then make kubectl's validation too strict.
 fn downgrade_to_v2(map: &mut Map<String, Value>) {
     let is = |map: &Map<String, Value>, keyword: &str| map.get(keyword) == Some(&Value::Bool(true));
-    let (is_nullable, preserves) = (is(map, "nullable"), is(map, PRESERVE_UNKNOWN_FIELDS));
+    let is_nullable = is(map, "nullable");
+    let preserves = is(map, PRESERVE_UNKNOWN_FIELDS);
     let mut remove = |keywords: &[&str]| keywords.iter().for_each(|keyword| _ = map.remove(*keyword));
     remove(&["allOf", "oneOf", "anyOf", "not"]);
     if is_nullable {

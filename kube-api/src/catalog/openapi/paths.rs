@@ -173,10 +173,12 @@ fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &OpenApiO
     let scope = if path.contains("{namespace}") { "Namespaced" } else { "" };
     let all_namespaces = if kind.is_namespaced() && scope.is_empty() { "ForAllNamespaces" } else { "" };
     let many = if operation.action == "deletecollection" { "Collection" } else { "" };
-    let (id_prefix, group, version) =
-        (operation.id_prefix, camel_case_group(&kind.group, true), capitalize(&kind.version));
+    let id_prefix = operation.id_prefix;
+    let group = camel_case_group(&kind.group, true);
+    let version = capitalize(&kind.version);
     if operation.action == "connect" {
-        let (kind, method) = (&kind.kind, capitalize(operation.method));
+        let kind = &kind.kind;
+        let method = capitalize(operation.method);
         return format!("connect{group}{version}{method}{scope}{kind}{}", capitalize(subresource));
     }
     format!(

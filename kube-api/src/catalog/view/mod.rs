@@ -187,7 +187,8 @@ async fn compile_loop<T>(
     compile: impl Fn(&WatchedObjects) -> T,
     sender: watch::Sender<MaterializedViewState<T>>,
 ) {
-    let (mut took, mut pacer) = (None, Pacer::new(MAX_PAUSE));
+    let mut took = None;
+    let mut pacer = Pacer::new(MAX_PAUSE);
     while let Some(first) = next_event(&mut events, &mut objects, took.take()).await {
         let mut pending = Some(first);
         while let Some((kind, event)) = pending {

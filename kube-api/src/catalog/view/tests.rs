@@ -28,7 +28,8 @@ fn entry(name: &str) -> Arc<CacheEntry> {
 #[tokio::test]
 async fn materialized_view_tracks_stored_objects() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    let (root, object) = ("/registry/core/configmaps/n/", |n| format!(r#"{{"metadata":{{"name":"{n}"}}}}"#));
+    let root = "/registry/core/configmaps/n/";
+    let object = |n| format!(r#"{{"metadata":{{"name":"{n}"}}}}"#);
     store.put(format!("{root}a"), object("a")).await.unwrap();
     let reader = start_reader(&store);
     let view = reader.view(CONFIG_MAP_KINDS, names);
@@ -67,7 +68,8 @@ async fn materialized_view_recomputes_once_per_burst_of_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn materialized_view_of_few_objects_is_not_paced() {
-    let (took, mut pacer) = (Duration::from_millis(10), Pacer::new(MAX_PAUSE));
+    let took = Duration::from_millis(10);
+    let mut pacer = Pacer::new(MAX_PAUSE);
     let mut longest = |objects| (0..20).map(|_| pause_after(took, objects, &mut pacer)).max().unwrap();
     assert_eq!([longest(200), longest(2000)], [took * PAUSE_FACTOR, MAX_PAUSE]);
 }
@@ -99,7 +101,8 @@ fn materialized_view_decodes_objects_again_after_cache_drop() {
 
 #[test]
 fn view_compiles_each_revision_once() {
-    let (kind, calls) = (CONFIG_MAP_KINDS[0], AtomicUsize::new(0));
+    let kind = CONFIG_MAP_KINDS[0];
+    let calls = AtomicUsize::new(0);
     let mut objects = WatchedObjects::new(CONFIG_MAP_KINDS);
     let mut compile_after = |name| {
         objects.apply(kind, ReflectorEvent::Upsert(entry(name)));

@@ -55,10 +55,13 @@ pub(super) async fn run(
     mut existing: MaterializedView<Vec<ApiServiceInfo>>,
     mut changes: watch::Receiver<()>,
 ) {
-    let (mut synced, mut is_first, mut pacer) = (HashSet::new(), true, Pacer::new(MAX_PAUSE));
+    let mut synced = HashSet::new();
+    let mut is_first = true;
+    let mut pacer = Pacer::new(MAX_PAUSE);
     loop {
         let Some(registry) = registry.upgrade() else { return };
-        let (started, desired) = (Instant::now(), desired_api_services(&registry.catalog()));
+        let started = Instant::now();
+        let desired = desired_api_services(&registry.catalog());
         let actions = plan_actions(&desired, &existing.get(), &synced, is_first);
         let pause = pacer.pause_after(started.elapsed());
         let writes = actions.iter().map(|(name, action)| apply_action(&registry, name, action));
@@ -220,7 +223,8 @@ mod tests {
 
     #[test]
     fn auto_register_keeps_user_edits_except_for_crds() {
-        let (service, other) = (json!({"service": {"name": "s"}}), json!({"versionPriority": 7}));
+        let service = json!({"service": {"name": "s"}});
+        let other = json!({"versionPriority": 7});
         let desired_spec = desired_api_services(true)["v1.a"].spec.clone();
         let correct = Some(ApiServiceSyncAction::UpdateSpec(desired_spec));
         let delete = Some(ApiServiceSyncAction::Delete("u".to_owned()));

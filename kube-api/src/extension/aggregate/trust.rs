@@ -42,7 +42,8 @@ pub(crate) struct ClusterAuthenticationInfo {
 impl ClusterAuthenticationInfo {
     /// Writes the ConfigMap whenever it is missing or a CA has changed. Returns if no CA is configured.
     pub(crate) async fn publish(self, registry: Weak<Registry>) {
-        let (mut written, mut round) = (Map::new(), 0_usize);
+        let mut written = Map::new();
+        let mut round = 0_usize;
         loop {
             let local = self.data();
             let Some(registry) = registry.upgrade().filter(|_| !local.is_empty()) else { return };
@@ -51,12 +52,14 @@ impl ClusterAuthenticationInfo {
             drop(registry);
             let delay = match outcome {
                 Ok(()) => {
-                    (written, round) = (local, round + 1);
+                    written = local;
+                    round = round + 1;
                     POLL_INTERVAL
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to publish ConfigMap extension-apiserver-authentication");
-                    (written, round) = (Map::new(), 0);
+                    written = Map::new();
+                    round = 0;
                     RETRY_DELAY
                 }
             };
@@ -157,7 +160,8 @@ mod tests {
     #[test]
     fn authentication_configmap_merges_values_of_several_servers() {
         let certificate = |text: &str| format!("{PEM_BEGIN}\n{text}\n{PEM_END}\n");
-        let (a, b) = (certificate("a"), certificate("b"));
+        let a = certificate("a");
+        let b = certificate("b");
         for (existing, local, expected) in [
             ("", a.as_str(), a.clone()),
             (&a, &a, a.clone()),
@@ -173,7 +177,8 @@ mod tests {
     #[test]
     fn authentication_configmap_drops_expired_ca() {
         let dir = tempfile::tempdir().unwrap();
-        let (now, hour) = (Timestamp::now(), jiff::SignedDuration::from_hours(1));
+        let now = Timestamp::now();
+        let hour = jiff::SignedDuration::from_hours(1);
         let pki = Pki::open(dir.path(), now).unwrap();
         assert_eq!(merge_value(pki.ca_pem(), "", now + hour).trim(), pki.ca_pem().trim());
         assert_eq!(merge_value(pki.ca_pem(), "", now + hour * 24 * 365 * 50), "");

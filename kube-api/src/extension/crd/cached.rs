@@ -45,7 +45,9 @@ impl CachedCrd {
         if let Some(spec) = crd.get_mut("spec").and_then(Value::as_object_mut) {
             spec.remove("versions");
         }
-        let (name_hashes, is_pending, is_deleting) = (name_hashes(&crd), is_pending(&crd), is_deleting(&crd));
+        let name_hashes = name_hashes(&crd);
+        let is_pending = is_pending(&crd);
+        let is_deleting = is_deleting(&crd);
         Ok(Self {
             entry: Arc::downgrade(entry),
             summary: crd,

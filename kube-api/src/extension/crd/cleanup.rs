@@ -49,7 +49,8 @@ pub(super) fn spawn(
 /// Returns the kind whose objects are deleted with the CRD. Returns `None` if the storage is shared with a
 /// built-in kind, which owns those objects.
 fn owned_kind(registry: &Registry, rows: &CrdKinds) -> Option<Arc<Kind>> {
-    let (stored, catalog) = (rows.storage.as_ref()?, registry.catalog());
+    let stored = rows.storage.as_ref()?;
+    let catalog = registry.catalog();
     catalog.cache(stored)?;
     let is_shared = catalog.kinds.iter().any(|kind| {
         (&kind.storage.group, &kind.storage.plural) == (&stored.storage.group, &stored.storage.plural)
@@ -173,10 +174,11 @@ mod tests {
 
     #[tokio::test]
     async fn crd_cleanup_spares_objects_of_recreated_crd() {
-        let (store, kinds) = (Arc::new(MemoryStore::new()), Arc::clone(Kinds::builtin()));
+        let store = Arc::new(MemoryStore::new());
+        let kinds = Arc::clone(Kinds::builtin());
         let find = |group, plural| Arc::clone(kinds.find(group, "v1", plural).unwrap());
-        let (definitions, objects) =
-            (find(kube_api_kinds::crd::GROUP, kube_api_kinds::crd::PLURAL), find("", "configmaps"));
+        let definitions = find(kube_api_kinds::crd::GROUP, kube_api_kinds::crd::PLURAL);
+        let objects = find("", "configmaps");
         let put = async |kind: &Kind, namespace, object: Value| {
             let key = keys::key(kind, namespace, meta(&object, "name"));
             store.put(key, object.to_string()).await.unwrap();

@@ -103,7 +103,8 @@ impl CrdController {
     /// Reconciles on every CRD change, until the watch ends and events may have been missed.
     async fn process_watch(&mut self, registry: &Weak<Registry>, mut watcher: CacheWatcher) {
         self.replace(watcher.revision, iter::from_fn(|| watcher.next_initial()));
-        let (mut backoff, mut outage) = (INITIAL_BACKOFF, Outage::default());
+        let mut backoff = INITIAL_BACKOFF;
+        let mut outage = Outage::default();
         loop {
             // Drain pending events, so that a burst causes one reconcile.
             while let Ok(message) = watcher.try_next() {
@@ -153,7 +154,8 @@ impl CrdController {
     async fn reconcile(&mut self, registry: &Arc<Registry>) -> Result<()> {
         let changes = self.update_cache().await;
         registry.shared_catalog.update_crd_kinds(&changes);
-        let (mut has_written, mut outcome) = (false, Ok(()));
+        let mut has_written = false;
+        let mut outcome = Ok(());
         for updated in self.status_updates(&registry.config.clock.rfc3339()) {
             match self.write_status(registry, &updated).await {
                 Ok(()) => has_written = true,
@@ -276,7 +278,8 @@ mod tests {
 
     #[tokio::test]
     async fn unchanged_crd_is_not_parsed_again() {
-        let (mut controller, first) = (CrdController::new(crd_kind()), added("/a"));
+        let mut controller = CrdController::new(crd_kind());
+        let first = added("/a");
         // Counts parsed CRDs by counting yields, because `update_cache` yields after each CRD that it parses.
         let mut parses = |message: &WatchMessage| {
             controller.replace(2, iter::once(message.clone()));
@@ -287,7 +290,8 @@ mod tests {
 
     #[tokio::test]
     async fn crd_relist_reports_only_changed_kinds() {
-        let (mut controller, a) = (CrdController::new(crd_kind()), added("/a"));
+        let mut controller = CrdController::new(crd_kind());
+        let a = added("/a");
         controller.replace(2, [a.clone(), added("/c"), added("/d")].into_iter());
         assert_eq!(changed_kinds(&mut controller).await.len(), 3);
         controller.replace(2, [a, added("/b"), added("/d")].into_iter());
@@ -310,7 +314,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn empty_relist_at_lower_revision_removes_all_crds() {
-        let (store, kinds) = (Arc::new(MemoryStore::new()), Arc::clone(Kinds::builtin()));
+        let store = Arc::new(MemoryStore::new());
+        let kinds = Arc::clone(Kinds::builtin());
         let registry = Arc::new(Registry::start(store, kinds, Config::default(), Vec::new()));
         let mut controller = CrdController::new(crd_kind());
         controller.replace(99, iter::once(added("/a")));
@@ -319,7 +324,8 @@ mod tests {
         let (cache, filter) = controller.watch_source(&registry).unwrap();
         cache.wait_ready().await.unwrap();
         let watcher = cache.watch(filter, WatchStart::Current, false).unwrap();
-        let (revision, weak) = (watcher.revision, Arc::downgrade(&registry));
+        let revision = watcher.revision;
+        let weak = Arc::downgrade(&registry);
         tokio::time::timeout(MAX_BACKOFF, controller.process_watch(&weak, watcher)).await.unwrap_err();
         assert!(controller.crds.is_empty());
         assert_eq!(*registry.crd_revision.borrow(), revision);

@@ -51,7 +51,9 @@ impl PeerSync {
             Ok(addresses) => addresses,
             Err(error) => return tracing::warn!(%error, "failed to list peer API servers"),
         };
-        let (before, catalog, this) = (self.proxy.peers(), registry.catalog(), &*self);
+        let before = self.proxy.peers();
+        let catalog = registry.catalog();
+        let this = &*self;
         let peers = addresses.into_iter().map(|address| {
             let before = before.iter().find(|peer| peer.address == address).cloned();
             refresh(before.unwrap_or_else(|| this.new_peer(address)), &catalog)

@@ -69,8 +69,8 @@ impl PeerProxy {
         }
         let ca_bundle = STANDARD.encode(&config.ca_pem);
         bundle_verifier(&ca_bundle).map_err(|error| invalid(&error))?;
-        let (reader, connector) =
-            (Arc::downgrade(&registry.reader), Arc::new(TcpConnector(EgressType::ControlPlane)));
+        let reader = Arc::downgrade(&registry.reader);
+        let connector = Arc::new(TcpConnector(EgressType::ControlPlane));
         let dialer = ExtensionServerDialer { reader, connector, identity, identity_files };
         let spec = json!({"service": {"namespace": "default", "name": "kubernetes"}, "caBundle": ca_bundle});
         let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);

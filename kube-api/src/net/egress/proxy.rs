@@ -55,7 +55,8 @@ impl EgressProxy {
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         let span = Span::child(format_args!("Proxy via {protocol} protocol over {transport}"))
             .with("address", &address);
-        let (labels, started) = ([("protocol", protocol), ("transport", transport)], Instant::now());
+        let labels = [("protocol", protocol), ("transport", transport)];
+        let started = Instant::now();
         DIALS.get_or_create(&labels).inc();
         let opened = timeout(DIAL_TIMEOUT, self.open_tunnel(&address)).await;
         let stream = opened.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {

@@ -25,8 +25,8 @@ pub(super) async fn relay(
     client: impl AsyncRead + AsyncWrite,
     kubelet: impl AsyncRead + AsyncWrite,
 ) -> io::Result<()> {
-    let ((mut from_client, mut to_client), (mut from_kubelet, mut to_kubelet)) =
-        (split(client), split(kubelet));
+    let (mut from_client, mut to_client) = split(client);
+    let (mut from_kubelet, mut to_kubelet) = split(kubelet);
     let up = async {
         let _copy_result = copy(&mut from_client, &mut to_kubelet).await;
         let _ignored = to_kubelet.shutdown().await;
@@ -58,7 +58,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn relay_delivers_all_data_to_slow_client_after_kubelet_closes() {
-        let ((mut client, near), (far, mut kubelet)) = (duplex(16), duplex(1000));
+        let (mut client, near) = duplex(16);
+        let (far, mut kubelet) = duplex(1000);
         kubelet.write_all(&[7; 1000]).await.unwrap();
         drop(kubelet);
         let relayed = tokio::spawn(relay(near, far));

@@ -175,7 +175,8 @@ mod tests {
     #[test]
     fn kubeconfig_current_context_selects_server_and_credentials() {
         let cluster = |field: &str, value: Value| json!({"server": "https://a", field: value});
-        let (server, none) = (json!({"server": "https://a"}), Value::Null);
+        let server = json!({"server": "https://a"});
+        let none = Value::Null;
         for (cluster, user, expected) in [
             (
                 &json!({"server": "https://127.0.0.1:8443/x"}),
@@ -233,7 +234,8 @@ mod tests {
 
     #[test]
     fn only_lenient_kubeconfig_allows_plain_http_and_unsupported_fields() {
-        let (server, none) = (json!({"server": "https://a"}), Value::Null);
+        let server = json!({"server": "https://a"});
+        let none = Value::Null;
         for (cluster, user, expected) in [
             (&json!({"server": "http://a"}), &none, ["\"http://a\" is no https URL with a host", "a 80 / -"]),
             (

@@ -123,7 +123,8 @@ impl ClientRequestRecorder {
 
     /// Records the outcome and latency of a request. `status` is `None` if no response arrived.
     pub fn record(&self, method: &Method, elapsed: Duration, status: Option<StatusCode>) {
-        let (method, host) = (method.as_str(), self.host.as_str());
+        let method = method.as_str();
+        let host = self.host.as_str();
         let row = CACHED_METHODS.iter().position(|cached| *cached == method);
         let column = status.and_then(|status| CACHED_CODES.iter().position(|code| status == *code));
         let (Some(row), Some(column), Some(status)) = (row, column, status) else {

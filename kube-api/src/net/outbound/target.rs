@@ -40,7 +40,9 @@ impl OutboundTarget {
         if let Some(service) = config.get("service").filter(|service| service.is_object()) {
             let field = |key: &str| service.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
             let port = service.get("port").and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok());
-            let (name, namespace, port) = (field("name"), field("namespace"), port.unwrap_or(443));
+            let name = field("name");
+            let namespace = field("namespace");
+            let port = port.unwrap_or(443);
             let host = format!("{name}.{namespace}.svc");
             let path = format!("/{}", field("path").trim_start_matches('/'));
             let url = format!("https://{host}:{port}{path}");
@@ -78,7 +80,8 @@ impl OutboundTarget {
             return Err(format!("{url:?} is no {scheme} URL with a host"));
         }
         let path = parsed.path_and_query().map(ToString::to_string).unwrap_or_default();
-        let (url, port) = (url.to_owned(), parsed.port_u16().unwrap_or(default_port));
+        let url = url.to_owned();
+        let port = parsed.port_u16().unwrap_or(default_port);
         Ok(Self {
             url,
             host,
@@ -106,7 +109,8 @@ impl OutboundTarget {
     /// Resolves a redirect's `Location`. The result keeps the Service and the credentials only if the host
     /// and port are unchanged.
     pub(super) fn redirected(&self, location: &str) -> Result<Self, String> {
-        let (authority, path) = (self.authority(), self.path_or_root().split('?').next().unwrap_or_default());
+        let authority = self.authority();
+        let path = self.path_or_root().split('?').next().unwrap_or_default();
         let location = location.split('#').next().unwrap_or_default();
         let url = match location.split_once(['/', '?']) {
             Some((scheme, _)) if scheme.ends_with(':') => location.to_owned(),

@@ -39,7 +39,8 @@ impl<E> ChunkCoalescer<E> {
             Ok(first) => first,
             Err(other) => return Poll::Ready(other),
         };
-        let (mut length, mut more) = (first.len(), Vec::new());
+        let mut length = first.len();
+        let mut more = Vec::new();
         while length < TARGET_CHUNK_SIZE && self.deferred.is_none() {
             match Pin::new(&mut *body).poll_frame(cx).map(into_data) {
                 Poll::Ready(Ok(chunk)) => {
@@ -80,7 +81,8 @@ mod tests {
     #[test]
     fn coalescer_merges_ready_chunks_and_flushes_before_error() {
         let (sender, receiver) = mpsc::unbounded();
-        let (mut coalescer, mut body) = (ChunkCoalescer::new(), StreamBody::new(receiver));
+        let mut coalescer = ChunkCoalescer::new();
+        let mut body = StreamBody::new(receiver);
         let mut next = || {
             let polled = coalescer.poll(&mut body, &mut Context::from_waker(std::task::Waker::noop()));
             polled.map(|next| next.map(|frame| frame.map(|frame| frame.into_data().unwrap().len())))

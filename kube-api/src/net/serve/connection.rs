@@ -124,7 +124,8 @@ impl ConnectionServer {
                 Some(client) => _ = request.extensions_mut().insert(client),
                 None => {}
             }
-            let (mut service, in_flight) = (self.service.clone(), InFlightRequest::begin(state));
+            let mut service = self.service.clone();
+            let in_flight = InFlightRequest::begin(state);
             let pacer = ResponsePacer::new(Arc::clone(&self.large_responses));
             async move {
                 std::future::poll_fn(|cx| service.poll_ready(cx)).await?;

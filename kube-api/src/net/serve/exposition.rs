@@ -18,7 +18,8 @@ pub fn metrics_text(registry: &Registry) -> String {
 /// Converts OpenMetrics to the Prometheus text format. Only the descriptors differ: the text format names a
 /// family like its samples, and has fewer types.
 fn from_open_metrics(open_metrics: &str) -> String {
-    let (mut text, mut help) = (String::with_capacity(open_metrics.len()), "");
+    let mut text = String::with_capacity(open_metrics.len());
+    let mut help = "";
     for line in open_metrics.lines() {
         let descriptor = |prefix: &str| line.strip_prefix(prefix)?.split_once(' ');
         if let Some((_, description)) = descriptor("# HELP ") {

@@ -51,7 +51,9 @@ impl TlsFiles {
         key: impl Into<PathBuf>,
         client_ca: impl Into<PathBuf>,
     ) -> Self {
-        let (certificate, key, client_ca) = (certificate.into(), key.into(), client_ca.into());
+        let certificate = certificate.into();
+        let key = key.into();
+        let client_ca = client_ca.into();
         Self { certificate, key, client_ca, proxies_ca: None, limits: TlsLimits::default() }
     }
 
@@ -66,7 +68,8 @@ impl TlsFiles {
         let (tls, proxies) = self.load(&contents)?;
         let (sender, receiver) = watch::channel(Arc::clone(&tls));
         let (ca_sender, ca_receiver) = watch::channel(client_ca_pem(&contents));
-        (config.tls, config.client_ca) = (Some(receiver), Some(ca_receiver));
+        config.tls = Some(receiver);
+        config.client_ca = Some(ca_receiver);
         config.front_proxies.clone_from(&proxies);
         tokio::spawn(self.reload_loop(contents, (sender, ca_sender), proxies));
         Ok(tls)
@@ -79,7 +82,8 @@ impl TlsFiles {
 
     fn load(&self, contents: &TlsFileContents) -> Result<LoadedTls, String> {
         let [cert_pem, key_pem, client_ca, proxies_ca] = contents.clone();
-        let (identity, client_ca) = (Identity { cert_pem: cert_pem?, key_pem: key_pem? }, client_ca?);
+        let identity = Identity { cert_pem: cert_pem?, key_pem: key_pem? };
+        let client_ca = client_ca?;
         let proxies_ca = proxies_ca?;
         let build = || -> Result<LoadedTls, TlsError> {
             if self.proxies_ca.is_none() {
@@ -139,8 +143,8 @@ mod tests {
         write("crt", &one.cert_pem);
         write("key", &one.key_pem);
         write("ca", pki.ca_pem());
-        let (mut config, files) =
-            (ServeConfig::default(), TlsFiles::new(path("crt"), path("key"), path("ca")));
+        let mut config = ServeConfig::default();
+        let files = TlsFiles::new(path("crt"), path("key"), path("ca"));
         let first = files.follow(&mut config).unwrap();
         let now = async || {
             tokio::time::sleep(3 * POLL_INTERVAL).await;

@@ -38,12 +38,14 @@ impl IdentityFiles {
     /// Sets this client certificate on `config`. Disables session resumption, which would keep an old
     /// certificate in use indefinitely.
     pub(crate) fn apply_to_client_config(self: &Arc<Self>, mut config: ClientConfig) -> Arc<ClientConfig> {
-        (config.client_auth_cert_resolver, config.resumption) = (self.clone(), Resumption::disabled());
+        config.client_auth_cert_resolver = self.clone();
+        config.resumption = Resumption::disabled();
         Arc::new(config)
     }
 
     fn current(&self) -> Arc<CertifiedKey> {
-        let (now, mut loaded) = (modified(&self.files), self.loaded.lock());
+        let now = modified(&self.files);
+        let mut loaded = self.loaded.lock();
         if std::mem::replace(&mut loaded.0, now) != now {
             match load(&self.files) {
                 Ok(renewed) => loaded.1 = renewed,

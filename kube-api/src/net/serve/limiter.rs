@@ -83,7 +83,8 @@ impl ConnectionTable {
         if self.connections.len() >= max && !self.evict_one(|_| true) {
             return ConnectionAcquireOutcome::ServerFull;
         }
-        let (id, state) = (self.next_id, Arc::new(ConnectionState::new(peer)));
+        let id = self.next_id;
+        let state = Arc::new(ConnectionState::new(peer));
         self.next_id += 1;
         self.connections.insert(id, Arc::clone(&state));
         *self.peers.entry(peer).or_default() += 1;
@@ -238,8 +239,8 @@ mod tests {
         let limiter = ConnectionLimiter::new(3, 3);
         let busy = take(&limiter, "10.0.0.1").await.unwrap();
         busy.state.request_started();
-        let (old, new) =
-            (take(&limiter, "10.0.0.2").await.unwrap(), take(&limiter, "10.0.0.3").await.unwrap());
+        let old = take(&limiter, "10.0.0.2").await.unwrap();
+        let new = take(&limiter, "10.0.0.3").await.unwrap();
         let next = take(&limiter, "10.0.0.4").await.unwrap();
         assert!(
             old.state.evicted.is_cancelled() && !new.state.evicted.is_cancelled(),
@@ -296,7 +297,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn idle_timeout_ignores_long_running_request() {
-        let (state, second) = (ConnectionState::new(ip("10.0.0.1")), Duration::from_secs(1));
+        let state = ConnectionState::new(ip("10.0.0.1"));
+        let second = Duration::from_secs(1);
         let took = async |state: &ConnectionState| {
             let start = Instant::now();
             tokio::time::timeout(20 * second, state.idle_timeout(2 * second, 5 * second))

@@ -71,10 +71,8 @@ pub(super) struct UriTooLongResponder<S> {
 
 impl<S: AsyncWrite + Unpin> UriTooLongResponder<S> {
     pub(super) fn new(stream: S, protocol: Option<&[u8]>) -> Self {
-        let (read, written) = (
-            Http2FrameCursor { payload_left: PREFACE_LEN, ..Http2FrameCursor::default() },
-            Http2FrameCursor::default(),
-        );
+        let read = Http2FrameCursor { payload_left: PREFACE_LEN, ..Http2FrameCursor::default() };
+        let written = Http2FrameCursor::default();
         let is_http2 = protocol == Some(b"h2");
         Self { stream, is_http2, read, written, large: VecDeque::new(), pending: Vec::new() }
     }
@@ -113,7 +111,8 @@ fn uri_too_long_frames(id: StreamId) -> Vec<u8> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for UriTooLongResponder<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (Self { stream, is_http2, read, large, .. }, before) = (self.get_mut(), buf.filled().len());
+        let Self { stream, is_http2, read, large, .. } = self.get_mut();
+        let before = buf.filled().len();
         ready!(Pin::new(stream).poll_read(cx, buf))?;
         if *is_http2 {
             read.advance(&buf.filled()[before..], |kind, id| {

@@ -35,7 +35,8 @@ impl ResponsePacer {
             let turn = self.next_turn.get_or_insert_with(|| self.turnstile.spawn_pass());
             // The task fails only if the runtime shuts down.
             let _ = ready!(Pin::new(turn).poll(cx));
-            (self.sent_in_turn, self.next_turn) = (0, None);
+            self.sent_in_turn = 0;
+            self.next_turn = None;
         }
         Poll::Ready(())
     }

@@ -10,7 +10,8 @@ use crate::net::outbound::RestClientCollector;
 /// the same values.
 #[doc(hidden)]
 pub fn process_metrics_text() -> String {
-    let (mut text, mut clients) = (TextEncoder::default(), Registry::default());
+    let mut text = TextEncoder::default();
+    let mut clients = Registry::default();
     encode_process_metrics(&mut text);
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         // Dashboards plot this name to show leaked concurrency, and a task is the counterpart of a goroutine.

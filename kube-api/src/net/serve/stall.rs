@@ -58,7 +58,8 @@ pub(super) struct Http2StreamExecutor {
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Http2StreamExecutor {
     fn execute(&self, stream: F) {
-        let (progress, limit) = (Arc::new(ResponseReadProgress::default()), self.stall_timeout);
+        let progress = Arc::new(ResponseReadProgress::default());
+        let limit = self.stall_timeout;
         tokio::spawn(async move {
             tokio::select! {
                 biased;

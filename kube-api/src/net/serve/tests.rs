@@ -26,7 +26,8 @@ where
 {
     let identity = pki.server("server", "server", &["localhost"], &[]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, shutdown) = (listener.local_addr().unwrap(), CancellationToken::new());
+    let address = listener.local_addr().unwrap();
+    let shutdown = CancellationToken::new();
     let tls = tls_config(&identity, pki.ca_pem()).unwrap();
     let server_task = tokio::spawn(serve(listener, tls, service, config, shutdown.clone()));
     (address, shutdown, server_task)
@@ -80,7 +81,8 @@ fn pki(dir: &std::path::Path) -> Pki {
 
 #[tokio::test]
 async fn client_certificate_from_trusted_ca_identifies_user() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let (pki, other) = (pki(dir.path()), pki(other.path()));
     let (address, shutdown, server_task) =
         start(&pki, tower::service_fn(respond_with_client_name), ServeConfig::default()).await;
@@ -111,7 +113,8 @@ fn invalid_identity(text: &str) -> Identity {
 
 #[tokio::test]
 async fn untrusted_client_certificate_fails_handshake_with_plain_acceptor_or_resumption() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let (pki, mallory) = (pki(dir.path()), pki(other.path()).client("m", &Subject::new("m")).unwrap());
     let tls = tls_config(&pki.server("s", "s", &["localhost"], &[]).unwrap(), pki.ca_pem()).unwrap();
     let mut resuming = rustls::ServerConfig::clone(&tls);

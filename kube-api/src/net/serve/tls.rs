@@ -135,7 +135,8 @@ fn build_server_config(
 
 /// Builds a verifier that trusts these CA certificates. Fails if any of them is malformed.
 pub(super) fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Verifier, TlsError> {
-    let (count, verifier) = (trusted.len(), Verifier::new(trusted));
+    let count = trusted.len();
+    let verifier = Verifier::new(trusted);
     if verifier.subjects().len() == count { Ok(verifier) } else { Err(mismatch("malformed CA certificate")) }
 }
 

@@ -252,10 +252,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn admission_startup_fails_when_store_is_unavailable() {
         let kinds = Arc::clone(Kinds::builtin());
-        let (mut chain, reader) = (
-            AdmissionChain::new(Vec::new()),
-            ApiStateReader::start(Arc::new(UnavailableStore), kinds, Config::default()),
-        );
+        let mut chain = AdmissionChain::new(Vec::new());
+        let reader = ApiStateReader::start(Arc::new(UnavailableStore), kinds, Config::default());
         let authorizer: Arc<dyn Authorizer> = Arc::new(SystemAuthorizer);
         let started = tokio::time::timeout(
             Duration::from_secs(60),

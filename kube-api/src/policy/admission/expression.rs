@@ -92,7 +92,8 @@ fn namespace_type() -> Type {
 /// Builds the `AdmissionRequest` that a webhook or a CEL expression receives.
 pub(super) fn admission_request(attrs: &AdmissionAttributes<'_>, matched: &MatchedApiVersion) -> Value {
     let review = attrs.review;
-    let (request_kind, kind) = (review.kind, matched.kind(review.kind));
+    let request_kind = review.kind;
+    let kind = matched.kind(review.kind);
     let name = |kind: &kube_api_kinds::kinds::Kind| match kind
         .subresource(review.subresource)
         .filter(|subresource| subresource.kind != kind.kind)

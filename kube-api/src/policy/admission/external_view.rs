@@ -31,8 +31,8 @@ impl WebhookVisibleMetadata<'_> {
         (object, old): (&mut Value, Option<&Value>),
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let (mut visible, old) =
-            (with_managed_fields(object.clone(), &self.managed_fields), self.old_object(old));
+        let mut visible = with_managed_fields(object.clone(), &self.managed_fields);
+        let old = self.old_object(old);
         if self.is_name_generated {
             clear_meta(&mut visible, "name");
         }

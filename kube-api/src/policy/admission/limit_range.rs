@@ -152,7 +152,8 @@ fn add_missing_resources(container: &mut Value, field: &str, defaults: &Map<Stri
 
 /// Returns the violations of one LimitRange item by a pod or PVC.
 fn violations(item: &Value, review: &Review<'_>, object: &Value) -> Vec<String> {
-    let (kind, spec) = (text(item, "/type"), &object["spec"]);
+    let kind = text(item, "/type");
+    let spec = &object["spec"];
     let is_claim = review.kind.plural == "persistentvolumeclaims";
     let bounds = LimitConstraints::new(kind, item);
     match kind {

@@ -55,7 +55,8 @@ impl MatchedApiVersion {
         attrs: &AdmissionAttributes<'_>,
         mut object: Value,
     ) -> Result<Value> {
-        let (request_kind, sub_schema) = (attrs.review.kind, subresource_schema(attrs));
+        let request_kind = attrs.review.kind;
+        let sub_schema = subresource_schema(attrs);
         if let (Some(other), None) = (&self.0, &sub_schema) {
             object = convert::convert_between(other, request_kind, object, attrs.lookup).await?;
         }

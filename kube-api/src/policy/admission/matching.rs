@@ -82,7 +82,8 @@ impl ResourceRule {
     }
 
     fn matches(&self, attrs: &AdmissionAttributes<'_>, kind: &Kind) -> bool {
-        let (plural, subresource) = (resource_name(attrs.review, kind), attrs.review.subresource);
+        let plural = resource_name(attrs.review, kind);
+        let subresource = attrs.review.subresource;
         let resource = |pattern: &String| {
             let (resource, sub) = pattern.split_once('/').unwrap_or((pattern, ""));
             (resource == "*" || resource == plural) && (sub == "*" || sub == subresource)

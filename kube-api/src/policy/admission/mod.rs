@@ -125,7 +125,8 @@ impl Review<'_> {
 
     /// Builds an `Invalid` error, for plugins whose check is part of validation upstream.
     fn invalid(&self, error: FieldError) -> Error {
-        let (kind, group) = (self.kind.kind.to_string(), self.kind.group.to_string());
+        let kind = self.kind.kind.to_string();
+        let group = self.kind.group.to_string();
         Error::Invalid { kind, group, name: self.name.to_owned(), errors: vec![error] }
     }
 

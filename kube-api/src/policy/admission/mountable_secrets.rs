@@ -27,7 +27,8 @@ pub(super) fn denial_reason(account: &Value, pod: &Value, is_update: bool) -> Op
     if !matches!(text(account, ENFORCE_ANNOTATION), "1" | "t" | "T" | "true" | "True" | "TRUE") {
         return None;
     }
-    let (spec, account_name) = (&pod["spec"], meta(account, "name"));
+    let spec = &pod["spec"];
+    let account_name = meta(account, "name");
     let has = |list: &str, name: &str| items(account, list).any(|reference| text(reference, "/name") == name);
     let found = if is_update {
         container_secret_references(spec, &[EPHEMERAL_CONTAINERS])

@@ -182,7 +182,8 @@ impl Admission for Unprivileged {
         let errors = paths
             .map(|path| FieldError::forbidden(path[1..].replace('/', "."), "disallowed by cluster policy"));
         let errors: Vec<_> = errors.collect();
-        let (kind, group) = (review.kind.kind.to_string(), review.kind.group.to_string());
+        let kind = review.kind.kind.to_string();
+        let group = review.kind.group.to_string();
         if errors.is_empty() {
             Ok(())
         } else {

@@ -38,7 +38,8 @@ impl Admission for PodCertificateSigning {
         let Some((new, old)) = object.zip(old).filter(|(new, old)| new["status"] != old["status"]) else {
             return Ok(());
         };
-        let (name, start) = (text(old, "/spec/signerName"), text(new, "/status/notBefore"));
+        let name = text(old, "/spec/signerName");
+        let start = text(new, "/status/notBefore");
         if !signer::is_authorized_for_signer(&*self.0, review.user, "sign", name).await {
             let detail =
                 format!("User {:?} is not permitted to \"sign\" for signer {name:?}", review.user.name);

@@ -74,8 +74,8 @@ fn check_feasibility(new: &Value, _old: &Value, node: &Value) -> Option<String> 
     if node["metadata"]["labels"]["kubernetes.io/os"].as_str().is_some_and(|os| os != "linux") {
         return Some("pod resize is only supported on linux nodes".to_owned());
     }
-    let (requested, allocatable) =
-        (totals::of_pod(&new["spec"], "requests"), totals::amounts(&node["status"]["allocatable"]));
+    let requested = totals::of_pod(&new["spec"], "requests");
+    let allocatable = totals::amounts(&node["status"]["allocatable"]);
     ["cpu", "memory"].into_iter().find_map(|name| {
         let amounts = [requested.get(name)?, allocatable.get(name)?];
         let [requested, allocatable] = amounts.map(|amount| if name == "cpu" { amount.millis() } else { amount.value() });

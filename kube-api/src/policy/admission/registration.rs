@@ -51,7 +51,8 @@ impl Admission for Expressions {
         if errors.is_empty() {
             return Ok(());
         }
-        let (kind, group) = (review.kind.kind.to_string(), review.kind.group.to_string());
+        let kind = review.kind.kind.to_string();
+        let group = review.kind.group.to_string();
         Err(Error::Invalid { kind, group, name: review.name.to_owned(), errors })
     }
 }

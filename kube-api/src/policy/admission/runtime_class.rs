@@ -75,7 +75,8 @@ type AdmitResult = Result<(), String>;
 
 fn set_overhead(spec: &mut Map<String, Value>, class: &Value) -> AdmitResult {
     let Some(overhead) = class.get("overhead") else { return Ok(()) };
-    let (fixed, given) = (overhead.get("podFixed"), amounts(spec.get("overhead")));
+    let fixed = overhead.get("podFixed");
+    let given = amounts(spec.get("overhead"));
     if !given.is_empty() && given != amounts(fixed) {
         return Err(OVERHEAD_MISMATCH.to_owned());
     }

@@ -32,7 +32,8 @@ impl Admission for DeviceTaintTimes {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let (now, old) = (Value::from(self.0.rfc3339()), &old.unwrap_or_default()["spec"]);
+        let now = Value::from(self.0.rfc3339());
+        let old = &old.unwrap_or_default()["spec"];
         if let Some(taint) = object.pointer_mut("/spec/taint") {
             default_time_added(taint, &old["taint"], &now);
         }

@@ -66,7 +66,8 @@ pub(super) struct AdmissionPhaseTimer<'r> {
 impl AdmissionPhaseTimer<'_> {
     /// Records the duration of the plugin at `index` and returns its result. An error also ends the phase.
     pub(super) fn record_plugin(&mut self, index: usize, outcome: Result<()>) -> Result<()> {
-        let (now, rejected) = (Instant::now(), usize::from(outcome.is_err()));
+        let now = Instant::now();
+        let rejected = usize::from(outcome.is_err());
         if let Some((name, slots)) = self.timings.plugins.get(index) {
             let histogram = || {
                 let [ty, operation, rejected] = self.labels(rejected);

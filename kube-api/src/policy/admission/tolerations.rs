@@ -59,10 +59,14 @@ mod tests {
     fn toleration_merge_drops_redundant_entries() {
         let one = |key: &str, operator: &str, value: &str, effect: &str| json!({"key": key, "operator": operator, "value": value, "effect": effect});
         let all = json!({"operator": "Exists"});
-        let (exists, equal) = (one("a", "Exists", "", "NoSchedule"), one("a", "Equal", "1", "NoSchedule"));
-        let (other, bare) = (one("a", "Equal", "2", "NoSchedule"), one("a", "", "1", "NoSchedule"));
+        let exists = one("a", "Exists", "", "NoSchedule");
+        let equal = one("a", "Equal", "1", "NoSchedule");
+        let other = one("a", "Equal", "2", "NoSchedule");
+        let bare = one("a", "", "1", "NoSchedule");
         let evicted = |seconds: Value| json!({"key": "a", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
-        let (short, long, ever) = (evicted(json!(1)), evicted(json!(2)), evicted(Value::Null));
+        let short = evicted(json!(1));
+        let long = evicted(json!(2));
+        let ever = evicted(Value::Null);
         let cases = [
             (vec![], vec![&equal], vec![&equal]),
             (vec![&equal], vec![&equal], vec![&equal]),

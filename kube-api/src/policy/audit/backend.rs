@@ -61,7 +61,8 @@ impl BackendSink {
         if event.level >= Level::Request {
             let annotations = [("audit.k8s.io/truncated".to_owned(), "true".to_owned())];
             let annotations = event.annotations.clone().into_iter().chain(annotations).collect();
-            let (request_object, response_object) = (None, None);
+            let request_object = None;
+            let response_object = None;
             let truncated = Event { request_object, response_object, annotations, ..event.clone() };
             let line = self.backend.encode(&truncated);
             if line.len() <= limit {

@@ -160,7 +160,9 @@ impl ResponseStatus {
         let Some(status) = status else { return Self { code, ..Self::default() } };
         let field = |pointer| text(status, pointer).to_owned();
         let details = status.get("details").filter(|details| details.is_object()).cloned();
-        let (status, message, reason) = (field("/status"), field("/message"), field("/reason"));
+        let status = field("/status");
+        let message = field("/message");
+        let reason = field("/reason");
         Self { status, message, reason, details, code, ..Self::default() }
     }
 }

@@ -62,8 +62,8 @@ impl Collector for AuditSinkMetricsCollector {
             let labels = [("plugin", plugin)];
             ConstCounter::new(lost).encode(family.encode_family(&labels)?)?;
         }
-        let (name, help) =
-            ("apiserver_audit_queue_bytes", "Audit events that wait or are on their way, in bytes");
+        let name = "apiserver_audit_queue_bytes";
+        let help = "Audit events that wait or are on their way, in bytes";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (plugin, bytes) in self.0.waiting() {
             ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX))

@@ -64,7 +64,8 @@ impl Policy {
     }
 
     fn new(policy: &Value) -> Result<Self, PolicyError> {
-        let (kind, version) = (text(policy, "/kind"), text(policy, "/apiVersion"));
+        let kind = text(policy, "/kind");
+        let version = text(policy, "/apiVersion");
         if (kind, version) != ("Policy", "audit.k8s.io/v1") {
             let found = format!("unknown group version field {version}, Kind={kind} in policy");
             return Err(PolicyError(found));

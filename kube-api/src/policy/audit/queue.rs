@@ -116,7 +116,8 @@ impl AuditBatchWorker {
         first: AuditQueueItem,
     ) -> (Vec<QueuedEvent>, Option<oneshot::Sender<()>>) {
         let deadline = Instant::now() + self.delivery.batch_wait.min(MAX_WAIT);
-        let (mut batch, mut next) = (Vec::new(), Some(first));
+        let mut batch = Vec::new();
+        let mut next = Some(first);
         while let Some(item) = next {
             match item {
                 AuditQueueItem::Event(line) => batch.push(line),
@@ -133,7 +134,8 @@ impl AuditBatchWorker {
     /// Splits a batch so that each part fits the batch size limit.
     fn split_batch(&self, batch: Vec<QueuedEvent>) -> Vec<Vec<QueuedEvent>> {
         let limit = self.delivery.truncation.map_or(usize::MAX, |limits| limits.batch_bytes);
-        let (mut parts, mut size) = (Vec::<Vec<QueuedEvent>>::new(), 0);
+        let mut parts = Vec::<Vec<QueuedEvent>>::new();
+        let mut size = 0;
         for line in batch {
             size += line.bytes.len();
             match parts.last_mut() {
@@ -152,7 +154,8 @@ impl AuditBatchWorker {
             rate_limiter.wait().await;
         }
         let Ok(permit) = Arc::clone(&self.in_flight).acquire_owned().await else { return };
-        let (backend, dropped) = (Arc::clone(&self.backend), Arc::clone(&self.dropped));
+        let backend = Arc::clone(&self.backend);
+        let dropped = Arc::clone(&self.dropped);
         let delivery = async move {
             let lines: Vec<Bytes> = batch.iter().map(|line| line.bytes.clone()).collect();
             if let Err(reason) = backend.deliver(&lines).await {

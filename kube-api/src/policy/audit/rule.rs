@@ -74,7 +74,8 @@ pub(super) fn parse_omit_stages(errors: &mut Vec<FieldError>, parent: &Value, pa
 }
 
 fn parse_level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level {
-    let (name, path) = (text(rule, "/level"), format!("{path}.level"));
+    let name = text(rule, "/level");
+    let path = format!("{path}.level");
     if let Some((_, level)) = LEVELS.iter().find(|(known, _)| *known == name) {
         return *level;
     }
@@ -125,7 +126,10 @@ pub(super) fn parse(
 impl AuditRule {
     pub(super) fn everything(level: Level, omitted: u8) -> Self {
         let config = RequestAuditConfig { level, omitted_stages: omitted, omits_managed_fields: false };
-        let (users, groups, verbs, namespaces) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let users = Vec::new();
+        let groups = Vec::new();
+        let verbs = Vec::new();
+        let namespaces = Vec::new();
         Self { config, users, groups, verbs, namespaces, resources: Vec::new(), urls: Vec::new() }
     }
 

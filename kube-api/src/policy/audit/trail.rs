@@ -92,7 +92,8 @@ impl Auditor {
             return Ok(AuditContext::default());
         }
         let mut event = request_head::event(id, parts, &info, self.clock.now());
-        (event.level, event.user) = (config.level, sender);
+        event.level = config.level;
+        event.user = sender;
         let mut active = Box::new(AuditedRequestState {
             auditor: Arc::clone(self),
             event,

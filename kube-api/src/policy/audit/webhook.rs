@@ -34,7 +34,8 @@ pub struct WebhookConfig {
 impl WebhookConfig {
     /// Creates the default settings for the webhook described by a kubeconfig.
     pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
-        let (initial_backoff, delivery) = (Duration::from_secs(10), AuditDeliveryConfig::to_webhook());
+        let initial_backoff = Duration::from_secs(10);
+        let delivery = AuditDeliveryConfig::to_webhook();
         Self { kubeconfig: kubeconfig.into(), initial_backoff, delivery }
     }
 }
@@ -68,7 +69,8 @@ impl AuditBackend for WebhookBackend {
     }
 
     async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
-        let (list, mut backoff) = (encode_event_list(events), self.initial_backoff);
+        let list = encode_event_list(events);
+        let mut backoff = self.initial_backoff;
         let mut attempt = 1;
         loop {
             let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.client.deliver(list.clone())).await;
@@ -79,7 +81,8 @@ impl AuditBackend for WebhookBackend {
                 return Err(reason);
             }
             tokio::time::sleep(backoff).await;
-            (attempt, backoff) = (attempt + 1, backoff.mul_f64(BACKOFF_FACTOR));
+            attempt = attempt + 1;
+            backoff = backoff.mul_f64(BACKOFF_FACTOR);
         }
     }
 }

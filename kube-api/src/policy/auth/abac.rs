@@ -60,7 +60,8 @@ impl AbacAuthorizer {
 impl AbacRule {
     fn parse(line: &str) -> Result<Self, String> {
         let policy: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
-        let (version, kind) = (text(&policy, "/apiVersion"), text(&policy, "/kind"));
+        let version = text(&policy, "/apiVersion");
+        let kind = text(&policy, "/kind");
         let parse = |spec: &Value| Self::deserialize(spec).map_err(|error| error.to_string());
         let mut rule = match (version, kind) {
             (VERSION, "Policy") => parse(policy.get("spec").unwrap_or(&Value::Null))?,
@@ -68,7 +69,8 @@ impl AbacRule {
             _ => return Err(format!("no kind {kind:?} is registered for version {version:?}")),
         };
         if rule.user == "*" || rule.group == "*" {
-            (rule.user, rule.group) = (String::new(), AUTHENTICATED.to_owned());
+            rule.user = String::new();
+            rule.group = AUTHENTICATED.to_owned();
         }
         Ok(rule)
     }
@@ -92,7 +94,8 @@ impl AbacRule {
     }
 
     fn matches_subject(&self, user: &User) -> bool {
-        let (by_name, by_group) = (!self.user.is_empty(), !self.group.is_empty());
+        let by_name = !self.user.is_empty();
+        let by_group = !self.group.is_empty();
         (by_name || by_group)
             && (!by_name || self.user == user.name)
             && (!by_group || user.is_in(&self.group))
@@ -163,7 +166,9 @@ mod tests {
     #[tokio::test]
     async fn security_abac_allows_only_matching_requests() {
         let policy = AbacAuthorizer::from_lines(POLICY).unwrap();
-        let (ann, dev, old) = (User::new("ann", ["x"]), User::new("bob", ["dev"]), User::new("old", ["x"]));
+        let ann = User::new("ann", ["x"]);
+        let dev = User::new("bob", ["dev"]);
+        let old = User::new("old", ["x"]);
         let pods = ["", "pods", ""];
         for (user, verb, resource, namespace, allowed) in [
             (&ann, "delete", ["apps", "deployments", ""], "b", true),

@@ -105,7 +105,9 @@ impl Attributes {
     pub(crate) fn forbidden_error(&self, reason: &str) -> Error {
         let Self { user, info } = self;
         if !info.is_resource {
-            let (user, verb, path) = (user.name.clone(), info.verb.as_str().to_owned(), info.path.clone());
+            let user = user.name.clone();
+            let verb = info.verb.as_str().to_owned();
+            let path = info.path.clone();
             return Error::ForbiddenPath { user, verb, path };
         }
         let resource = match info.subresource.as_str() {

@@ -164,7 +164,8 @@ mod tests {
 
     #[tokio::test]
     async fn union_authorizer_returns_first_allow_or_deny() {
-        let (allow, deny) = (AuthorizationResult::Allow("a".into()), AuthorizationResult::Deny("b".into()));
+        let allow = AuthorizationResult::Allow("a".into());
+        let deny = AuthorizationResult::Deny("b".into());
         let no_opinion = |reason: &str| AuthorizationResult::NoOpinion(reason.into());
         let cases = [
             (vec![], no_opinion("")),

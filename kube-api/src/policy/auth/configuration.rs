@@ -41,7 +41,8 @@ pub(crate) fn parse_config<T: DeserializeOwned>(yaml: &str, kind: &str) -> Resul
     let shape = |error: &dyn std::fmt::Display| ConfigurationError::Shape(format!("{kind}: {error}"));
     let document = Document::parse(yaml).and_then(Document::strict).map_err(|error| shape(&error))?;
     let value: Value = document.decode().map_err(|error| shape(&error))?;
-    let (found, version) = (text(&value, "/kind"), text(&value, "/apiVersion"));
+    let found = text(&value, "/kind");
+    let version = text(&value, "/apiVersion");
     let versions = if kind == "EgressSelectorConfiguration" { &EGRESS_VERSIONS[..] } else { &VERSIONS[..] };
     if found != kind || !versions.contains(&version) {
         return Err(shape(&format!("no kind {found:?} is registered for version {version:?}")));

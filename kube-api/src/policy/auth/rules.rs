@@ -123,7 +123,8 @@ mod tests {
 
     #[tokio::test]
     async fn system_authorizer_allows_only_kubelet_requests_for_nodes() {
-        let (core, pod) = ("/api/v1", "/api/v1/namespaces/a/pods/p");
+        let core = "/api/v1";
+        let pod = "/api/v1/namespaces/a/pods/p";
         let lease = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
         let cases = [
             ("POST", "/nodes", true),
@@ -161,7 +162,8 @@ mod tests {
             cases.iter().map(|(m, path, allowed)| (*m, format!("{core}{path}"), *allowed)).collect();
         let cases: Vec<_> = cases.iter().map(|(m, path, allowed)| (*m, path.as_str(), *allowed)).collect();
         check("system:node:n", &["system:nodes"], &cases).await;
-        let (own, other) = (format!("{lease}/n"), format!("{lease}/other"));
+        let own = format!("{lease}/n");
+        let other = format!("{lease}/other");
         let cases = [
             ("PATCH", &*format!("{pod}/status"), true),
             ("PATCH", pod, false),
@@ -213,7 +215,8 @@ mod tests {
 
     #[tokio::test]
     async fn system_authorizer_allows_control_plane_and_kube_proxy() {
-        let (secrets, metrics) = (("GET", "/api/v1/secrets", true), ("GET", "/metrics", true));
+        let secrets = ("GET", "/api/v1/secrets", true);
+        let metrics = ("GET", "/metrics", true);
         for name in ["system:kube-controller-manager", "system:kube-scheduler"] {
             check(name, &[], &[secrets, metrics]).await;
         }

@@ -30,7 +30,8 @@ pub(crate) async fn start(
     }
     let mut chain: Vec<Arc<dyn Authorizer>> = vec![Arc::new(PrivilegedGroupAuthorizer)];
     chain.extend(custom);
-    let (fixed_prefix, mut started) = (chain.clone(), Vec::new());
+    let fixed_prefix = chain.clone();
+    let mut started = Vec::new();
     let mut rbac_index = None;
     for step in steps {
         let mode = match step {

@@ -48,7 +48,8 @@ impl SeatDemandIntegrator {
     pub(super) fn take(&mut self, now: Instant) -> SeatDemandStats {
         self.advance(now);
         let stats = if self.seconds > 0.0 {
-            let (average, square) = (self.sums.0 / self.seconds, self.sums.1 / self.seconds);
+            let average = self.sums.0 / self.seconds;
+            let square = self.sums.1 / self.seconds;
             SeatDemandStats {
                 average,
                 deviation: (square - average * average).max(0.0).sqrt(),
@@ -57,7 +58,9 @@ impl SeatDemandIntegrator {
         } else {
             SeatDemandStats { max: self.max, ..SeatDemandStats::default() }
         };
-        (self.seconds, self.sums, self.max) = (0.0, (0.0, 0.0), self.value);
+        self.seconds = 0.0;
+        self.sums = (0.0, 0.0);
+        self.max = self.value;
         stats
     }
 }

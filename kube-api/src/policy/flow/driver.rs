@@ -98,7 +98,8 @@ impl FlowController {
         (user, info): (&User, &RequestInfo),
         query: &str,
     ) -> Result<(Option<OwnedSemaphorePermit>, Option<SeatGuard>)> {
-        let (timeout, flow) = (self.queue_timeout, schema.flow_hash(user, info));
+        let timeout = self.queue_timeout;
+        let flow = schema.flow_hash(user, info);
         if let Some(request) = NodeRequest::classify(user, info, query) {
             if request == NodeRequest::LeaseRenewal
                 && let Some(spare) = self.nodes.spare_lease_seat(schema, &user.name)

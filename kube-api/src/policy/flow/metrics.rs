@@ -177,13 +177,15 @@ impl Collector for FlowMetricsCollector {
 }
 
 fn encode_counters(encoder: &mut DescriptorEncoder<'_>, plan: &CompiledFlowConfig) -> fmt::Result {
-    let (name, help) = ("apiserver_flowcontrol_dispatched_requests", "Number of requests executed");
+    let name = "apiserver_flowcontrol_dispatched_requests";
+    let help = "Number of requests executed";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for schema in &plan.schemas {
         let count = schema.metrics.dispatched.load(Relaxed);
         ConstCounter::new(count).encode(family.encode_family(&labels(schema))?)?;
     }
-    let (name, help) = ("apiserver_flowcontrol_rejected_requests", "Number of requests rejected");
+    let name = "apiserver_flowcontrol_rejected_requests";
+    let help = "Number of requests rejected";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for schema in &plan.schemas {
         for (reason, count) in REJECT_REASONS.iter().zip(&schema.metrics.rejected) {

@@ -160,7 +160,8 @@ impl BacklogGate {
     }
 
     async fn pass(&self, flow: u64, level: &PriorityLevel) {
-        let (min_interval, max_wait) = (*self.interval.start(), *self.interval.end());
+        let min_interval = *self.interval.start();
+        let max_wait = *self.interval.end();
         if min_interval.is_zero() && (self.has_room)(level) {
             return;
         }

@@ -108,7 +108,8 @@ impl CompiledFlowSchema {
         };
         let metrics = level.schema_metrics(&name);
         let uids = [uid_header(object), level_uid.clone()];
-        let (precedence, rules) = (spec.matching_precedence, spec.rules.unwrap_or_default());
+        let precedence = spec.matching_precedence;
+        let rules = spec.rules.unwrap_or_default();
         Ok(Some(Self { name, precedence, distinguisher, rules, level: Arc::clone(level), metrics, uids }))
     }
 

@@ -245,8 +245,8 @@ async fn apf_releases_seat_on_drop() {
 
 #[test]
 fn apf_classifies_node_requests_for_pacing() {
-    let (node, other) =
-        (User::new("system:node:a", ["system:nodes"]), User::new("system:node:a", ["people"]));
+    let node = User::new("system:node:a", ["system:nodes"]);
+    let other = User::new("system:node:a", ["people"]);
     let lease = |name: &str| format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
     for (method, target, expected) in [
         ("PUT", &*lease("a"), Some(NodeRequest::LeaseRenewal)),
@@ -258,7 +258,8 @@ fn apf_classifies_node_requests_for_pacing() {
         ("GET", "/api/v1/pods?watch=1&resourceVersion=7", Some(NodeRequest::Read)),
         ("PATCH", "/api/v1/nodes/a/status", None),
     ] {
-        let (info, query) = (info(method, target), target.split_once('?').unwrap_or_default().1);
+        let info = info(method, target);
+        let query = target.split_once('?').unwrap_or_default().1;
         let found = [&node, &other].map(|user| NodeRequest::classify(user, &info, query));
         assert_eq!(found, [expected, None], "{method} {target}");
     }
@@ -271,7 +272,8 @@ fn node_schema() -> Arc<CompiledFlowSchema> {
 
 /// Occupies all seats of the priority level and queues one request, until the result is dropped.
 async fn backlog(schema: &Arc<CompiledFlowSchema>) -> impl Sized {
-    let (mut running, mut queued) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut queued = Vec::new();
     while schema.level.backlog() == 0 {
         let mut request = Box::pin(schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)));
         match futures::poll!(request.as_mut()) {
@@ -284,7 +286,8 @@ async fn backlog(schema: &Arc<CompiledFlowSchema>) -> impl Sized {
 
 #[tokio::test(start_paused = true)]
 async fn apf_backlog_gives_each_node_one_spare_lease_seat() {
-    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let schema = node_schema();
+    let pacer = NodeRequestPacer::new();
     let seat = |user: &str| pacer.spare_lease_seat(&schema, user);
     assert!(seat("a").is_none());
     let _backlog = backlog(&schema).await;
@@ -298,7 +301,8 @@ async fn apf_backlog_gives_each_node_one_spare_lease_seat() {
 
 #[tokio::test(start_paused = true)]
 async fn apf_backlog_delays_node_resyncs_fairly() {
-    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let schema = node_schema();
+    let pacer = NodeRequestPacer::new();
     let millis_for = async |request, flow, count| {
         let started = Instant::now();
         futures::future::join_all((0..count).map(|_| pacer.wait(request, flow, &schema.level))).await;
@@ -317,8 +321,10 @@ async fn apf_backlog_delays_node_resyncs_fairly() {
 
 #[tokio::test(start_paused = true)]
 async fn apf_node_resyncs_pass_although_each_head_times_out_soon() {
-    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
-    let (_backlog, mut passed) = (backlog(&schema).await, 0);
+    let schema = node_schema();
+    let pacer = NodeRequestPacer::new();
+    let _backlog = backlog(&schema).await;
+    let mut passed = 0;
     for flow in 0..100 {
         let waiting = pacer.wait(NodeRequest::Resync, flow, &schema.level);
         passed += usize::from(tokio::time::timeout(Duration::from_millis(10), waiting).await.is_ok());
@@ -328,7 +334,8 @@ async fn apf_node_resyncs_pass_although_each_head_times_out_soon() {
 
 #[tokio::test(start_paused = true)]
 async fn apf_backlog_rejects_lists_of_nodes_but_lets_their_watches_wait() {
-    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let schema = node_schema();
+    let pacer = NodeRequestPacer::new();
     let _backlog = backlog(&schema).await;
     let rejected = async |target| {
         let max_wait = max_pacing_wait(&info("GET", target), Duration::from_secs(15));
@@ -345,7 +352,8 @@ async fn apf_does_not_delay_pod_lists_of_exempt_nodes() {
     let plan = CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(600));
     let schema = plan.schemas.iter().find(|schema| schema.name == "exempt").unwrap();
     let _seat = schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)).await.unwrap();
-    let (pacer, started) = (NodeRequestPacer::new(), Instant::now());
+    let pacer = NodeRequestPacer::new();
+    let started = Instant::now();
     for flow in 0..3 {
         pacer.wait(NodeRequest::PodResync, flow, &schema.level).await;
     }
@@ -357,7 +365,9 @@ async fn apf_does_not_delay_pod_lists_of_exempt_nodes() {
 async fn apf_admits_returning_nodes_at_the_pace_of_their_writes() {
     let plan = CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(600));
     let schema = plan.schemas.iter().find(|schema| schema.name == "system-nodes").unwrap();
-    let (pacer, cpu, started) = (NodeRequestPacer::new(), tokio::sync::Mutex::new(()), Instant::now());
+    let pacer = NodeRequestPacer::new();
+    let cpu = tokio::sync::Mutex::new(());
+    let started = Instant::now();
     let write = async |flow| {
         let sent = Instant::now();
         let _seat = schema.level.acquire(schema, (1, flow), true, Duration::from_secs(15)).await.unwrap();

@@ -58,7 +58,8 @@ fn is_headless_without_selector(spec: &Value) -> bool {
 fn drop_secondary_family(spec: &mut Value, old: &Value, desired_policy: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, label) in [("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")] {
-        let (new_values, old_values) = (strings(spec, key), strings(old, key));
+        let new_values = strings(spec, key);
+        let old_values = strings(old, key);
         if desired_policy != SINGLE && (1..old_values.len()).contains(&new_values.len()) {
             let detail = format!("must be 'SingleStack' to release the secondary {label}");
             errors.push(FieldError::invalid("spec.ipFamilyPolicy", desired_policy, detail));

@@ -56,7 +56,8 @@ impl ServiceIpPortRanges {
 
     /// Returns an error message if the IP or port is outside the allocatable ranges.
     pub(super) fn out_of_range_reason(&self, allocation: ServiceIpOrPort) -> Option<String> {
-        let (low, high) = (self.ports.start(), self.ports.end());
+        let low = self.ports.start();
+        let high = self.ports.end();
         match allocation {
             ServiceIpOrPort::Address(address)
                 if self.all_ranges().iter().any(|range| is_allocatable(range, address)) =>
@@ -101,7 +102,8 @@ impl ServiceIpPortRanges {
 /// Yields each offset below `size` once. The first `lower` offsets come last, because that band is reserved
 /// for static allocation.
 fn allocation_order(size: u64, lower: u64, cursor: &AtomicU64) -> impl Iterator<Item = u64> + Send {
-    let (lower, start) = (lower.min(size / 2), cursor.load(Ordering::Relaxed));
+    let lower = lower.min(size / 2);
+    let start = cursor.load(Ordering::Relaxed);
     let upper = (0..size - lower).map(move |step| lower + start.wrapping_add(step) % (size - lower));
     upper.inspect(|_| _ = cursor.fetch_add(1, Ordering::Relaxed)).chain(0..lower)
 }

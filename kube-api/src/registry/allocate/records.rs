@@ -124,7 +124,8 @@ impl Registry {
             "spec": {"parentRef": {"group": "", "resource": "services", "namespace": namespace, "name": name}},
         });
         if let ServiceIpOrPort::Address(address) = allocation {
-            (record["kind"], record["apiVersion"]) = ("IPAddress".into(), "networking.k8s.io/v1".into());
+            record["kind"] = "IPAddress".into();
+            record["apiVersion"] = "networking.k8s.io/v1".into();
             record["metadata"]["labels"]["ipaddress.kubernetes.io/ip-family"] = family(address).into();
         }
         let put = PutRequest::new(record_key(allocation), object::encode(&record)?);

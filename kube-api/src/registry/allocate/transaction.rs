@@ -63,7 +63,9 @@ impl Drop for RollbackOnDrop<'_> {
             && let Some(registry) = txn.registry.this.upgrade()
             && let Ok(runtime) = Handle::try_current()
         {
-            let (subject, dry_run, allocated) = (txn.subject.clone(), txn.dry_run, txn.allocated.clone());
+            let subject = txn.subject.clone();
+            let dry_run = txn.dry_run;
+            let allocated = txn.allocated.clone();
             runtime.spawn(async move {
                 AllocationTxn { registry: &registry, subject: &subject, dry_run, allocated }.rollback().await;
             });

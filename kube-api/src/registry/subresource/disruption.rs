@@ -92,7 +92,8 @@ pub(super) fn check_and_decrement(budget: &Value, pod: &str, now: &str) -> Resul
 
 /// Explains why a PDB allows no disruptions.
 fn rejection_message(budget: &Value, name: &str) -> String {
-    let (healthy, desired) = (status_int(budget, "currentHealthy"), status_int(budget, "desiredHealthy"));
+    let healthy = status_int(budget, "currentHealthy");
+    let desired = status_int(budget, "desiredHealthy");
     let disallowed = condition(budget, "DisruptionAllowed")
         .filter(|condition| condition["status"] == "False" && !text(condition, "/message").is_empty());
     let (condition_reason, message) =

@@ -56,7 +56,8 @@ pub(super) async fn issue(
         bind_to_object(registry, subject, reference, &mut kubernetes).await?;
     }
     let seconds = cap_expiration(seconds, tokens);
-    let (now, lifetime) = (registry.config.clock.now(), actual_lifetime(&request, seconds, tokens));
+    let now = registry.config.clock.now();
+    let lifetime = actual_lifetime(&request, seconds, tokens);
     let start = now.as_second();
     kubernetes.warn_after = (lifetime > seconds).then_some(start + seconds);
     let claims = Claims {
@@ -159,8 +160,9 @@ async fn bind_to_object(
     reference: &Value,
     claims: &mut KubernetesClaim,
 ) -> Result<()> {
-    let (version, kind, name) =
-        (text(reference, "/apiVersion"), text(reference, "/kind"), text(reference, "/name"));
+    let version = text(reference, "/apiVersion");
+    let kind = text(reference, "/kind");
+    let name = text(reference, "/name");
     let (plural, namespace) = match kind {
         "Pod" if !version.contains('/') => ("pods", subject.namespace.as_str()),
         "Secret" if !version.contains('/') => ("secrets", subject.namespace.as_str()),
@@ -181,7 +183,8 @@ async fn bind_to_object(
         );
         return Err(Error::bad_request(message));
     }
-    let (expected, uid) = (text(reference, "/uid"), meta(&object, "uid"));
+    let expected = text(reference, "/uid");
+    let uid = meta(&object, "uid");
     if !expected.is_empty() && expected != uid {
         let detail = format!(
             "the UID in the bound object reference ({expected}) does not match the UID in record. The object might have been deleted and then recreated"

@@ -15,7 +15,8 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
     let verdict = server.authorizer.judge(&request).await;
     incoming.record.trail.record_authorization(&verdict);
     ensure_allowed(&request, &verdict)?;
-    (incoming.user, incoming.info) = (Ok(request.attributes.user), Ok(request.attributes.info));
+    incoming.user = Ok(request.attributes.user);
+    incoming.info = Ok(request.attributes.info);
     Ok(())
 }
 

@@ -48,7 +48,8 @@ impl ApiServerState {
         } = record;
         let target =
             metrics::RequestLabels::new(&self.registry.catalog().kinds, label.as_ref(), &method, is_dry_run);
-        let (code, took) = (response.status(), started.elapsed());
+        let code = response.status();
+        let took = started.elapsed();
         let is_long_running = is_long_running && code.is_success();
         let sent = self.metrics.observe(
             target,

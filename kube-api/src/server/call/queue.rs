@@ -11,7 +11,8 @@ use crate::server::inflight;
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let IncomingRequest { parts, info, user, record, permits, .. } = incoming;
-    let (user, info) = (user.as_ref().map_err(Clone::clone)?, info.as_ref().map_err(Clone::clone)?);
+    let user = user.as_ref().map_err(Clone::clone)?;
+    let info = info.as_ref().map_err(Clone::clone)?;
     record.request_info = Some(info.clone());
     match &server.flow {
         _ if parts.extensions.get::<InProcessUser>().is_some() => {}
@@ -20,7 +21,8 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
         Some(flow) => {
             record.flow_schema = flow.matching_schema(user, info);
             let Some(schema) = &record.flow_schema else { return Ok(()) };
-            let (arrived, query) = (Instant::now(), parts.uri.query().unwrap_or_default());
+            let arrived = Instant::now();
+            let query = parts.uri.query().unwrap_or_default();
             *permits = flow.acquire(schema, &server.registry, (user, info), query).await?;
             record.queue_wait = arrived.elapsed();
         }

@@ -55,7 +55,8 @@ impl ApiServerState {
         }
         let span = trace::handler_span(&call, &record.audit_id);
         let response = if heavy::is_heavy(&self.registry, &call, bytes.len()) {
-            let (this, timeout) = (Arc::clone(self), self.registry.config.request_timeout);
+            let this = Arc::clone(self);
+            let timeout = self.registry.config.request_timeout;
             Box::pin(self.heavy_pool.run(
                 timeout,
                 span.instrument(async move { this.dispatch_with_timeout(&mut call, bytes).await }),

@@ -48,7 +48,8 @@ pub(super) fn handler_span(call: &ApiRequest, audit_id: &str) -> Span {
     }
     let header =
         |name: HeaderName| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let (scope, verb) = (scope(info), if info.verb == Verb::List { "LIST" } else { parts.method.as_str() });
+    let scope = scope(info);
+    let verb = if info.verb == Verb::List { "LIST" } else { parts.method.as_str() };
     span.with("accept", header(ACCEPT))
         .with("audit-id", audit_id)
         .with("client", client_ip(parts))

@@ -201,10 +201,8 @@ impl Collector for RequestMetrics {
                 read(series).encode(family.encode_family(&target.labels())?)?;
             }
         }
-        let (name, help) = (
-            "apiserver_client_certificate_expiration_seconds",
-            "Distribution of the remaining lifetime on the certificate used to authenticate a request",
-        );
+        let name = "apiserver_client_certificate_expiration_seconds";
+        let help = "Distribution of the remaining lifetime on the certificate used to authenticate a request";
         self.certificates.encode(encoder.encode_descriptor(name, help, None, MetricType::Histogram)?)?;
         encode_watch_metrics(&mut encoder, &all)
     }
@@ -214,7 +212,8 @@ fn encode_watch_metrics(
     encoder: &mut DescriptorEncoder<'_>,
     all: &[(RequestLabels, Arc<RequestMetricSeries>)],
 ) -> std::fmt::Result {
-    let (name, help) = ("apiserver_longrunning_requests", "Number of active long-running requests");
+    let name = "apiserver_longrunning_requests";
+    let help = "Number of active long-running requests";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for (target, series) in
         all.iter().filter(|(target, series)| target.is_watch() || series.long_running.load(Relaxed) != 0)
@@ -227,13 +226,15 @@ fn encode_watch_metrics(
         let [_, _, group, version, resource, ..] = target.labels();
         kinds.entry([group, version, resource]).or_default().push(&series.events);
     }
-    let (name, help) = ("apiserver_watch_events", "Number of events sent in watch clients");
+    let name = "apiserver_watch_events";
+    let help = "Number of events sent in watch clients";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for (labels, events) in &kinds {
         let count: u64 = events.iter().map(|events| events.count()).sum();
         ConstCounter::new(count).encode(family.encode_family(labels)?)?;
     }
-    let (name, help) = ("apiserver_watch_events_sizes", "Watch event size distribution in bytes");
+    let name = "apiserver_watch_events_sizes";
+    let help = "Watch event size distribution in bytes";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     for (labels, events) in &kinds {
         AtomicHistogram::merge_event_sizes(events.iter().copied()).encode(family.encode_family(labels)?)?;

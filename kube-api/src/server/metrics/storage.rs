@@ -81,17 +81,16 @@ impl Collector for StorageMetricsCollector {
                 ConstCounter::new(read(sizes)).encode(family.encode_family(&labels(cached))?)?;
             }
         }
-        let (name, help) = ("apiserver_storage_objects", "Number of stored objects split by kind");
+        let name = "apiserver_storage_objects";
+        let help = "Number of stored objects split by kind";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for ((group, plural, _), sizes) in all.iter().zip(&sizes) {
             let resource = if group.is_empty() { (*plural).to_owned() } else { format!("{plural}.{group}") };
             ConstGauge::new(saturating_i64(sizes.objects))
                 .encode(family.encode_family(&[("resource", resource)])?)?;
         }
-        let (name, help) = (
-            "apiserver_watch_frames_bytes",
-            "Recent changes that are kept in other formats than JSON, in bytes",
-        );
+        let name = "apiserver_watch_frames_bytes";
+        let help = "Recent changes that are kept in other formats than JSON, in bytes";
         let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         ConstGauge::new(saturating_i64(self.0.frames.bytes())).encode(family)?;
         encode_cache_waits(&mut encoder, &all)?;
@@ -105,14 +104,15 @@ fn encode_cache_waits(
     encoder: &mut DescriptorEncoder<'_>,
     all: &[WatchCacheWithResource<'_>],
 ) -> std::fmt::Result {
-    let (name, help) = ("apiserver_watch_cache_queue_bytes", "Changes that wait for watchers, in bytes");
+    let name = "apiserver_watch_cache_queue_bytes";
+    let help = "Changes that wait for watchers, in bytes";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for cached in all {
         let (queued, _) = cached.2.wait_metrics();
         ConstGauge::new(saturating_i64(queued)).encode(family.encode_family(&labels(cached))?)?;
     }
-    let (name, help) =
-        ("apiserver_watch_cache_read_wait_seconds", "Time spent waiting for a watch cache to become fresh");
+    let name = "apiserver_watch_cache_read_wait_seconds";
+    let help = "Time spent waiting for a watch cache to become fresh";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
     for cached in all {
         let (_, waits) = cached.2.wait_metrics();
@@ -126,10 +126,8 @@ fn encode_cache_waits(
 impl StorageMetricsCollector {
     /// Encodes the availability of each APIService.
     fn encode_unavailable_apiservices(&self, encoder: &mut DescriptorEncoder<'_>) -> std::fmt::Result {
-        let (name, help) = (
-            "aggregator_unavailable_apiservice",
-            "Gauge of APIServices which are marked as unavailable broken down by APIService name",
-        );
+        let name = "aggregator_unavailable_apiservice";
+        let help = "Gauge of APIServices which are marked as unavailable broken down by APIService name";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         let Some((cache, filter)) = self.0.watch_source(("apiregistration.k8s.io", "apiservices")) else {
             return Ok(());

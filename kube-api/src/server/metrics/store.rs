@@ -197,10 +197,8 @@ impl Collector for StoreMetrics {
             let all = all.iter().map(|(resource, calls)| (&**resource, &**calls)).flat_map(each);
             all.filter(|(_, _, call): &(&str, &str, &StoreOperationMetrics)| call.durations.count() > 0)
         };
-        let (name, help) = (
-            "etcd_request_duration_seconds",
-            "Etcd request latency in seconds for each operation and object type",
-        );
+        let name = "etcd_request_duration_seconds";
+        let help = "Etcd request latency in seconds for each operation and object type";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (resource, operation, call) in observed() {
             let labels = [("operation", operation), ("type", resource)];
@@ -250,7 +248,8 @@ mod tests {
         store.delete(key).await.unwrap();
         store.get("elsewhere").await.unwrap();
         store.put("", "").await.unwrap_err();
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         registry.register_collector(Box::new(calls));
         encode(&mut text, &registry).unwrap();
         for operation in OPERATIONS {

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 /// Returns the kubelet path and query for a request.
 pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &QueryParams<'_>) -> Result<String> {
-    let (namespace, name) = (&info.namespace, &info.name);
+    let namespace = &info.namespace;
+    let name = &info.name;
     if info.subresource == "portforward" {
         let ports = query.all("ports").collect::<Vec<_>>().join(",");
         let mut path = format!("/portForward/{namespace}/{name}");

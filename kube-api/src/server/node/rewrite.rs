@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn proxy_rewrites_only_link_attributes_in_html() {
-        let (rewriter, prefix) = (test_rewriter(), test_rewriter().prefix);
+        let rewriter = test_rewriter();
+        let prefix = test_rewriter().prefix;
         for (page, expected) in [
             ("<a href=\"/rewriteme\">test</a>", format!("<a href=\"{prefix}/rewriteme\">test</a>")),
             ("<IMG alt='/x' src = '/y'/>", format!("<IMG alt='/x' src = '{prefix}/y'/>")),

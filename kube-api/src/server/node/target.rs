@@ -77,7 +77,8 @@ pub(super) fn pod_endpoints(endpoints: &Value, port: &str) -> Vec<PodEndpoint> {
         let number = number.and_then(|port| u16::try_from(port["port"].as_u64()?).ok());
         let Some(number) = number else { continue };
         for address in list(&subset, "addresses").iter().filter(|a| text(a, "/targetRef/kind") == "Pod") {
-            let (pod, ip) = (text(address, "/targetRef/name"), text(address, "/ip"));
+            let pod = text(address, "/targetRef/name");
+            let ip = text(address, "/ip");
             found.push(PodEndpoint { pod_name: pod.to_owned(), ip: ip.to_owned(), port: number });
         }
     }

@@ -24,7 +24,8 @@ pub(super) fn metadata_error(metadata: &Value) -> Option<FieldError> {
 /// Validates that each selector of `resourceAttributes` has either a `rawSelector` or `requirements`.
 pub(super) fn selector_errors(attributes: &Value) -> impl Iterator<Item = FieldError> {
     ["fieldSelector", "labelSelector"].into_iter().filter_map(move |key| {
-        let (selector, path) = (attributes.get(key)?, format!("spec.resourceAttributes.{key}"));
+        let selector = attributes.get(key)?;
+        let path = format!("spec.resourceAttributes.{key}");
         match (text(selector, "/rawSelector"), list(selector, "/requirements")) {
             ("", []) => {
                 let detail = format!("when {path} is specified, requirements or rawSelector is required");

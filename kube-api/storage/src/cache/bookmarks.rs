@@ -37,7 +37,8 @@ impl BookmarkRound {
     /// Sends the next batch of bookmarks, and returns the number of watchers that were terminated because their
     /// queue was full. All changes up to `revision` must have been dispatched.
     pub(super) fn send_batch(&mut self, revision: Revision) -> usize {
-        let (batch, mut terminated) = (self.pending.len().saturating_sub(self.batch_size), 0);
+        let batch = self.pending.len().saturating_sub(self.batch_size);
+        let mut terminated = 0;
         for (channel, limits) in self.pending.drain(batch..) {
             terminated += channel.queue.lock().push(WatchMessage::Bookmark(revision), limits);
             channel.notify.notify_waiters();
@@ -85,14 +86,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bookmarks_for_many_watchers_are_spread_over_time() {
-        let (store, kind) =
-            (Arc::new(MemoryStore::new()), Kinds::builtin().find("", "v1", "secrets").unwrap().clone());
-        let (config, stop) = (Config::default(), CancellationToken::new());
+        let store = Arc::new(MemoryStore::new());
+        let kind = Kinds::builtin().find("", "v1", "secrets").unwrap().clone();
+        let config = Config::default();
+        let stop = CancellationToken::new();
         let cache = WatchCache::start(kind.clone(), "/x/".into(), store.clone(), &config, stop);
         tokio::time::sleep(Duration::from_secs(1)).await;
         let watch = |number| {
             let fields = FieldSelector::parse(&format!("metadata.name={number}")).unwrap();
-            let (kind, labels) = (kind.clone(), LabelSelector::default());
+            let kind = kind.clone();
+            let labels = LabelSelector::default();
             cache
                 .watch(ObjectFilter { kind, prefix: "/x/".into(), labels, fields }, WatchStart::Now, true)
                 .unwrap()

@@ -93,9 +93,12 @@ impl BroadcastQueue {
             self.leave(cursor);
             return None;
         };
-        let (mut next, mut bytes) = (cursor, 0);
+        let mut next = cursor;
+        let mut bytes = 0;
         for (message, readers) in self.unread.range_mut(skipped..) {
-            (next, bytes, *readers) = (next + 1, bytes + message.size(), *readers - 1);
+            next = next + 1;
+            bytes = bytes + message.size();
+            *readers = *readers - 1;
             into.push_back(message.clone());
             if bytes >= MAX_READ_BYTES {
                 break;
@@ -134,7 +137,8 @@ impl BroadcastQueue {
 
     fn trim(&mut self) {
         while let Some((message, 0)) = self.unread.front() {
-            (self.first, self.bytes) = (self.first + 1, self.bytes - message.size());
+            self.first = self.first + 1;
+            self.bytes = self.bytes - message.size();
             self.unread.pop_front();
         }
         if self.unread.is_empty() {
@@ -153,14 +157,16 @@ mod tests {
     fn broadcast_queue_behaves_like_private_queue_per_reader() {
         let limits = WatchQueueLimits { changes: 5, bytes: usize::MAX };
         for seed in 0..200 {
-            let (mut random, mut queue) = (fastrand::Rng::with_seed(seed), BroadcastQueue::default());
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut queue = BroadcastQueue::default();
             let mut readers: Vec<(QueueReadCursor, Vec<i64>, bool)> = Vec::new();
             for revision in 0..300 {
                 match (random.u8(..10), random.usize(..readers.len().max(1))) {
                     (0, _) => readers.push((queue.join(), Vec::new(), false)),
                     (1, at) if at < readers.len() && random.bool() => queue.leave(readers.swap_remove(at).0),
                     (2..=4, at) if at < readers.len() => {
-                        let ((cursor, due, is_cut), mut got) = (readers.swap_remove(at), VecDeque::new());
+                        let (cursor, due, is_cut) = readers.swap_remove(at);
+                        let mut got = VecDeque::new();
                         let next = queue.read(cursor, &mut got);
                         let got: Vec<i64> = got.iter().map(WatchMessage::revision).collect();
                         assert_eq!((got, next.is_none()), (due, is_cut), "seed {seed}");
@@ -186,7 +192,8 @@ mod tests {
 
     #[test]
     fn broadcast_queue_delivers_queued_messages_after_close() {
-        let (mut queue, mut got) = (BroadcastQueue::default(), VecDeque::new());
+        let mut queue = BroadcastQueue::default();
+        let mut got = VecDeque::new();
         let cursor = queue.join();
         queue.push(WatchMessage::Bookmark(1), WatchQueueLimits { changes: 1, bytes: 0 });
         queue.close();

@@ -71,7 +71,8 @@ impl WatchCache {
         // can share its cache entry.
         let kind = Arc::new(Kind { fields: self.kind().fields.clone(), ..kind.clone() });
         let source = ConversionSource { cache: self.clone(), converter, services, retry: Notify::new() };
-        let (prefix, store) = (self.0.prefix.clone(), Arc::clone(&self.0.store));
+        let prefix = self.0.prefix.clone();
+        let store = Arc::clone(&self.0.store);
         let shared = Arc::new(WatchCacheInner::new(kind, prefix, store, config, stop.clone(), Some(source)));
         let task = Arc::clone(&shared);
         tokio::spawn(async move {
@@ -161,7 +162,8 @@ impl WatchCacheInner {
         let mut revisions = source.cache.0.revision.subscribe();
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
         let mut batches = BookmarkBatchTimer::new(self.bookmark_interval);
-        let (mut pending, mut is_bookmark_due) = (VecDeque::new(), false);
+        let mut pending = VecDeque::new();
+        let mut is_bookmark_due = false;
         loop {
             // Read the source cache's revision. All changes up to that revision are already in the watcher's queue.
             let revision = *revisions.borrow_and_update();

@@ -101,7 +101,8 @@ impl WatchDispatcher {
             return &mut self.unindexed;
         };
         let at = self.indexes.iter().position(|index| index.field == exact.field).unwrap_or_else(|| {
-            let (kind, field) = (Arc::clone(&filter.kind), exact.field.clone());
+            let kind = Arc::clone(&filter.kind);
+            let field = exact.field.clone();
             self.indexes.push(WatcherGroupIndex { kind, field, groups: HashMap::new() });
             self.indexes.len() - 1
         });
@@ -110,7 +111,8 @@ impl WatchDispatcher {
 
     /// Sends a change to all watchers whose filter it matches.
     pub(super) fn dispatch(&mut self, change: &ObjectChange) -> DispatchStats {
-        let (mut stats, mut views) = (DispatchStats::default(), [const { None::<Arc<SharedWatchEvent>> }; 3]);
+        let mut stats = DispatchStats::default();
+        let mut views = [const { None::<Arc<SharedWatchEvent>> }; 3];
         let mut offer = |group: &WatcherGroup| {
             let Some(view) = group.filter.event_type(change) else { return true };
             let event = views[view as usize].get_or_insert_with(|| change.to_watch_event(view));

@@ -20,7 +20,8 @@ pub(super) fn extract_values(document: &[u8], pointers: &[&str]) -> serde_json::
 }
 
 fn scan_document(document: &[u8], pointers: &[&str]) -> Option<Vec<Value>> {
-    let (mut scanner, mut values) = (JsonScanner::new(document), vec![Value::Null; pointers.len()]);
+    let mut scanner = JsonScanner::new(document);
+    let mut values = vec![Value::Null; pointers.len()];
     let pending = pointers.iter().enumerate();
     let pending: Vec<_> =
         pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
@@ -39,7 +40,8 @@ fn scan_value(
     if pending.is_empty() || !scanner.rest().starts_with(b"{") {
         return scanner.value_text().map(drop);
     }
-    let (mut has_more, mut below) = (scanner.open(*b"{}")?, Vec::new());
+    let mut has_more = scanner.open(*b"{}")?;
+    let mut below = Vec::new();
     while has_more {
         let key = scanner.key()?;
         below.clear();

@@ -53,7 +53,8 @@ impl FieldIndexes {
     ) -> Option<impl Iterator<Item = &Bytes>> {
         let (field, value) = filter.exact_field().filter(|_| all.len() > MAX_SCANNED_OBJECTS)?;
         if self.0.iter().all(|index| index.field != field) {
-            let (kind, field) = (Arc::clone(&filter.kind), field.to_owned());
+            let kind = Arc::clone(&filter.kind);
+            let field = field.to_owned();
             let index = FieldIndex { kind, field, hasher: RandomState::new(), keys: BTreeSet::new() };
             self.0.push(FieldIndex { keys: all.map(|entry| index.row(entry)).collect(), ..index });
         }

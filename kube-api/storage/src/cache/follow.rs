@@ -27,7 +27,9 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 impl WatchCacheInner {
     pub(super) async fn run_reflector(&self) {
-        let (mut backoff, mut last_resumed, mut outage) = (INITIAL_BACKOFF, 0, Outage::default());
+        let mut backoff = INITIAL_BACKOFF;
+        let mut last_resumed = 0;
+        let mut outage = Outage::default();
         loop {
             let result = self.list_and_watch(&mut last_resumed, &mut outage).await;
             if self.state.lock().mark_disconnected() {
@@ -116,8 +118,8 @@ impl WatchCacheInner {
     async fn relist(&self) -> Result<(WatchStream, Revision)> {
         // List and watch concurrently, because startup waits for many caches. Events that the list already
         // covers are skipped.
-        let (list, watch) =
-            (self.range(RangeRequest::prefix(self.prefix.clone())), self.store.watch(self.watch_request()));
+        let list = self.range(RangeRequest::prefix(self.prefix.clone()));
+        let watch = self.store.watch(self.watch_request());
         let (range, mut stream) = tokio::try_join!(list, watch.map_err(Error::from))?;
         if range.revision < stream.revision() {
             stream = self.store.watch(self.watch_request().from_revision(range.revision + 1)).await?;
@@ -131,8 +133,10 @@ impl WatchCacheInner {
     async fn process_watch(&self, mut stream: WatchStream, listed: Revision) -> Result<()> {
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
         let progress = stream.progress();
-        let (mut is_bookmark_due, mut batches) = (false, BookmarkBatchTimer::new(self.bookmark_interval));
-        let (mut packing, mut is_packed) = (pack_timer(), self.state.lock().pack_listed(PACK_BATCH_SIZE));
+        let mut is_bookmark_due = false;
+        let mut batches = BookmarkBatchTimer::new(self.bookmark_interval);
+        let mut packing = pack_timer();
+        let mut is_packed = self.state.lock().pack_listed(PACK_BATCH_SIZE);
         loop {
             tokio::select! {
                 response = stream.next() => match response {
@@ -159,7 +163,8 @@ impl WatchCacheInner {
     }
 
     fn apply_response(&self, response: WatchResponse) -> Result<()> {
-        let (received, events) = (Instant::now(), response.events.len());
+        let received = Instant::now();
+        let events = response.events.len();
         let mut state = self.state.lock();
         for event in response.events {
             self.undecodable.lock().remove(&event.kv.key);

@@ -275,7 +275,8 @@ impl WatchCacheInner {
 
     /// Waits until the cache reaches `revision`, or until a non-transient error is reported.
     pub(super) async fn wait_for_revision(&self, revision: Revision) -> Result<()> {
-        let (mut revisions, mut last_error) = (self.revision.subscribe(), self.last_error.subscribe());
+        let mut revisions = self.revision.subscribe();
+        let mut last_error = self.last_error.subscribe();
         // Drop the result of `wait_for` at once: it holds a read lock on the revision channel, and a second
         // borrow would deadlock while the sync task waits to write.
         let reached = async { revisions.wait_for(|r| *r >= revision).await.map(drop) };

@@ -60,7 +60,8 @@ impl ChangeHistory {
         let bytes = self.bytes + changes.iter().map(|change| change.entry.size()).sum::<usize>();
         if bytes <= budget {
             changes.into_iter().rev().for_each(|change| self.changes.push_front(change));
-            (self.bytes, self.evicted_through) = (bytes, after);
+            self.bytes = bytes;
+            self.evicted_through = after;
         }
     }
 

@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn pending_writes_are_served_until_watch_delivers_them() {
         let mut pending = PendingWrites::default();
-        let (key, stored) = (Bytes::from("a/b"), Bytes::from("new"));
+        let key = Bytes::from("a/b");
+        let stored = Bytes::from("new");
         pending.record(key.clone(), 5, Some(stored.clone()));
         pending.record(key.clone(), 4, None);
         let recorded = pending.get(&key).unwrap().unwrap();

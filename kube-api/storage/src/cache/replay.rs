@@ -116,8 +116,10 @@ impl WatchCache {
         };
         let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
         let mut stream = self.0.store.watch(request).await.ok()?;
-        let (mut missed, mut revision) = (VecDeque::new(), after);
-        let (mut all, mut all_bytes) = (Some(Vec::new()), 0);
+        let mut missed = VecDeque::new();
+        let mut revision = after;
+        let mut all = Some(Vec::new());
+        let mut all_bytes = 0;
         while revision < last {
             // A built-in store always has its history ready, so nothing else would yield during a long replay.
             tokio::task::coop::consume_budget().await;

@@ -105,7 +105,8 @@ impl WatchCacheState {
         self.unpacked = Some((revision, Bytes::new()));
         self.terminate_watchers();
         self.counts.lists += 1;
-        (self.revision, self.history) = (revision, ChangeHistory::starting_after(revision));
+        self.revision = revision;
+        self.history = ChangeHistory::starting_after(revision);
         self.pending_writes.advance_to(revision);
         self.mark_connected();
     }
@@ -250,9 +251,12 @@ impl WatchCacheState {
     }
 
     pub(super) fn stats(&self) -> WatchCacheStats {
-        let (objects, watchers) = (self.totals.objects, self.dispatcher.watchers());
-        let (bytes, history, revision, counts) =
-            (self.totals.bytes, self.history.bytes, self.revision, self.counts);
+        let objects = self.totals.objects;
+        let watchers = self.dispatcher.watchers();
+        let bytes = self.totals.bytes;
+        let history = self.history.bytes;
+        let revision = self.revision;
+        let counts = self.counts;
         WatchCacheStats { objects, bytes, history, watchers, revision, counts }
     }
 

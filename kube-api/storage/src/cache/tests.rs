@@ -17,12 +17,14 @@ use kube_api_http::config::Config;
 /// Runs concurrent writers that each wait for every write to appear in the cache.
 async fn write_and_wait() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    let (kinds, stop) = (Kinds::builtin(), CancellationToken::new());
+    let kinds = Kinds::builtin();
+    let stop = CancellationToken::new();
     let kind = kinds.find("", "v1", "configmaps").expect("it is built in");
     let config = Config::default();
     let cache = WatchCache::start(Arc::clone(kind), "/x/".into(), Arc::clone(&store), &config, stop.clone());
     let writer = |number: usize| {
-        let (cache, store) = (cache.clone(), Arc::clone(&store));
+        let cache = cache.clone();
+        let store = Arc::clone(&store);
         tokio::spawn(async move {
             for _ in 0..1_000 {
                 let object = format!(r#"{{"metadata":{{"name":"{number}"}}}}"#);
@@ -101,8 +103,8 @@ fn waiting_for_revision_does_not_deadlock_cache() {
 /// Creates a pod cache with one watcher per field selector.
 fn cache_with_watchers<const N: usize>(selectors: [&str; N]) -> (WatchCacheState, [CacheWatcher; N]) {
     let kind = Kinds::builtin().find("", "v1", "pods").expect("it is built in");
-    let (mut state, limits) =
-        (WatchCacheState::default(), WatchQueueLimits { changes: 100, bytes: usize::MAX });
+    let mut state = WatchCacheState::default();
+    let limits = WatchQueueLimits { changes: 100, bytes: usize::MAX };
     state.reset(1, []);
     let watchers = selectors.map(|selector| {
         let fields = FieldSelector::parse(selector).expect("a selector");
@@ -136,7 +138,8 @@ fn summarize_events(watcher: &mut CacheWatcher) -> String {
 
 #[test]
 fn field_selector_watch_sees_objects_enter_and_leave() {
-    let (a, other) = ("spec.nodeName=a", "spec.nodeName!=a");
+    let a = "spec.nodeName=a";
+    let other = "spec.nodeName!=a";
     let selectors = [a, a, "spec.nodeName=b", "spec.nodeName=", other, "metadata.name=p,spec.nodeName=b", ""];
     let (mut state, mut watchers) = cache_with_watchers(selectors);
     for (revision, node) in (2..).zip(["", "a", "a", "b"]) {
@@ -172,7 +175,8 @@ async fn watch_batching_delays_only_with_many_watchers() {
 
 #[test]
 fn history_evicts_old_changes_but_keeps_last_100() {
-    let ((mut state, []), started) = (cache_with_watchers([]), tokio::time::Instant::now());
+    let (mut state, []) = cache_with_watchers([]);
+    let started = tokio::time::Instant::now();
     let mut kept = |revisions: std::ops::Range<i64>, minutes: u64| {
         revisions.for_each(|revision| put_pod_on_node(&mut state, "a", revision));
         state.evict_old_changes(started + Duration::from_mins(minutes));

@@ -62,7 +62,8 @@ mod tests {
         let entry = |revision| {
             Arc::new(CacheEntry::new(&kind, "/a".into(), r#"{"metadata":{}}"#.into(), revision).unwrap())
         };
-        let (mut entries, held) = (WeakCacheEntries::default(), entry(1));
+        let mut entries = WeakCacheEntries::default();
+        let held = entry(1);
         entries.add(&held);
         (2..1000).for_each(|revision| entries.add(&entry(revision)));
         assert!(entries.0.len() < 10 && entries.0.contains_key(&1));

@@ -102,7 +102,8 @@ impl DeltaCompressor {
     }
 
     fn set_base(&mut self, base: Arc<Base>) {
-        (self.base, self.output_bytes) = (Some(base), 0);
+        self.base = Some(base);
+        self.output_bytes = 0;
         self.index.clear();
     }
 
@@ -122,7 +123,8 @@ impl DeltaCompressor {
 /// Computes the operations that produce `value`, or returns `None` if they would be too long.
 fn operations(base: &[u8], index: &[u16], mut value: &[u8]) -> Option<Vec<u8>> {
     let limit = value.len() / MIN_RATIO;
-    let (mut out, mut copied_until) = (Vec::with_capacity(limit), 0);
+    let mut out = Vec::with_capacity(limit);
+    let mut copied_until = 0;
     while !value.is_empty() {
         let room = limit.checked_sub(out.len() + HEADER_BYTES)?;
         let (at, offset) = find_match(base, index, copied_until, value, room).unwrap_or((value.len(), 0));
@@ -130,7 +132,8 @@ fn operations(base: &[u8], index: &[u16], mut value: &[u8]) -> Option<Vec<u8>> {
         let length = common_prefix(&base[offset..], rest);
         out.extend([at, offset, length].map(|number| (number as u16).to_le_bytes()).as_flattened());
         out.extend_from_slice(literal);
-        (value, copied_until) = (&rest[length..], offset + length);
+        value = &rest[length..];
+        copied_until = offset + length;
     }
     Some(out)
 }
@@ -186,8 +189,9 @@ mod tests {
 
     #[test]
     fn delta_reproduces_randomly_edited_values_within_its_size_limit() {
-        let (mut rng, mut compressor, mut deltas) =
-            (fastrand::Rng::with_seed(1), DeltaCompressor::default(), 0);
+        let mut rng = fastrand::Rng::with_seed(1);
+        let mut compressor = DeltaCompressor::default();
+        let mut deltas = 0;
         for length in [256, 300, 3000, 32 << 10].repeat(8) {
             let alphabet = rng.u8(1..);
             let original = Vec::from_iter((0..length).map(|_| rng.u8(..=alphabet)));

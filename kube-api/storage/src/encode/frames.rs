@@ -86,8 +86,8 @@ mod tests {
 
     #[test]
     fn watch_frame_is_encoded_once_until_evicted() {
-        let (frames, form) =
-            (WatchFrameCache::default(), (ObjectRepresentation::Object, ResponseFormat::Protobuf));
+        let frames = WatchFrameCache::default();
+        let form = (ObjectRepresentation::Object, ResponseFormat::Protobuf);
         let get = |entry: &Arc<CacheEntry>, change, encoded: &'static str| {
             frames.get(entry, change, form, || Some(encoded.into())).unwrap()
         };

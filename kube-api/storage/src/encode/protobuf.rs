@@ -90,7 +90,8 @@ pub(super) async fn encode_list(header: &ListEnvelope, entries: Vec<Arc<CacheEnt
     let mut encoder = CachedItemEncoder::new(list.item, header.form);
     encoder.compressor = (entries.len() >= MIN_COMPRESSED_ITEMS).then(DeltaCompressor::default);
     let (length, reused) = encoder.measure(&entries).await;
-    let (head, mut reused) = (list.encode_head(&header.fields, length as u64), reused.into_iter().peekable());
+    let head = list.encode_head(&header.fields, length as u64);
+    let mut reused = reused.into_iter().peekable();
     let items = entries.into_iter().enumerate().filter_map(move |(at, entry)| {
         reused.next_if(|(index, _)| *index == at).map(|(_, item)| item).or_else(|| encoder.encode(&entry))
     });
@@ -147,7 +148,9 @@ impl CachedItemEncoder {
 
     /// Returns the total length of the items, and by index those that would otherwise be encoded twice.
     async fn measure(&mut self, entries: &[Arc<CacheEntry>]) -> (usize, Vec<(usize, Item)>) {
-        let (mut length, mut reused, mut reused_bytes) = (0, Vec::new(), 0);
+        let mut length = 0;
+        let mut reused = Vec::new();
+        let mut reused_bytes = 0;
         for (at, entry) in entries.iter().enumerate() {
             let known = entry.protobuf.lengths[self.form].load(Ordering::Relaxed) as usize;
             if known > 0 {

@@ -91,7 +91,8 @@ impl EncryptionConfiguration {
         }
         let config: Self = serde_json::from_value(decoded.value).map_err(|error| parse_error(&error))?;
         if config.api_version != "apiserver.config.k8s.io/v1" || config.kind != "EncryptionConfiguration" {
-            let (version, kind) = (&config.api_version, &config.kind);
+            let version = &config.api_version;
+            let kind = &config.kind;
             return Err(parse_error(&format!("no kind {kind:?} is registered for version {version:?}")));
         }
         Ok(config)

@@ -60,7 +60,8 @@ impl EncryptionRules {
     /// Returns the provider chain for a storage key, or `None` if no rule matches.
     pub(super) fn chain_for_key(&self, key: &[u8]) -> Option<&ProviderChain> {
         let mut parts = std::str::from_utf8(key).ok()?.strip_prefix("/registry/")?.split('/');
-        let (group, plural) = (parts.next()?, parts.next()?);
+        let group = parts.next()?;
+        let plural = parts.next()?;
         let group = if group == "core" { "" } else { group };
         // There are few rules, and a hash lookup would allocate its key for every stored object.
         let rule = |group: &str, plural: &str| {

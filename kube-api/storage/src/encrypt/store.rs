@@ -178,7 +178,8 @@ impl Store for EncryptedStore {
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
         let stream = self.inner.watch(request).await?;
-        let (revision, progress) = (stream.revision(), stream.progress());
+        let revision = stream.revision();
+        let progress = stream.progress();
         let encryption = self.encryption.clone();
         // Like any watch, the stream ends after an error.
         let decrypted = futures::stream::unfold(Some(stream), move |stream| {

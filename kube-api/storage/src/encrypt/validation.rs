@@ -18,10 +18,11 @@ pub(super) fn validate(configuration: &EncryptionConfiguration) -> Vec<FieldErro
     if configuration.resources.is_empty() {
         return vec![FieldError::required("resources", "at least one resources is required")];
     }
-    let (mut errors, mut kms_names) = (Vec::new(), BTreeSet::new());
+    let mut errors = Vec::new();
+    let mut kms_names = BTreeSet::new();
     for (at, entry) in configuration.resources.iter().enumerate() {
-        let (resources, providers) =
-            (format!("resources[{at}].resources"), format!("resources[{at}].providers"));
+        let resources = format!("resources[{at}].resources");
+        let providers = format!("resources[{at}].providers");
         if entry.resources.is_empty() {
             errors.push(FieldError::required(&*resources, format!("at least one {resources} is required")));
         }
@@ -152,7 +153,8 @@ fn validate_key(key: &KeyConfiguration, path: &str, sizes: &[usize]) -> Vec<Fiel
 }
 
 fn validate_kms(service: &KmsConfiguration, path: &str, used_names: &BTreeSet<&str>) -> Vec<FieldError> {
-    let (mut errors, name) = (Vec::new(), service.name.as_str());
+    let mut errors = Vec::new();
+    let name = service.name.as_str();
     let mut invalid = |key: &str, value: serde_json::Value, detail: String| {
         errors.push(FieldError::invalid(format!("{path}.{key}"), value, detail));
     };

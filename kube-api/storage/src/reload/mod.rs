@@ -59,7 +59,8 @@ impl WatchedConfigFile {
                 Ok(text) if text == self.text => is_missing = false,
                 Ok(text) => {
                     self.record_reload(apply(&target, &text), &text);
-                    (self.text, is_missing) = (text, false);
+                    self.text = text;
+                    is_missing = false;
                 }
                 // Report a missing file only once: it may be in the middle of being replaced.
                 Err(error) if !std::mem::replace(&mut is_missing, true) => {
@@ -71,7 +72,8 @@ impl WatchedConfigFile {
     }
 
     fn record_reload(&self, result: Result<(), String>, text: &str) {
-        let (path, subject) = (self.path.display(), self.reloads.subject());
+        let path = self.path.display();
+        let subject = self.reloads.subject();
         match &result {
             Ok(()) => tracing::info!(%path, "reloaded {subject} configuration"),
             Err(error) => {
@@ -93,7 +95,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "1").unwrap();
         let watched = WatchedConfigFile::open(file.path().to_owned(), "authorization").unwrap();
-        let (reloads, number) = (watched.reloads(), Arc::new(Mutex::new(1)));
+        let reloads = watched.reloads();
+        let number = Arc::new(Mutex::new(1));
         let apply = |number: &Mutex<i32>, text: &str| {
             *number.lock() = text.parse().map_err(|_| "no number".to_owned())?;
             Ok(())

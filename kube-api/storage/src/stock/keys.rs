@@ -29,7 +29,8 @@ static RESOURCE_PREFIXES: LazyLock<[ResourcePrefixMap; 2]> = LazyLock::new(|| {
     let kinds = Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter());
     let stored = kinds.map(|kind| &kind.storage).filter(|it| !EXTENSION_GROUPS.contains(&&*it.group));
     let pairs = stored.map(|it| {
-        let (group, plural) = (if it.group.is_empty() { "core" } else { &it.group }, &*it.plural);
+        let group = if it.group.is_empty() { "core" } else { &it.group };
+        let plural = &*it.plural;
         let theirs = LEGACY_RESOURCE_PREFIXES
             .iter()
             .find(|(known, _)| *known == plural)

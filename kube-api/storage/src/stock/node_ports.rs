@@ -84,7 +84,8 @@ impl NodePortBitmap {
 
     fn bit_index(&self, port: i64) -> Option<usize> {
         let (first, last) = self.allocation.range.split_once('-')?;
-        let (first, last) = (first.parse::<u16>().ok()?, last.parse::<u16>().ok()?);
+        let first = first.parse::<u16>().ok()?;
+        let last = last.parse::<u16>().ok()?;
         u16::try_from(port).ok().filter(|port| *port <= last)?.checked_sub(first).map(Into::into)
     }
 }

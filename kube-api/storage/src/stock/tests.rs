@@ -26,10 +26,8 @@ async fn objects_use_upstream_keys_and_encoding() {
         ("networking.k8s.io/ingresses/a/b", "ingress/a/b", "networking.k8s.io/v1", "Ingress", "k8s\0"),
         ("a.example/pods/a/b", "a.example/pods/a/b", "a.example/v1", "Pod", "{"),
     ] {
-        let (key, object) = (
-            format!("/registry/{native_key}"),
-            json!({"apiVersion": version, "kind": kind, "metadata": {"name": "b"}}),
-        );
+        let key = format!("/registry/{native_key}");
+        let object = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "b"}});
         view.put(key.clone(), object.to_string()).await.unwrap();
         assert!(
             raw.get(format!("/k/{upstream_key}"))
@@ -94,7 +92,8 @@ fn v1beta1_crd_conversion_copies_shared_fields_to_each_version() {
 
 #[tokio::test]
 async fn node_port_allocation_updates_upstream_bitmap() {
-    let ((raw, view), range) = (stores().await, 30000..=32767);
+    let (raw, view) = stores().await;
+    let range = 30000..=32767;
     raw.put("/k/ranges/servicenodeports", &b"k8s\0\x12\x11\x12\x0b31000-31999\x1a\x02\x02\x01"[..])
         .await
         .unwrap();

@@ -95,7 +95,8 @@ impl<T: StoreTranslation> Store for TranslatedStore<T> {
 
     async fn watch(&self, mut request: WatchRequest) -> Result<WatchStream> {
         self.translate_range(&mut request.range);
-        let (stream, translation) = (self.inner.watch(request).await?, Arc::clone(&self.translation));
+        let stream = self.inner.watch(request).await?;
+        let translation = Arc::clone(&self.translation);
         let read = move |mut response: WatchResponse| {
             let kv =
                 response.events.iter_mut().flat_map(|event| event.prev.iter_mut().chain([&mut event.kv]));

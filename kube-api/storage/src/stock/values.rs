@@ -61,7 +61,8 @@ pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<(Bytes, Optio
         ),
     };
     crd::to_v1(&mut object);
-    let (version, name) = (text(&object, "/apiVersion"), text(&object, "/kind"));
+    let version = text(&object, "/apiVersion");
+    let name = text(&object, "/kind");
     let version = ga_version(version, name).to_owned();
     // An upstream cluster may hold kinds that the emulated Kubernetes version does not serve.
     match [level, Level::LATEST].into_iter().find_map(|level| Kinds::at(level).of_object(&version, name)) {
@@ -86,7 +87,8 @@ pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<(Bytes, Optio
 impl StoreTranslation for UpstreamValueTranslation {
     /// Leaves undecodable values unchanged, so that the watch cache reports and skips them.
     fn read(&self, kv: &mut KeyValue) {
-        let (decoded, revision) = (decode(self.level, kv).ok().flatten(), kv.mod_revision);
+        let decoded = decode(self.level, kv).ok().flatten();
+        let revision = kv.mod_revision;
         let (value, unknown) = decoded.unwrap_or((kv.value.clone(), None));
         let mut unknown_fields = self.unknown_fields.lock();
         if unknown_fields.get(&kv.key).is_none_or(|(cached_revision, _)| *cached_revision < revision) {

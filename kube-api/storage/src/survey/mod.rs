@@ -34,7 +34,8 @@ impl StartupStoreScan<'_> {
     /// Fails if the store holds data that the server cannot read completely. Corrupt objects are left to the
     /// watch caches, which report and skip them.
     pub async fn check(&self, store: &dyn Store) -> Result<()> {
-        let (layout, mut findings) = (KnownKeyDirectories::new(self.kinds), StartupScanResults::default());
+        let layout = KnownKeyDirectories::new(self.kinds);
+        let mut findings = StartupScanResults::default();
         let mut from = Bytes::from_static(REGISTRY_START);
         loop {
             let range = KeyRange::Range(from, Bytes::from_static(REGISTRY_END));

@@ -7,7 +7,8 @@ use super::{RBAC, UserClient, admin, binding, caller, role, server, user_subject
 #[tokio::test]
 async fn security_rbac_prevents_privilege_escalation() {
     let server = server().await;
-    let (admin, ann) = (admin(&server), caller(&server, "ann", &["people"]));
+    let admin = admin(&server);
+    let ann = caller(&server, "ann", &["people"]);
     let rules = json!([
         {"verbs": ["*"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["*"], "resourceNames": []},
         {"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]},
@@ -68,7 +69,8 @@ async fn security_impersonation_needs_permission_for_every_attribute() {
     admin_caller.send("POST", &format!("{RBAC}/clusterrolebindings"), to_ann).await.ok();
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
     let whoami = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
-    let (eve, group) = (("impersonate-user", "eve"), ("impersonate-group", "people"));
+    let eve = ("impersonate-user", "eve");
+    let group = ("impersonate-group", "people");
     let scopes = ("impersonate-extra-scopes", "a");
     let impersonating = |headers: &[(&'static str, &'static str)]| UserClient {
         headers: headers.to_vec(),

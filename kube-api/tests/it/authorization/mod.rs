@@ -100,8 +100,8 @@ pub(crate) async fn grant(server: &ApiServer, name: &str, rules: Value) {
     let binding = binding("ClusterRoleBinding", name, ["ClusterRole", name], user_subject(name));
     admin.send("POST", &format!("{RBAC}/clusterrolebindings"), binding).await.ok();
     let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectRulesReview", "spec": {"namespace": "x"}});
-    let (target, grantee) =
-        ("/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", caller(server, name, &[]));
+    let target = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
+    let grantee = caller(server, name, &[]);
     let count = async || {
         grantee.send("POST", target, review.clone()).await.ok()["status"]["resourceRules"]
             .as_array()
@@ -122,7 +122,8 @@ fn user_subject(name: &str) -> Value {
 #[tokio::test]
 async fn rbac_binding_takes_effect_without_restart() {
     let server = server().await;
-    let (admin, ann) = (admin(&server), caller(&server, "ann", &[]));
+    let admin = admin(&server);
+    let ann = caller(&server, "ann", &[]);
     let refusal = ann.get(PODS).await.status();
     let text = r#"pods is forbidden: User "ann" cannot list resource "pods" in API group "" in the namespace "default""#;
     assert_eq!(refusal, (403, "Forbidden".to_owned(), text.to_owned()));
@@ -154,7 +155,8 @@ async fn rbac_bootstrap_roles_are_created_and_reconciled() {
     let counts = (count("clusterroles").await, count("clusterrolebindings").await);
     assert_eq!((counts, count("roles").await, count("rolebindings").await), ((68, 49), 7, 7));
     let get = async |name: &str| admin_caller.get(&format!("{RBAC}/clusterroles/{name}")).await.ok();
-    let (admins, edit) = (get("admin").await, get("edit").await);
+    let admins = get("admin").await;
+    let edit = get("edit").await;
     assert_eq!(edit["metadata"]["managedFields"][0]["manager"], "kube-apiserver");
     let rules = |role: &Value| role["rules"].as_array().unwrap().clone();
     assert!(rules(&edit).len() > 20 && rules(&edit).iter().all(|rule| rules(&admins).contains(rule)));

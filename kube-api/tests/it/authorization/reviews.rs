@@ -7,7 +7,8 @@ use super::{PODS, RBAC, UserClient, admin, binding, caller, server, user_subject
 #[tokio::test]
 async fn subject_access_reviews_match_actual_authorization() {
     let server = server().await;
-    let (admin, ann) = (admin(&server), caller(&server, "ann", &[]));
+    let admin = admin(&server);
+    let ann = caller(&server, "ann", &[]);
     let to_ann = binding("RoleBinding", "ann", ["ClusterRole", "view"], user_subject("ann"));
     admin.send("POST", &format!("{RBAC}/namespaces/default/rolebindings"), to_ann).await.ok();
     ann.send_until(200, "GET", PODS, Value::Null).await;

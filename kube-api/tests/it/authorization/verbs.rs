@@ -113,7 +113,8 @@ async fn rbac_escalate_with_resource_names_needs_name_in_url() {
     let rule = |verbs: &[&str], names: &[&str]| json!({"verbs": verbs, "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"], "resourceNames": names});
     super::grant(&server, "ann", json!([rule(&["create", "patch"], &[]), rule(&["escalate"], &["mine"])]))
         .await;
-    let (ann, roles) = (caller(&server, "ann", &[]), format!("{RBAC}/clusterroles"));
+    let ann = caller(&server, "ann", &[]);
+    let roles = format!("{RBAC}/clusterroles");
     let secret_reader_role = |name| {
         super::role(
             "ClusterRole",

@@ -89,7 +89,8 @@ fn claims_of(token: &str) -> Value {
 async fn security_forged_or_invalid_service_account_token_is_rejected() {
     let fixture = TokenFixture::start(Authentication::default()).await;
     let pem = fixture.key.serialize_pem();
-    let (signer, claims) = (Signer::from_pem(&pem, ISSUER).unwrap(), fixture.claims().await);
+    let signer = Signer::from_pem(&pem, ISSUER).unwrap();
+    let claims = fixture.claims().await;
     let good = signer.sign(&claims).unwrap();
     assert_eq!(
         name_and_groups(&whoami(&fixture.admin.server, &good).await).0,
@@ -97,7 +98,8 @@ async fn security_forged_or_invalid_service_account_token_is_rejected() {
     );
     let [_, payload, signature] = good.split('.').collect::<Vec<_>>().try_into().unwrap();
     let id = signer.jwks()["keys"][0]["kid"].clone();
-    let (public, now) = (fixture.key.public_key_pem(), claims.iat);
+    let public = fixture.key.public_key_pem();
+    let now = claims.iat;
     let guessed = format!("{}.{payload}", encode_segment(&json!({"alg": "HS256", "kid": id})));
     let by_public = |key: &[u8]| {
         let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key);
@@ -137,8 +139,8 @@ async fn security_bound_token_is_revoked_with_its_object() {
     let spec = json!({"nodeName": "a", "containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 0});
     let pod = json!({"metadata": {"name": "a"}, "spec": spec});
     let created = admin.post(PODS, pod.clone()).await.ok();
-    let (of_node, of_pod) =
-        (fixture.bound_token("Node", &node).await, fixture.bound_token("Pod", &created).await);
+    let of_node = fixture.bound_token("Node", &node).await;
+    let of_pod = fixture.bound_token("Pod", &created).await;
     let unbound = fixture.token(json!({})).await;
     let claims = &claims_of(&of_pod)["kubernetes.io"];
     assert_eq!((&claims["node"]["name"], &claims["node"]["uid"]), (&json!("a"), &node["metadata"]["uid"]));
@@ -169,9 +171,11 @@ async fn security_bound_token_is_revoked_with_its_object() {
 #[tokio::test]
 async fn service_account_issuer_serves_oidc_discovery_and_jwks() {
     let fixture = TokenFixture::start(Authentication::default()).await;
-    let (server, token) = (&fixture.admin.server, fixture.token(json!({})).await);
+    let server = &fixture.admin.server;
+    let token = fixture.token(json!({})).await;
     let get = async |token: &str, path: &str| send(server, token, "GET", path, Value::Null).await;
-    let (document, keys) = ("/.well-known/openid-configuration", "/openid/v1/jwks");
+    let document = "/.well-known/openid-configuration";
+    let keys = "/openid/v1/jwks";
     assert_eq!([get("", document).await.code, get("", keys).await.code], [403, 403]);
     let found = get(&token, document).await;
     assert_eq!(found.headers["cache-control"], "public, max-age=3600");
@@ -249,8 +253,8 @@ async fn token_review_checks_audiences_and_token_request_checks_uid() {
 #[tokio::test]
 async fn legacy_secret_token_use_sets_last_used_label() {
     use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair};
-    let (TokenFixture { admin, key }, random) =
-        (TokenFixture::start(Authentication::default()).await, ring::rand::SystemRandom::new());
+    let TokenFixture { admin, key } = TokenFixture::start(Authentication::default()).await;
+    let random = ring::rand::SystemRandom::new();
     let uid = admin.get(&format!("{ACCOUNTS}/default")).await.ok()["metadata"]["uid"].take();
     let of = |key: &str| format!("kubernetes.io/serviceaccount/{key}");
     let claims = json!({

@@ -45,7 +45,8 @@ impl FakeSigner {
                 int64::encode(3, &3600, &mut message);
             }
             "/v1.ExternalJWTSigner/Sign" => {
-                let ((id, key, _), random) = (self.keys.last().unwrap(), SystemRandom::new());
+                let (id, key, _) = self.keys.last().unwrap();
+                let random = SystemRandom::new();
                 let key =
                     EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &key.serialize_der(), &random);
                 let header =

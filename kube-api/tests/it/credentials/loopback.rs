@@ -36,12 +36,16 @@ impl FakeAuthServer {
         let tls = tokio_rustls::TlsAcceptor::from(tls_config(&identity, pki.ca_pem()).unwrap());
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let url = format!("https://127.0.0.1:{}", listener.local_addr().unwrap().port());
-        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<FakeAuthHandler>) = (Arc::default(), Arc::new(script));
-        let (seen, base_url) = (Arc::clone(&calls), url.clone());
+        let calls: Arc<Mutex<Vec<_>>> = Arc::default();
+        let script: Arc<FakeAuthHandler> = Arc::new(script);
+        let seen = Arc::clone(&calls);
+        let base_url = url.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (tls, seen, script, base_url) =
-                    (tls.clone(), Arc::clone(&seen), Arc::clone(&script), base_url.clone());
+                let tls = tls.clone();
+                let seen = Arc::clone(&seen);
+                let script = Arc::clone(&script);
+                let base_url = base_url.clone();
                 tokio::spawn(async move {
                     let Ok(stream) = tls.accept(stream).await else { return };
                     let answer = service_fn(|request| handle_request(request, &base_url, &seen, &*script));

@@ -145,8 +145,8 @@ fn token(key: &str, issuer: &str, more: Value) -> String {
     claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     let header = json!({"alg": "ES256", "kid": signer.jwks()["keys"][0]["kid"]});
     let message = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-    let (der, random) =
-        (rcgen::KeyPair::from_pem(key).unwrap().serialize_der(), ring::rand::SystemRandom::new());
+    let der = rcgen::KeyPair::from_pem(key).unwrap().serialize_der();
+    let random = ring::rand::SystemRandom::new();
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).unwrap();
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(pair.sign(&random, message.as_bytes()).unwrap()))
 }
@@ -154,7 +154,8 @@ fn token(key: &str, issuer: &str, more: Value) -> String {
 #[tokio::test]
 async fn oidc_resolves_groups_from_distributed_claim() {
     let (key, other) = (key(), key());
-    let (own_key, keys) = (key.clone(), Signer::from_pem(&key, "").unwrap().jwks());
+    let own_key = key.clone();
+    let keys = Signer::from_pem(&key, "").unwrap().jwks();
     let provider = FakeAuthServer::start(move |base_url, path, _| match path {
         DISCOVERY_PATH => (200, json!({"issuer": base_url, "jwks_uri": format!("{base_url}/moved")})),
         "/moved" => (302, "/keys".into()),
@@ -166,7 +167,8 @@ async fn oidc_resolves_groups_from_distributed_claim() {
     })
     .await;
     let mut classic = ClassicProvider::new(provider.url.as_str(), "kubernetes");
-    (classic.ca_pem, classic.groups_claim) = (provider.ca_pem.clone(), "groups".to_owned());
+    classic.ca_pem = provider.ca_pem.clone();
+    classic.groups_claim = "groups".to_owned();
     classic.signing_algorithms = vec!["ES256".to_owned()];
     let mut authentication = Authentication::default();
     authentication.tokens.push(Arc::new(classic.users(&[], Clock::system()).unwrap()));
@@ -191,8 +193,8 @@ async fn oidc_cached_keys_survive_provider_outage_but_not_key_removal() {
         _ => keys.lock().unwrap().clone(),
     })
     .await;
-    let (server, token) =
-        (server_trusting(&provider, json!({})).await, token(&key, &provider.url, json!({})));
+    let server = server_trusting(&provider, json!({})).await;
+    let token = token(&key, &provider.url, json!({}));
     assert_eq!(whoami(&server, &token).await.code, 201);
     let publish_and_advance = async |response| {
         *published.lock().unwrap() = response;

@@ -39,7 +39,8 @@ impl FakeProxy {
     }
 
     pub(super) fn serve_unix_connect(&self, socket: &Path) {
-        let (listener, this) = (UnixListener::bind(socket).unwrap(), self.clone());
+        let listener = UnixListener::bind(socket).unwrap();
+        let this = self.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(this.clone().handle_connect(stream));
@@ -49,7 +50,8 @@ impl FakeProxy {
 
     /// Serves `CONNECT` to clients with a certificate, and returns the port.
     pub(super) async fn serve_tls_connect(&self, tls: TlsAcceptor) -> u16 {
-        let (listener, this) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self.clone());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let this = self.clone();
         let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -62,7 +64,8 @@ impl FakeProxy {
     }
 
     async fn handle_connect(self, stream: impl Connection) {
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
         }
@@ -76,7 +79,8 @@ impl FakeProxy {
     }
 
     pub(super) fn serve_grpc(&self, socket: &Path) {
-        let (listener, this) = (UnixListener::bind(socket).unwrap(), self.clone());
+        let listener = UnixListener::bind(socket).unwrap();
+        let this = self.clone();
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
             assert_eq!(request.uri().path(), "/ProxyService/Proxy");
             let (packets, body) = mpsc::unbounded();
@@ -94,7 +98,8 @@ impl FakeProxy {
 
     /// Speaks Konnectivity's protocol by field numbers, so that it shares no message type with the client.
     async fn handle_packets(self, mut body: Incoming, out: mpsc::UnboundedSender<Bytes>) {
-        let (mut buffer, mut backend) = (BytesMut::new(), None::<WriteHalf<Box<dyn Connection>>>);
+        let mut buffer = BytesMut::new();
+        let mut backend = None::<WriteHalf<Box<dyn Connection>>>;
         while let Some(received) = next_message(&mut body, &mut buffer).await {
             if let Some(dial) = field(received.clone(), 2) {
                 let connected = self.connect(str::from_utf8(&field(dial, 2).unwrap()).unwrap()).await;
@@ -134,8 +139,8 @@ async fn next_message(body: &mut Incoming, buffer: &mut BytesMut) -> Option<Byte
 /// Returns a length-delimited field of a message.
 fn field(mut message: Bytes, number: u32) -> Option<Bytes> {
     while !message.is_empty() {
-        let ((found, wire_type), value) =
-            (decode_key(&mut message).unwrap(), decode_varint(&mut message).unwrap());
+        let (found, wire_type) = decode_key(&mut message).unwrap();
+        let value = decode_varint(&mut message).unwrap();
         let content = (wire_type as u8 == 2).then(|| message.split_to(value.try_into().unwrap()));
         if found == number {
             return content;

@@ -95,7 +95,8 @@ async fn each_network_is_reached_through_its_egress_proxy() {
 
 /// Installs a selector with another protocol for each network. Returns the proxies other than etcd's.
 async fn install_proxies(dir: &Path, pki: &Pki) -> [FakeProxy; 2] {
-    let (control_plane, cluster) = (FakeProxy::default(), FakeProxy::default());
+    let control_plane = FakeProxy::default();
+    let cluster = FakeProxy::default();
     let serving = pki.server("proxy", "proxy", &["proxy.test"], &[]).unwrap();
     let port = control_plane
         .serve_tls_connect(kube_api::serve::tls_config(&serving, pki.ca_pem()).unwrap().into())
@@ -150,8 +151,8 @@ async fn check_grpc_tunnel() {
 }
 
 async fn check_webhooks(control_plane: &FakeProxy, cluster: &FakeProxy) {
-    let (admin, server) =
-        (admin().await, FakeWebhookServer::start(|_, _| Some(json!({"allowed": true}))).await);
+    let admin = admin().await;
+    let server = FakeWebhookServer::start(|_, _| Some(json!({"allowed": true}))).await;
     let spec = json!({"clusterIP": "10.96.0.9", "ports": [{"port": 443}]});
     admin
         .post("/api/v1/namespaces/default/services", json!({"metadata": {"name": "hook"}, "spec": spec}))
@@ -194,8 +195,8 @@ async fn check_etcd(dir: &Path) {
     let etcd = Collector::start(&dir.join("etcd")).unwrap();
     let tracer = Tracer::new(&etcd.config(1_000_000), Process::new("test", Clock::system())).unwrap();
     let mut config = EtcdConfig::new(["http://etcd.test:2379"]);
-    (config.dialer, config.connect_timeout) =
-        (EgressType::Etcd.dialer().cloned(), std::time::Duration::from_secs(60));
+    config.dialer = EgressType::Etcd.dialer().cloned();
+    config.connect_timeout = std::time::Duration::from_secs(60);
     let store = EtcdStore::open(config).await.unwrap();
     let _empty = tracer.start("list").instrument(store.range(RangeRequest::prefix("/a"))).await;
     tracer.flush().await;

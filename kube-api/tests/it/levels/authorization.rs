@@ -61,7 +61,8 @@ async fn dra_driver_may_update_only_own_device_status() {
         rule("arbitrary-node:patch", GROUP, "resourceclaims/driver", &["a.example"]),
     ];
     grant(&server, "driver", json!(rules)).await;
-    let (driver, status) = (caller(&server, "driver", &[]), format!("{claims}/c/status"));
+    let driver = caller(&server, "driver", &[]);
+    let status = format!("{claims}/c/status");
     let results = ["a.example", "b.example"]
         .map(|it| json!({"request": "r", "driver": it, "pool": "p", "device": "d"}));
     let allocation = json!({"status": {"allocation": {"devices": {"results": results}}}});

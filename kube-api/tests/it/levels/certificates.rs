@@ -20,13 +20,16 @@ fn certificate(key: &KeyPair, is_ca: IsCa, start: i64) -> String {
     let at = |seconds: i64| {
         rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds.unsigned_abs())
     };
-    (params.is_ca, params.not_before, params.not_after) = (is_ca, at(start), at(start + 7200));
+    params.is_ca = is_ca;
+    params.not_before = at(start);
+    params.not_after = at(start + 7200);
     params.self_signed(key).unwrap().pem()
 }
 
 #[tokio::test]
 async fn cluster_trust_bundle_requires_cas_and_signer_name_prefix() {
-    let (server, key) = (server(V1_37).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+    let server = server(V1_37).await;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let ca = certificate(&key, IsCa::Ca(BasicConstraints::Unconstrained), 0);
     let admin = admin(&server);
     let post = async |name: &str, pem: &str| {
@@ -108,7 +111,8 @@ async fn node_may_request_pod_certificates_only_for_own_pods() {
 
 #[tokio::test]
 async fn pod_certificate_is_issued_once_for_requested_key() {
-    let (server, key) = (server(V1_37).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+    let server = server(V1_37).await;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     admin(&server).send("POST", REQUESTS, pod_certificate_request(&server, &key).await).await.ok();
     let issued = |key: &KeyPair, start: i64| {
         let at = |seconds| Timestamp::from_second(start + seconds).unwrap().to_string();
@@ -119,7 +123,9 @@ async fn pod_certificate_is_issued_once_for_requested_key() {
     };
     let rules = json!([{"verbs": ["patch"], "apiGroups": ["certificates.k8s.io"], "resources": ["podcertificaterequests/status"]}]);
     grant(&server, "other", rules).await;
-    let (admin, status, now) = (admin(&server), format!("{REQUESTS}/r/status"), Timestamp::now().as_second());
+    let admin = admin(&server);
+    let status = format!("{REQUESTS}/r/status");
+    let now = Timestamp::now().as_second();
     assert_rejected(
         &caller(&server, "other", &[]).send("PATCH", &status, issued(&key, now)).await,
         422,

@@ -125,7 +125,8 @@ async fn field_newer_than_emulated_version_is_dropped_with_warning() {
 #[tokio::test]
 async fn storage_version_migration_is_validated_and_served_as_v1() {
     let server = server(V1_37).await;
-    let (admin, all) = (admin(&server), "/apis/storagemigration.k8s.io/v1/storageversionmigrations");
+    let admin = admin(&server);
+    let all = "/apis/storagemigration.k8s.io/v1/storageversionmigrations";
     assert_rejected(
         &admin.send("POST", all, object_with_spec("m", json!({}))).await,
         422,
@@ -140,7 +141,8 @@ async fn storage_version_migration_is_validated_and_served_as_v1() {
 #[tokio::test]
 async fn device_taint_time_added_resets_when_effect_changes() {
     let server = server(V1_37).await;
-    let (admin, all) = (admin(&server), "/apis/resource.k8s.io/v1/devicetaintrules");
+    let admin = admin(&server);
+    let all = "/apis/resource.k8s.io/v1/devicetaintrules";
     let then = "2020-01-01T00:00:00Z";
     let taint = json!({"taint": {"key": "a.b/c", "effect": "None", "timeAdded": then}});
     assert_rejected(

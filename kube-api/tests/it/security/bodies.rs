@@ -30,7 +30,8 @@ async fn assert_unchanged(admin: &AdminFixture, before: &Value) {
 async fn security_yaml_bombs_deep_and_oversized_bodies_are_rejected() {
     let admin = admin().await;
     let before = admin.post(MAPS, json!({"metadata": {"name": "a"}, "data": {"a": "b"}})).await.ok();
-    let (deep, object) = ("[".repeat(10_000), format!("{MAPS}/a"));
+    let deep = "[".repeat(10_000);
+    let object = format!("{MAPS}/a");
     let long = format!("{{\"data\": {{\"a\": \"{}\"}}}}", "x".repeat(MAX_BODY_BYTES));
     let apply = format!("{object}?fieldManager=a");
     let merge = "application/merge-patch+json";
@@ -96,7 +97,8 @@ async fn security_out_of_range_numbers_do_not_wrap() {
     for name in ["a", "b"] {
         admin.post(MAPS, json!({"metadata": {"name": name}})).await.ok();
     }
-    let (above, below) = ("9223372036854775808", "-9223372036854775809");
+    let above = "9223372036854775808";
+    let below = "-9223372036854775809";
     for parameter in ["limit", "timeoutSeconds", "resourceVersion"] {
         for number in [below, "18446744073709551616", "1e3", "0x10", "+"] {
             assert_rejected(parameter, &admin.get(&format!("{MAPS}?{parameter}={number}")).await);

@@ -34,7 +34,8 @@ impl TlsServerFixture {
         let pki = Pki::open(dir.path(), jiff::Timestamp::now()).unwrap();
         let tls = tls_config(&pki.server("s", "s", &["localhost"], &[]).unwrap(), pki.ca_pem()).unwrap();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
+        let address = listener.local_addr().unwrap();
+        let stop = CancellationToken::new();
         tokio::spawn(serve(listener, tls, admin().await.server, config, stop.clone()));
         Self { address, pki, _stop: stop.drop_guard(), _dir: dir }
     }
@@ -93,7 +94,8 @@ async fn security_settings_and_ping_floods_close_connection() {
     for more in [frame(SETTINGS, 0, 0, &[]), frame(PING, 0, 0, &[0; 8])] {
         let mut stream = fixture.connect(b"h2").await;
         stream.write_all(PREFACE).await.unwrap();
-        let (frames, max_bytes) = (more.repeat(100), usize::MAX);
+        let frames = more.repeat(100);
+        let max_bytes = usize::MAX;
         let flooding = tokio::spawn(async move { flood(stream, &frames, max_bytes).await });
         fixture.assert_responsive().await;
         tokio::time::timeout(TIMEOUT, flooding).await.expect("the connection ends").unwrap();

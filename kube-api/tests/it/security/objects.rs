@@ -25,7 +25,8 @@ async fn security_mountable_secrets_are_enforced_for_all_containers() {
     admin.post(&format!("{CORE}/serviceaccounts"), account).await.ok();
     let variable = |secret: &str| json!({"env": [{"name": "E", "valueFrom": {"secretKeyRef": {"name": secret, "key": "k"}}}]});
     let all = |secret: &str| json!({"envFrom": [{"secretRef": {"name": secret}}]});
-    let (plain, pods) = (json!({}), format!("{CORE}/pods"));
+    let plain = json!({});
+    let pods = format!("{CORE}/pods");
     let pod = |init: &Value, main: &Value, more: Value| {
         let mut spec =
             json!({"initContainers": [container("init", init)], "containers": [container("main", main)]});
@@ -61,7 +62,8 @@ async fn security_pod_security_covers_init_and_ephemeral_containers() {
     admin.post(&format!("{CORE}/serviceaccounts"), json!({"metadata": {"name": "default"}})).await.ok();
     let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
     admin.patch(CORE, "merge-patch", labels).await.ok();
-    let (plain, bad) = (json!({}), json!({"securityContext": {"privileged": true}}));
+    let plain = json!({});
+    let bad = json!({"securityContext": {"privileged": true}});
     let pods = format!("{CORE}/pods");
     let pod = |init: &Value, main: &Value| {
         let spec =
@@ -114,8 +116,9 @@ async fn security_external_ips_need_service_status_permission() {
     let of_status = json!({"verbs": verbs, "apiGroups": [""], "resources": ["services", "services/status"]});
     grant(&server, "ann", json!([of_services])).await;
     grant(&server, "cloud", json!([of_status])).await;
-    let (ann, cloud, admin_caller) =
-        (caller(&server, "ann", &[]), caller(&server, "cloud", &[]), boss(&server));
+    let ann = caller(&server, "ann", &[]);
+    let cloud = caller(&server, "cloud", &[]);
+    let admin_caller = boss(&server);
     let services = format!("{CORE}/services");
     let service = |name: &str, ips: &[&str]| {
         let spec = json!({"externalIPs": ips, "ports": [{"port": 80}]});

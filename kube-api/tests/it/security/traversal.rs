@@ -168,7 +168,8 @@ async fn security_continue_token_is_valid_only_for_its_list() {
     }
     let first = admin.get(&format!("{CORE}/configmaps?limit=1")).await.ok();
     let meta = &first["metadata"];
-    let (token, version) = (meta["continue"].as_str().unwrap(), meta["resourceVersion"].as_str().unwrap());
+    let token = meta["continue"].as_str().unwrap();
+    let version = meta["resourceVersion"].as_str().unwrap();
     let future = forged_token(token, &json!({"rv": 9_000_000_000_i64}));
     let negative = forged_token(token, &json!({"rv": -1}));
     let other = forged_token(token, &json!({"v": "meta.k8s.io/v1"}));

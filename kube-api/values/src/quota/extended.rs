@@ -35,8 +35,8 @@ impl ExtendedResourceClasses {
     /// Selects the classes that have an `extendedResourceName`.
     pub fn new<'c>(classes: impl IntoIterator<Item = &'c Value>) -> Self {
         let names = |class: &Value| {
-            let (name, resource) =
-                (class["metadata"]["name"].as_str()?, class["spec"]["extendedResourceName"].as_str()?);
+            let name = class["metadata"]["name"].as_str()?;
+            let resource = class["spec"]["extendedResourceName"].as_str()?;
             Some((name.to_owned(), [format!("requests.{resource}"), format!("{IMPLICIT_PREFIX}{name}")]))
         };
         Self(classes.into_iter().filter_map(names).collect())

@@ -67,7 +67,8 @@ impl LabelRequirement {
 
     fn validated(self) -> Result<Self, SelectorError> {
         let value_errors = self.values.iter().enumerate().flat_map(|(i, value)| self.value_errors(i, value));
-        let (mut errors, mut length) = (Vec::new(), 0);
+        let mut errors = Vec::new();
+        let mut length = 0;
         for error in key_error(&self.key, "key").into_iter().chain(value_errors) {
             length += error.len();
             errors.push(error);

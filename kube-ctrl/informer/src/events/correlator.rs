@@ -98,8 +98,8 @@ impl EventCorrelator {
         now: Timestamp,
         lifetime: SignedDuration,
     ) -> CorrelatedEvent {
-        let (seen, nanos) =
-            (self.occurrences.get_or_default(key), i64::try_from(now.as_nanosecond()).unwrap_or_default());
+        let seen = self.occurrences.get_or_default(key);
+        let nanos = i64::try_from(now.as_nanosecond()).unwrap_or_default();
         if seen.count == 0 || SignedDuration::from_nanos(nanos.saturating_sub(seen.last)) >= lifetime {
             // A coarse clock can give two events the same timestamp. Their names must still differ, even
             // across reporters.

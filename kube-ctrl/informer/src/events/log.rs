@@ -51,8 +51,8 @@ impl EventLog {
 
     /// Correlates an event with earlier events. Returns `None` if it is rate-limited.
     pub(super) fn correlate(&self, event: &EventRecord) -> Option<CorrelatedEvent> {
-        let (mut correlator, now) =
-            (self.correlator.lock(), self.clock.at(event.at.unwrap_or_else(Instant::now)));
+        let mut correlator = self.correlator.lock();
+        let now = self.clock.at(event.at.unwrap_or_else(Instant::now));
         match self.api {
             EventApi::CoreEvent => correlator.count(event, now),
             EventApi::Series => Some(correlator.count_in_series(event, now)),

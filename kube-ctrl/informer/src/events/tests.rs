@@ -114,8 +114,8 @@ async fn expired_event_is_recreated() {
     log.write(&warning("no")).await.unwrap();
     let series = EventLog::in_series(client, clock);
     series.write(&warning("x".repeat(2000))).await.unwrap();
-    let (requests, name) =
-        (requests.lock(), EventCorrelator::default().count(&warning("no"), at(1)).unwrap().name);
+    let requests = requests.lock();
+    let name = EventCorrelator::default().count(&warning("no"), at(1)).unwrap().name;
     assert_eq!(
         requests[..3],
         [
@@ -137,7 +137,8 @@ async fn event_flush_times_out_on_unresponsive_server() {
     });
     let (recorder, writer) = Recorder::new(Client::new(unresponsive, "default"), Clock::starting_at(at(1)));
     (0..9).for_each(|_| recorder.record(warning("no")));
-    let (shutdown, started) = (CancellationToken::new(), Instant::now());
+    let shutdown = CancellationToken::new();
+    let started = Instant::now();
     shutdown.cancel();
     writer.run(shutdown).await;
     assert_eq!(started.elapsed().as_secs(), 5);
@@ -145,7 +146,8 @@ async fn event_flush_times_out_on_unresponsive_server() {
 
 #[tokio::test(start_paused = true)]
 async fn queued_event_keeps_its_original_timestamp() {
-    let ((client, requests), clock) = (client_without_stored_events(), Clock::starting_at(at(1)));
+    let (client, requests) = client_without_stored_events();
+    let clock = Clock::starting_at(at(1));
     let (recorder, writer) = Recorder::new(client, clock);
     (0..2).for_each(|_| recorder.record(warning("no")));
     drop(recorder);

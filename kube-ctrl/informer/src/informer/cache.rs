@@ -71,7 +71,8 @@ impl SharedInformerCache {
         if changes.is_empty() {
             return;
         }
-        let (handlers, started) = (self.handlers.read(), Instant::now());
+        let handlers = self.handlers.read();
+        let started = Instant::now();
         changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
         self.handler_latency.observe_duration(started.elapsed());
     }

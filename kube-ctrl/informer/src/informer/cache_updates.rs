@@ -17,7 +17,8 @@ impl SharedInformerCache {
         revision: u64,
     ) {
         let mut state = self.state.write();
-        (state.revision, state.deleted) = (revision, HashSet::new());
+        state.revision = revision;
+        state.deleted = HashSet::new();
         let by_key = unreadable.iter().map(|object| (object.key(), object.clone())).collect();
         let mut removed = std::mem::replace(&mut state.unreadable, by_key);
         let mut changes = remove_unlisted(&mut state, &items);

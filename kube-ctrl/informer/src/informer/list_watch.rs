@@ -22,7 +22,8 @@ impl SharedInformerCache {
 
     async fn follow(self: &Arc<Self>, source: Source, read: DecodeFn) {
         let decoders = source.decoders();
-        let (mut reflector, mut list) = (Reflector::new(source), None::<PendingList>);
+        let mut reflector = Reflector::new(source);
+        let mut list = None::<PendingList>;
         loop {
             match (reflector.next().await, &mut list) {
                 (RawEvent::ListStarted, list) => *list = Some(PendingList::new(decoders.clone())),
@@ -42,7 +43,8 @@ impl SharedInformerCache {
     }
 
     async fn finish_list(self: &Arc<Self>, list: PendingList, revision: u64) {
-        let (cache, PendingList { items, unreadable, .. }) = (Arc::clone(self), list);
+        let cache = Arc::clone(self);
+        let PendingList { items, unreadable, .. } = list;
         // A current-thread runtime stays deterministic.
         let is_blocking = items.len() >= MIN_BLOCKING_LIST_LEN
             && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;

@@ -82,7 +82,8 @@ async fn decode_page(
     text: String,
     ranges: impl Iterator<Item = Range<usize>>,
 ) -> DecodedPage {
-    let (mut items, mut unreadable) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut unreadable = Vec::new();
     for at in ranges {
         // Decoding a page takes long, so yield to other tasks.
         tokio::task::coop::consume_budget().await;

@@ -59,7 +59,8 @@ impl CacheState {
     pub(super) fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = Arc<dyn CachedObject>> {
         // Fast path: most kinds have no objects, yet are queried on every pod change.
         let found = (!self.objects.is_empty()).then(|| {
-            let (first, end) = (store_key(namespace, ""), [namespace, "\u{1}"].concat());
+            let first = store_key(namespace, "");
+            let end = [namespace, "\u{1}"].concat();
             self.objects.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
         });
         found.unwrap_or_default().map(|(_, slot)| slot.read().clone())

@@ -80,7 +80,9 @@ fn only_holder_releases_lease() {
 fn leader_election_config_validates_durations_and_identity() {
     let check = |lease, renew, retry, valid: bool| {
         let seconds = Duration::from_secs;
-        let (lease_duration, renew_deadline, retry_period) = (seconds(lease), seconds(renew), seconds(retry));
+        let lease_duration = seconds(lease);
+        let renew_deadline = seconds(renew);
+        let retry_period = seconds(retry);
         let candidate = ElectionConfig { lease_duration, renew_deadline, retry_period, ..candidate() };
         assert_eq!(candidate.validate().is_ok(), valid, "{lease} {renew} {retry}");
     };

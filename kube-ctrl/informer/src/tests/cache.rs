@@ -160,7 +160,8 @@ async fn undecodable_object_keeps_last_version_until_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn undecodable_object_triggers_unreadable_handler() {
-    let (informer, notifications) = (Informer::default(), Arc::new(Mutex::new(Vec::new())));
+    let informer = Informer::default();
+    let notifications = Arc::new(Mutex::new(Vec::new()));
     let log = notifications.clone();
     informer.on_unreadable(move |object, is_gone| {
         log.lock().push(format!(
@@ -284,7 +285,8 @@ async fn list_is_decoded_on_configured_runtime() {
 async fn large_list_is_applied_off_the_informer_task() {
     let pods: Vec<_> = (0..2000).map(|number| super::pod(&format!("p{number}"), "3")).collect();
     let (source, _) = source(vec![list("5", "", &pods)]);
-    let (informer, threads) = (Informer::<Pod>::default(), Arc::new(Mutex::new(Vec::new())));
+    let informer = Informer::<Pod>::default();
+    let threads = Arc::new(Mutex::new(Vec::new()));
     let record = Arc::clone(&threads);
     informer.on_change(move |_| record.lock().push(std::thread::current().id()));
     tokio::select! {

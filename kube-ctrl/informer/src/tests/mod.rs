@@ -21,7 +21,8 @@ type ScriptedResponse = (u16, String);
 /// Returns a client whose API server sends the scripted responses in order and then hangs, and its request log.
 fn scripted_client(script: Vec<ScriptedResponse>) -> (Client, Arc<Mutex<Vec<String>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
-    let (log, script) = (Arc::clone(&requests), Arc::new(Mutex::new(script.into_iter())));
+    let log = Arc::clone(&requests);
+    let script = Arc::new(Mutex::new(script.into_iter()));
     let service = tower::service_fn(move |request: http::Request<Body>| {
         let next = script.lock().next();
         log.lock().push(request.uri().to_string());

@@ -20,6 +20,7 @@ async fn watched_map_batches_changes_and_keeps_undecodable_values() {
     for expected in expected {
         assert_eq!(format!("{:?}", versions.changed(None).await), expected);
     }
-    let (began, wait) = (Instant::now(), Duration::from_secs(10));
+    let began = Instant::now();
+    let wait = Duration::from_secs(10);
     assert_eq!((versions.changed(Some(wait)).await.len(), began.elapsed()), (2, wait));
 }

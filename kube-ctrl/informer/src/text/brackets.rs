@@ -15,7 +15,8 @@ struct BracketScanState {
 
 /// Returns the length of the JSON array or object at the start of `text`, or `None` if it is unterminated.
 pub(super) fn length(text: &[u8]) -> Option<usize> {
-    let ((blocks, rest), mut carry) = (text.as_chunks::<BLOCK_SIZE>(), BracketScanState::default());
+    let (blocks, rest) = text.as_chunks::<BLOCK_SIZE>();
+    let mut carry = BracketScanState::default();
     let within =
         blocks.iter().enumerate().find_map(|(at, block)| Some(at * BLOCK_SIZE + carry.find_end(block)?));
     within.or_else(|| {
@@ -49,7 +50,8 @@ impl BracketScanState {
         let mut backslashes = bitmask(block, |byte| byte == b'\\') & !escaped;
         while backslashes != 0 {
             let first = 1 << backslashes.trailing_zeros();
-            (escaped, self.escaped) = (escaped | (first << 1), first >> 63);
+            escaped = escaped | (first << 1);
+            self.escaped = first >> 63;
             backslashes &= !(first | (first << 1));
         }
         let quotes = bitmask(block, |byte| byte == b'"') & !escaped;
@@ -64,7 +66,8 @@ impl BracketScanState {
 /// byte.
 #[inline(always)]
 fn bitmask(block: &[u8; BLOCK_SIZE], predicate: impl Fn(u8) -> bool) -> u64 {
-    let (mut flags, mut all) = (*block, 0);
+    let mut flags = *block;
+    let mut all = 0;
     for flag in &mut flags {
         *flag = u8::from(predicate(*flag));
     }

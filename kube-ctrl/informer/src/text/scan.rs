@@ -44,7 +44,8 @@ impl<'a> JsonScanner<'a> {
 
     /// Skips a value and returns its byte range.
     pub(crate) fn skip_value(&mut self) -> Option<Range<usize>> {
-        let (first, begin) = (self.peek()?, self.at);
+        let first = self.peek()?;
+        let begin = self.at;
         let rest = self.text.as_bytes().get(begin..)?;
         self.at += match first {
             b'{' | b'[' => brackets::length(rest)?,

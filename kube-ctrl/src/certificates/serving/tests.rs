@@ -40,7 +40,8 @@ fn check(
     expected: Option<&str>,
 ) {
     let servers = servers.iter().filter_map(|ip| parse_ip(ip)).collect();
-    let (nodes, services) = (Informer::<Node>::default(), Informer::<Service>::default());
+    let nodes = Informer::<Node>::default();
+    let services = Informer::<Service>::default();
     address_owners::add_indexes(&nodes, &services);
     nodes.replace(owners.nodes.iter().map(|node| Node::clone(node)).collect(), 1);
     services.replace(owners.services.iter().map(|service| Service::clone(service)).collect(), 1);

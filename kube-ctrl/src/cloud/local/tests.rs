@@ -71,7 +71,9 @@ fn load_balancer_ip_is_requested_by_metallb_annotation() {
 #[test]
 fn service_edited_into_a_conflict_loses_the_shared_load_balancer_ip() {
     let sharing = |name, port| with_status(service(name, "dns", port, json!({"loadBalancerIP": SHARED})));
-    let (a, b, edited) = (sharing("a", "53/TCP"), sharing("b", "53/UDP"), sharing("b", "53/TCP"));
+    let a = sharing("a", "53/TCP");
+    let b = sharing("b", "53/UDP");
+    let edited = sharing("b", "53/TCP");
     let balancers = balancers(&[&a, &b]);
     assert_eq!(balancers.allocate(&a).unwrap(), balancers.allocate(&b).unwrap());
     balancers.services.replace(vec![a.clone(), edited.clone()], 2);

@@ -19,7 +19,8 @@ const IN_USE_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 /// Returns the pod volume for a `hostPath` or NFS PV, or `None` for a type that cannot be recycled.
 pub(in crate::persistentvolume) fn recyclable_source(volume: &PersistentVolume) -> Option<Volume> {
     let spec = volume.spec.as_ref().filter(|spec| spec.host_path.is_some() || spec.nfs.is_some())?;
-    let (host_path, nfs) = (spec.host_path.clone(), spec.nfs.clone());
+    let host_path = spec.host_path.clone();
+    let nfs = spec.nfs.clone();
     Some(Volume { host_path, nfs, ..Volume::default() })
 }
 

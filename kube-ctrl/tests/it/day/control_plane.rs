@@ -40,10 +40,12 @@ impl ControlPlane {
         };
         let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
         let server = builder.authorization([AuthorizationMode::Rbac]).build().await?;
-        let (write_counts, shutdown) = (Arc::<Mutex<WriteCounts>>::default(), CancellationToken::new());
+        let write_counts = Arc::<Mutex<WriteCounts>>::default();
+        let shutdown = CancellationToken::new();
         let manager = counting_client(&server, "system:kube-controller-manager", &[], write_counts.clone());
         let controllers = ControllerManager::new(manager, controller_config(clock, seed)).acting_as({
-            let (server, write_counts) = (server.clone(), write_counts.clone());
+            let server = server.clone();
+            let write_counts = write_counts.clone();
             move |name| {
                 let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
                 counting_client(

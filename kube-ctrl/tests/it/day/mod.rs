@@ -46,7 +46,8 @@ pub(crate) fn simulate_day(seed: u64, size: &SimulationSize) -> Result<Simulatio
 }
 
 async fn simulate(seed: u64, size: SimulationSize) -> Result<SimulationOutcome, SimulationError> {
-    let (begin, clock) = (Instant::now(), Clock::anchored("2026-01-01T00:00:00Z".parse()?));
+    let begin = Instant::now();
+    let clock = Clock::anchored("2026-01-01T00:00:00Z".parse()?);
     let control_plane = ControlPlane::start(clock, seed).await?;
     let day = Arc::new(ClusterSimulation::start(control_plane, size, seed).await?);
     day.create_workloads().await?;

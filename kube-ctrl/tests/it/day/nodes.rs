@@ -160,7 +160,8 @@ impl SimulatedNodes {
         let is_unreachable = node_of(pod).is_some_and(|node| self.state.lock().unreachable.contains(node));
         let Some(step) = next_transition(pod).filter(|_| !is_unreachable) else { return Ok(()) };
         let namespace = pod.namespace().unwrap_or_default();
-        let (pods, name) = (Api::<Pod>::namespaced(self.client.clone(), &namespace), pod.name_any());
+        let pods = Api::<Pod>::namespaced(self.client.clone(), &namespace);
+        let name = pod.name_any();
         let now = self.clock.now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         let condition = |ready| json!([{"type": "Ready", "status": ready, "lastTransitionTime": now}]);
         let status = match step {

@@ -46,7 +46,8 @@ impl fmt::Display for SimulationOutcome {
 
 /// Checks that the cluster has exactly the expected workloads, and that the controllers then stop writing.
 pub(super) async fn verify(day: &ClusterSimulation) -> Result<SimulationOutcome, SimulationError> {
-    let (mut state, mut errors) = (BTreeMap::new(), std::mem::take(&mut day.expected.lock().violations));
+    let mut state = BTreeMap::new();
+    let mut errors = std::mem::take(&mut day.expected.lock().violations);
     let mut check = |name: String, found: String, expected: String| {
         if found != expected {
             errors.push(format!("{name}: {found} instead of {expected}"));
@@ -61,7 +62,8 @@ pub(super) async fn verify(day: &ClusterSimulation) -> Result<SimulationOutcome,
         check(name, found, expected);
     }
     for cron in day.api::<CronJob>().list(&ListParams::default()).await? {
-        let (name, last) = (cron.name_any(), cron.status.and_then(|status| status.last_schedule_time));
+        let name = cron.name_any();
+        let last = cron.status.and_then(|status| status.last_schedule_time);
         let found = last.map_or_else(|| "never".to_owned(), |last| last.0.strftime("%d %H:%M").to_string());
         let expected = last_run(day, &name);
         check(name, found, expected);
@@ -106,14 +108,16 @@ async fn observed_workloads(day: &ClusterSimulation) -> Result<Vec<(String, Stri
     let params = ListParams::default();
     let mut found = Vec::new();
     for deployment in day.api::<Deployment>().list(&params).await? {
-        let (name, generation) = (deployment.name_any(), deployment.metadata.generation);
+        let name = deployment.name_any();
+        let generation = deployment.metadata.generation;
         let (Some(spec), Some(status)) = (deployment.spec.given(), deployment.status) else { continue };
         let counts = [status.replicas, status.updated_replicas, status.available_replicas];
         found
             .push((name, describe_rollout(counts, status.observed_generation == generation, &spec.template)));
     }
     for set in day.api::<StatefulSet>().list(&params).await? {
-        let (name, generation) = (set.name_any(), set.metadata.generation);
+        let name = set.name_any();
+        let generation = set.metadata.generation;
         let (Some(spec), Some(status)) = (set.spec.given(), set.status) else { continue };
         let counts = [Some(status.replicas), status.updated_replicas, status.available_replicas];
         found

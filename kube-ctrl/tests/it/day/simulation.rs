@@ -56,8 +56,9 @@ impl ClusterSimulation {
         size: SimulationSize,
         seed: u64,
     ) -> Result<Self, SimulationError> {
-        let (client, clock, shutdown) =
-            (control_plane.admin.clone(), control_plane.clock, CancellationToken::new());
+        let client = control_plane.admin.clone();
+        let clock = control_plane.clock;
+        let shutdown = CancellationToken::new();
         let machines = SimulatedNodes::start(client, clock, seed, size.nodes, &shutdown).await?;
         let random = Mutex::new(fastrand::Rng::with_seed(seed));
         Ok(Self {
@@ -104,7 +105,8 @@ impl ClusterSimulation {
             sleep(Duration::from_millis(10)).await;
         }
         for number in 0..self.size.deployments {
-            let (name, replicas) = (format!("d-{number:03}"), 1 + self.random_below(3));
+            let name = format!("d-{number:03}");
+            let replicas = 1 + self.random_below(3);
             self.create::<Deployment>(workloads::deployment(&name, replicas)).await?;
             if number % 10 == 0 {
                 self.create::<Service>(workloads::service(&name)).await?;
@@ -112,13 +114,15 @@ impl ClusterSimulation {
             self.track_workload(name, replicas).await?;
         }
         for number in 0..self.size.stateful_sets {
-            let (name, replicas) = (format!("s-{number:03}"), 1 + self.random_below(2));
+            let name = format!("s-{number:03}");
+            let replicas = 1 + self.random_below(2);
             self.create::<StatefulSet>(workloads::stateful_set(&name, replicas)).await?;
             self.track_workload(name, replicas).await?;
         }
         for number in 0..self.size.cron_jobs {
-            let (name, hour, minute) =
-                (format!("c-{number:03}"), self.random_below(6) as u32, 1 + self.random_below(59) as u32);
+            let name = format!("c-{number:03}");
+            let hour = self.random_below(6) as u32;
+            let minute = 1 + self.random_below(59) as u32;
             self.create::<CronJob>(workloads::cron_job(&name, hour, minute)).await?;
             self.expected.lock().first_runs.insert(name, (hour, minute));
         }
@@ -203,7 +207,8 @@ impl ClusterSimulation {
     async fn evict(&self, pod: &Pod) -> Result<(), SimulationError> {
         let name = pod.name_any();
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
-        let (pods, params) = (self.api::<Pod>(), PostParams::default());
+        let pods = self.api::<Pod>();
+        let params = PostParams::default();
         match pods.create_subresource::<_, Value>("eviction", &name, &params, &eviction).await {
             Ok(_) => {
                 self.expected.lock().evictions.0 += 1;
@@ -241,7 +246,8 @@ impl ClusterSimulation {
 
     /// Suspends all CronJobs.
     pub(super) async fn suspend_cron_jobs(&self) -> Result<(), SimulationError> {
-        let (crons, patch) = (self.api::<CronJob>(), Patch::Merge(json!({"spec": {"suspend": true}})));
+        let crons = self.api::<CronJob>();
+        let patch = Patch::Merge(json!({"spec": {"suspend": true}}));
         let names: Vec<String> = self.expected.lock().first_runs.keys().cloned().collect();
         for name in names {
             crons.patch(&name, &PatchParams::default(), &patch).await?;

@@ -31,7 +31,8 @@ async fn workloads_replace_failed_pods_then_scale_and_delete_their_pods() {
 #[tokio::test(start_paused = true)]
 async fn replicasets_adopt_and_release_pods_and_report_quota_denial() {
     for resource in ["replicasets", "replicationcontrollers"] {
-        let (user, path) = (ClusterUserClient::new().await, format!("{resource}/a"));
+        let user = ClusterUserClient::new().await;
+        let path = format!("{resource}/a");
         user.create("pods", template("Always")["spec"].take()).await;
         user.create("resourcequotas", json!({"hard": {"pods": "1"}})).await;
         user.wait_for_status("resourcequotas/a", json!({"used": {"pods": "1"}})).await;

@@ -132,7 +132,8 @@ pub(super) enum AnnotationCategory {
 }
 
 pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationCategory {
-    let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
+    let key = key.to_ascii_lowercase();
+    let value = value.trim().to_ascii_lowercase();
     // Traefik 1 used annotation keys without a slash.
     let (prefix, name) = key.split_once('/').or_else(|| key.split_once('.')).unwrap_or(("", &key));
     let is_off = matches!(value.as_str(), "false" | "off");

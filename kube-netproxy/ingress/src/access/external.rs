@@ -138,7 +138,9 @@ impl ExternalAuth {
     ) -> Option<UpstreamResponse> {
         let url: Uri = self.url.expand(variables).parse().ok()?;
         let (mut head, ()) = Request::new(()).into_parts();
-        (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), variables.headers.clone());
+        head.method = self.method.clone();
+        head.uri = url.clone();
+        head.headers = variables.headers.clone();
         set_forwarding_headers(&mut head.headers, visitor, variables.authority);
         [CONTENT_LENGTH, EXPECT].iter().for_each(|name| _ = head.headers.remove(name));
         ORIGINAL_REQUEST_HEADERS.iter().for_each(|name| remove_spellings(&mut head.headers, name));
@@ -183,10 +185,8 @@ fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(NginxTemplate, Uri),
 
 /// Parses `auth-signin`, appending the redirect parameter with the original URL unless the query already has it.
 fn parse_sign_in_url(ingress: &Ingress) -> Option<Result<NginxTemplate, String>> {
-    let (url, parameter) = (
-        nginx_annotation(ingress, "auth-signin")?,
-        nginx_annotation(ingress, "auth-signin-redirect-param").unwrap_or("rd"),
-    );
+    let url = nginx_annotation(ingress, "auth-signin")?;
+    let parameter = nginx_annotation(ingress, "auth-signin-redirect-param").unwrap_or("rd");
     Some(match url.split_once('?') {
         Some((_, query)) if query.split('&').any(|pair| pair.split('=').next() == Some(parameter)) => {
             NginxTemplate::parse(url, ingress)

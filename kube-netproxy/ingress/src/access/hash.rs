@@ -33,7 +33,9 @@ impl PasswordHash {
             return Some(Self::Plain(password.to_owned()));
         }
         let mut fields = text.strip_prefix('$')?.splitn(3, '$');
-        let (scheme, first, rest) = (fields.next()?, fields.next()?, fields.next()?);
+        let scheme = fields.next()?;
+        let first = fields.next()?;
+        let rest = fields.next()?;
         let within = |number: &str, max| number.parse::<u32>().is_ok_and(|number| number <= max);
         let md5 = |magic| Self::Md5Crypt { magic, salt: first.to_owned(), sum: rest.to_owned() };
         match scheme {

@@ -86,8 +86,8 @@ fn with_external(
 /// Returns the key of the Ingress's `auth-secret`. A Secret in another namespace is rejected, as
 /// ingress-nginx does by default.
 pub(crate) fn auth_secret(ingress: &Ingress) -> Option<Key> {
-    let (own_namespace, reference) =
-        (ingress.namespace().unwrap_or_default(), nginx_annotation(ingress, "auth-secret")?);
+    let own_namespace = ingress.namespace().unwrap_or_default();
+    let reference = nginx_annotation(ingress, "auth-secret")?;
     let (namespace, name) = reference.split_once('/').unwrap_or((&own_namespace, reference));
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     (namespace == own_namespace && !name.is_empty() && name.chars().all(is_name))
@@ -117,10 +117,8 @@ fn parse_access_annotations(
             return Err(invalid_annotation("satisfy", format_args!("{other:?} is neither all nor any")));
         }
     };
-    let (allow, whitelist) = (
-        parse_source_ranges(ingress, "allowlist-source-range")?,
-        parse_source_ranges(ingress, "whitelist-source-range")?,
-    );
+    let allow = parse_source_ranges(ingress, "allowlist-source-range")?;
+    let whitelist = parse_source_ranges(ingress, "whitelist-source-range")?;
     let deny = parse_source_ranges(ingress, "denylist-source-range")?.unwrap_or_default();
     let has_auth = ["auth-type", "auth-secret"].iter().any(|name| nginx_annotation(ingress, name).is_some());
     let basic = has_auth.then(|| parse_basic_auth(ingress, users, problems)).transpose()?;

@@ -58,7 +58,8 @@ fn build_with_open_root(path: &str, annotations: &[(&str, &str)]) -> (Routes, St
 
 async fn access_status(routes: &Routes, path: &str, client: &str, credentials: &str) -> u16 {
     let header = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(credentials))).unwrap();
-    let (client, authorization) = (client.parse().unwrap(), (!credentials.is_empty()).then_some(&header));
+    let client = client.parse().unwrap();
+    let authorization = (!credentials.is_empty()).then_some(&header);
     for guard in routes.guards("a.test", path) {
         match guard.admit(AccessRequest { client, host: "a.test", is_encrypted: false, authorization }).await
         {
@@ -86,10 +87,13 @@ fn password_hashes_verify_htpasswd_formats() {
 
 #[tokio::test]
 async fn basic_auth_and_source_ranges_are_enforced() {
-    let (basic, secret) = (("auth-type", "basic"), ("auth-secret", "shop/users"));
-    let (allow, deny) =
-        (("whitelist-source-range", "192.0.2.0/24, 2001:db8::1"), ("denylist-source-range", "192.0.2.7"));
-    let (allowed_ip, other_ip, ann) = ("::ffff:192.0.2.1", "198.51.100.1", "ann:open sesame");
+    let basic = ("auth-type", "basic");
+    let secret = ("auth-secret", "shop/users");
+    let allow = ("whitelist-source-range", "192.0.2.0/24, 2001:db8::1");
+    let deny = ("denylist-source-range", "192.0.2.7");
+    let allowed_ip = "::ffff:192.0.2.1";
+    let other_ip = "198.51.100.1";
+    let ann = "ann:open sesame";
     for (annotations, client, credentials, expected) in [
         (&[basic, secret][..], other_ip, ann, 200),
         (&[basic, secret], other_ip, "", 401),

@@ -54,7 +54,8 @@ impl BasicAuthUsers {
                 file.flat_map(|(_, file)| file.lines().map(clean).collect::<Vec<_>>()).collect()
             }
         };
-        let (mut hashes, mut unusable) = (HashMap::new(), 0);
+        let mut hashes = HashMap::new();
+        let mut unusable = 0;
         for line in lines.iter().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             // An htpasswd line may have a third field, which is a comment.
             let mut fields = line.split(':');

@@ -49,7 +49,8 @@ pub(super) async fn read(stream: &mut impl Peek) -> io::Result<Option<ProxiedCon
 }
 
 async fn read_v1(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>> {
-    let (mut line, mut buffer) = (Vec::new(), [0; V1_MAX_LENGTH]);
+    let mut line = Vec::new();
+    let mut buffer = [0; V1_MAX_LENGTH];
     while !line.ends_with(b"\n") {
         let available = stream.peek(&mut buffer[line.len()..]).await?;
         let start = &mut buffer[line.len()..][..available];

@@ -88,7 +88,8 @@ impl BackendAddressAuthorizer {
         {
             nodes.extend(endpoint_ips(&slice).filter(|_| is_manually_managed(&slice)));
         }
-        let (checks_policies, cluster_networks) = (config.network_policies, config.cluster_networks.clone());
+        let checks_policies = config.network_policies;
+        let cluster_networks = config.cluster_networks.clone();
         Self {
             cluster_ips: Arc::new(
                 caches.services.list().iter().flat_map(|service| cluster_ips(service)).collect(),
@@ -190,7 +191,8 @@ impl BackendAddressAuthorizer {
         mut address: SocketAddr,
     ) -> Result<(), BackendAddressDenied> {
         address.set_ip(address.ip().to_canonical());
-        let (ip, SharedListenerPorts { http, https }) = (address.ip(), self.own_ports);
+        let ip = address.ip();
+        let SharedListenerPorts { http, https } = self.own_ports;
         match () {
             () if is_special(ip) => Err(BackendAddressDenied::Special),
             () if self.nodes.contains(&ip) || is_local(ip) => {
@@ -210,7 +212,8 @@ impl BackendAddressAuthorizer {
 
     /// Refuses the proxy's own ports on any node, where a backend's request would be routed again.
     pub(crate) fn check_not_proxy(&self, address: SocketAddr) -> Result<(), BackendAddressDenied> {
-        let (ip, SharedListenerPorts { http, https }) = (address.ip().to_canonical(), self.own_ports);
+        let ip = address.ip().to_canonical();
+        let SharedListenerPorts { http, https } = self.own_ports;
         let is_proxy =
             [http, https].contains(&Some(address.port())) && (self.nodes.contains(&ip) || is_local(ip));
         if is_proxy { Err(BackendAddressDenied::Node) } else { Ok(()) }

@@ -85,7 +85,8 @@ impl ExternalHost {
         // The resolver puts the IP family first that this node can reach.
         let is_ipv4 = backend.endpoints.first().map(|first| first.is_ipv4());
         backend.endpoints.retain(|address| Some(address.is_ipv4()) == is_ipv4);
-        (backend.http2, backend.connect_timeout) = (settings.http2, settings.connect_timeout);
+        backend.http2 = settings.http2;
+        backend.connect_timeout = settings.connect_timeout;
         backend.retries = settings.retries;
         backend.tls = settings.tls.as_ref().map(|_| self.destination.host.as_str().into());
         Some(backend)

@@ -109,7 +109,8 @@ impl IndexedService {
     }
 
     fn pods<'a>(&'a self, address: SocketAddr, protocol: &'a str) -> Option<NetworkPolicyTargetPods<'a>> {
-        let (spec, requested_port) = (self.service.spec.as_ref()?, i32::from(address.port()));
+        let spec = self.service.spec.as_ref()?;
+        let requested_port = i32::from(address.port());
         let mut ports = self.ports(protocol);
         let (service_port, port) = match service_ips(&self.service).any(|ip| ip == address.ip()) {
             true => ports

@@ -45,7 +45,8 @@ impl NamedDestination {
             found => found,
         };
         let port = Some(ServiceBackendPort { number: Some(self.port.into()), name: None });
-        let (service, reference) = (service?, IngressServiceBackend { name: name.to_owned(), port });
+        let service = service?;
+        let reference = IngressServiceBackend { name: name.to_owned(), port };
         let backend = Backend::from_service(namespace, &reference, Some(&service), &slices);
         Some(retain_allowed(backend, |endpoint| {
             lookups.destinations.check_endpoint(&self.namespace, &service, endpoint)

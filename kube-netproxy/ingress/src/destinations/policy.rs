@@ -65,8 +65,8 @@ fn rule_allows(
     pods: &NetworkPolicyTargetPods<'_>,
     client: &NetworkPolicySource<'_>,
 ) -> bool {
-    let (ports, peers) =
-        (rule.ports.as_deref().unwrap_or_default(), rule.from.as_deref().unwrap_or_default());
+    let ports = rule.ports.as_deref().unwrap_or_default();
+    let peers = rule.from.as_deref().unwrap_or_default();
     (ports.is_empty() || ports.iter().any(|port| port_matches(port, pods)))
         && (peers.is_empty() || peers.iter().any(|peer| peer_matches(peer, pods, client)))
 }

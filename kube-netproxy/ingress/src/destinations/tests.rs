@@ -109,8 +109,8 @@ fn network_policies_apply_to_pod_and_service_addresses() {
     let from = |peer: Value| json!({"podSelector": {}, "ingress": [{"from": [peer]}]});
     let to = |port: Value| json!({"podSelector": {}, "ingress": [{"ports": [port]}]});
     let [team, system] = ["team", "kube-system"].map(|name| json!({"matchLabels": {"name": name}}));
-    let (deny_all, front) =
-        (json!({"podSelector": {}, "policyTypes": ["Ingress"]}), json!({"matchLabels": {"tier": "front"}}));
+    let deny_all = json!({"podSelector": {}, "policyTypes": ["Ingress"]});
+    let front = json!({"matchLabels": {"tier": "front"}});
     for (policies, is_admitted) in [
         (vec![], true),
         (vec![deny_all.clone()], false),
@@ -135,8 +135,8 @@ fn network_policies_apply_to_pod_and_service_addresses() {
         (vec![to(json!({"port": 80}))], false),
         (vec![to(json!({"port": 8080, "protocol": "UDP"}))], false),
     ] {
-        let (destinations, expected) =
-            (with_policies(Some(&policies)), is_admitted.then_some(()).ok_or(BackendAddressDenied::Isolated));
+        let destinations = with_policies(Some(&policies));
+        let expected = is_admitted.then_some(()).ok_or(BackendAddressDenied::Isolated);
         assert_eq!(check_service(&destinations, "team", "bank", "web", POD), expected, "{policies:?}");
         assert_eq!(check_service(&destinations, "bank", "bank", "web", POD), Ok(()));
         for address in [POD, "[::ffff:10.244.7.5]:8080", "10.96.0.9:80", "198.51.100.80:80"] {

@@ -85,7 +85,8 @@ impl IngressProxy {
             gateway_listeners,
             pod_watch: None,
         };
-        let (mut peers_rx, mut pacer) = (self.peers.clone(), Pacer::new(MAX_PAUSE));
+        let mut peers_rx = self.peers.clone();
+        let mut pacer = Pacer::new(MAX_PAUSE);
         loop {
             let started = self.ready.borrow().then(Instant::now);
             let peers = peers_rx.as_mut().map(|peers| peers.borrow_and_update().clone());
@@ -128,13 +129,16 @@ impl RouteReconciler<'_> {
         peers: Option<&Peers>,
         changed: &Arc<Notify>,
     ) -> (GatewayDesiredState, Vec<(ObjectReference, WarningEvent)>) {
-        let (proxy, state, by_name) = (self.proxy, self.state, self.proxy.config.secrets_by_name);
+        let proxy = self.proxy;
+        let state = self.state;
+        let by_name = self.proxy.config.secrets_by_name;
         let mut used: BTreeSet<_> = ingresses.iter().filter_map(|item| auth_secret(item)).collect();
         let watched = used.iter().chain(self.tls_secret_keys.iter().filter(|_| by_name)).cloned().collect();
         self.secrets.watch(watched, &proxy.client, changed).await;
         self.watch_ca_bundles(changed).await;
         let destinations = Arc::new(self.authorizer(changed).await);
-        let (secrets, requested) = (&self.secrets, RefCell::new(BTreeSet::new()));
+        let secrets = &self.secrets;
+        let requested = RefCell::new(BTreeSet::new());
         let certificate = |key: &Key| {
             requested.borrow_mut().insert(key.clone());
             let found = if by_name { secrets.get(key) } else { state.secrets.get(key) };
@@ -194,7 +198,8 @@ impl RouteReconciler<'_> {
     }
 
     async fn watch_ca_bundles(&mut self, changed: &Arc<Notify>) {
-        let (mut used, watches) = (self.state.ca_config_maps(), &mut self.gateway_cache.config_maps);
+        let mut used = self.state.ca_config_maps();
+        let watches = &mut self.gateway_cache.config_maps;
         watches.watch(used.clone(), &self.proxy.client, changed).await;
         used.retain(|key| watches.ca_bundle(key).is_some());
         self.proxy.config_maps.send_if_modified(|published| std::mem::replace(published, used) != *published);
@@ -207,7 +212,8 @@ impl RouteReconciler<'_> {
         plan: &GatewayDesiredState,
         peers: Option<&Peers>,
     ) -> bool {
-        let (config, writer) = (&self.proxy.config, ApiWriter(self.proxy.client.clone()));
+        let config = &self.proxy.config;
+        let writer = ApiWriter(self.proxy.client.clone());
         let mut succeeded = true;
         if let Some((gateway_listeners, ip)) = self.gateway_listeners.as_mut().zip(config.gateway_endpoint) {
             let own_endpoint = || json!([{"addresses": [ip], "conditions": {"ready": true}}]);

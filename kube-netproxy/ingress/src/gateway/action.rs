@@ -104,7 +104,8 @@ impl RuleAction {
             action.backends.push(WeightedBackend { backend: resolve(spec), weight, edits });
         }
         let time = |text: &Option<String>| text.as_deref().map(parse_duration).transpose();
-        let (request, attempt) = (time(&rule.timeouts.request)?, time(&rule.timeouts.backend_request)?);
+        let request = time(&rule.timeouts.request)?;
+        let attempt = time(&rule.timeouts.backend_request)?;
         action.timeouts = RuleTimeouts { request, attempt };
         Ok(action)
     }
@@ -122,8 +123,8 @@ impl RuleAction {
             "CORS" => self.cors = filter.cors.as_ref().map(CorsFilter::from_spec).transpose()?.map(Box::new),
             "URLRewrite" => {
                 let rewrite = filter.url_rewrite.clone().unwrap_or_default();
-                (self.host, self.path) =
-                    (rewrite.hostname, rewrite.path.as_ref().and_then(PathRewrite::from_modifier));
+                self.host = rewrite.hostname;
+                self.path = rewrite.path.as_ref().and_then(PathRewrite::from_modifier);
             }
             "RequestMirror" => {
                 let mirror = filter.request_mirror.clone().unwrap_or_default();

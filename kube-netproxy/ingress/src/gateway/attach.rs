@@ -80,7 +80,8 @@ fn attach_to_gateway(
             && parent.port.is_none_or(|port| port == listener.spec.port)
     };
     let mut rejection = ("NoMatchingParent", "the Gateway has no such listener");
-    let (gateway, mut attached) = (managed.gateway, false);
+    let gateway = managed.gateway;
+    let mut attached = false;
     let namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
     let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let claimant = Arc::new(managed.claimant.with_route(route.reference(), created));

@@ -106,7 +106,8 @@ impl<'a> BackendTlsPolicies<'a> {
             let message = format!("BackendTLSPolicy {winner} takes precedence for Service {key}");
             return Some(Condition::new_false("Accepted", "Conflicted", message));
         }
-        let (section, service) = ((*section)?, (input.find)(&key.namespace, &key.name).0?);
+        let section = (*section)?;
+        let service = (input.find)(&key.namespace, &key.name).0?;
         let mut ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
         let exists = ports.any(|port| port.name.as_deref() == Some(section));
         (!exists).then(|| {
@@ -117,7 +118,9 @@ impl<'a> BackendTlsPolicies<'a> {
 
 impl<'a> ResolvedPolicy<'a> {
     fn new(object: &'a BackendTlsPolicy, input: &GatewayReconcileInput<'_>) -> Self {
-        let (spec, mut bundles, mut unresolved) = (&object.spec.validation, Vec::new(), None);
+        let spec = &object.spec.validation;
+        let mut bundles = Vec::new();
+        let mut unresolved = None;
         for reference in &spec.ca_certificate_refs {
             match resolve_ca(object, reference, input) {
                 Ok(bundle) => bundles.push(bundle),

@@ -39,7 +39,9 @@ impl CompiledRoute {
         own_sockets: &HashSet<SocketAddr>,
         input: &GatewayReconcileInput<'_>,
     ) -> Self {
-        let (mut rules, mut dropped, mut resolved) = (Vec::new(), Vec::new(), None::<Condition>);
+        let mut rules = Vec::new();
+        let mut dropped = Vec::new();
+        let mut resolved = None::<Condition>;
         let mut services = BTreeSet::new();
         for (index, rule_spec) in route.rules.iter().enumerate() {
             let mut resolve = |reference: &BackendRef| {
@@ -93,7 +95,8 @@ fn resolve_backend(
     let unresolved = |reason, message| Condition::new_false("ResolvedRefs", reason, message);
     let object = &reference.object;
     let namespace = object.namespace.as_deref().unwrap_or(route.namespace());
-    let (kind, name) = (object.kind.as_deref().unwrap_or("Service"), object.name.as_str());
+    let kind = object.kind.as_deref().unwrap_or("Service");
+    let name = object.name.as_str();
     if kind != "Service" || !object.group.as_deref().unwrap_or_default().is_empty() {
         return Err(unresolved("InvalidKind", format!("{kind} {name}: only Service backends are supported")));
     }
@@ -104,7 +107,8 @@ fn resolve_backend(
             format!("no ReferenceGrant permits the reference to Service {namespace}/{name}"),
         ));
     }
-    let (key, (service, slices)) = (Key::new(namespace, name), (input.find)(namespace, name));
+    let key = Key::new(namespace, name);
+    let (service, slices) = (input.find)(namespace, name);
     let Some(service) = service else {
         return Err(unresolved("BackendNotFound", format!("Service {key} not found")));
     };

@@ -46,7 +46,8 @@ impl CorsFilter {
     }
 
     pub(super) fn evaluate<B>(&self, request: &Request<B>) -> CorsResponse<'_> {
-        let (received, mut headers) = (request.headers(), HeaderMap::new());
+        let received = request.headers();
+        let mut headers = HeaderMap::new();
         let origin = received.get(header::ORIGIN);
         let is_preflight = request.method() == Method::OPTIONS
             && origin.is_some()

@@ -43,8 +43,8 @@ impl<'a> ValidatedListener<'a> {
         input: &GatewayReconcileInput<'_>,
     ) -> Self {
         let is_encrypted = spec.terminates_tls();
-        let ((kinds, wrong_kind), conflict) =
-            (supported_kinds(spec), conflict_condition(&gateway.spec, spec));
+        let (kinds, wrong_kind) = supported_kinds(spec);
+        let conflict = conflict_condition(&gateway.spec, spec);
         let (certificates, unresolved) =
             if is_encrypted { resolve_certificates(gateway, spec, input) } else { (Vec::new(), None) };
         let (listener_keys, accepted) = match listener_keys_for(spec, dedicated, input.ports) {
@@ -132,7 +132,8 @@ fn unsupported_restriction<'g>(
 
 /// Returns the route kinds that a listener supports, and an `InvalidRouteKinds` condition if it also lists others.
 fn supported_kinds(spec: &Listener) -> (Vec<&'static str>, Option<Condition>) {
-    let (listed, possible) = (&spec.allowed_routes.kinds, spec.route_kinds());
+    let listed = &spec.allowed_routes.kinds;
+    let possible = spec.route_kinds();
     if listed.is_empty() || possible.is_empty() {
         return (possible.to_vec(), None);
     }
@@ -159,7 +160,8 @@ fn resolve_certificates(
 ) -> (Vec<Arc<CertifiedKey>>, Option<Condition>) {
     let gateway_namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
     let invalid = |message: String| Condition::new_false("ResolvedRefs", "InvalidCertificateRef", message);
-    let (mut found, mut invalid_ref) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut invalid_ref = None;
     for reference in spec.tls.iter().flat_map(|tls| &tls.certificate_refs) {
         let key = Key::new(reference.namespace.as_deref().unwrap_or(gateway_namespace), &reference.name);
         let is_secret = reference.group.as_deref().unwrap_or_default().is_empty()

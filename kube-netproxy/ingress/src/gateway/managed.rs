@@ -68,7 +68,8 @@ impl<'a> ManagedGateway<'a> {
     }
 
     pub(super) fn status(&self, input: &GatewayReconcileInput<'_>) -> Option<StatusUpdate> {
-        let (gateway, addresses) = (self.gateway, self.addresses(input));
+        let gateway = self.gateway;
+        let addresses = self.addresses(input);
         let condition_context = input.condition_context(gateway.metadata.generation);
         let mut conditions = vec![self.accepted_condition(), self.programmed_condition(&addresses)];
         if gateway.spec.has_client_certificate() {
@@ -92,8 +93,8 @@ impl<'a> ManagedGateway<'a> {
     /// they see.
     fn addresses(&self, input: &GatewayReconcileInput<'_>) -> Vec<IpAddr> {
         let Some(service) = &self.service else { return input.addresses.to_vec() };
-        let (mut addresses, mut listener_keys) =
-            (service.addresses(), self.listeners.iter().flat_map(|listener| &listener.listener_keys));
+        let mut addresses = service.addresses();
+        let mut listener_keys = self.listeners.iter().flat_map(|listener| &listener.listener_keys);
         if !addresses.is_empty() && listener_keys.any(|listener_key| listener_key.gateway.is_none()) {
             addresses.extend(input.addresses);
         }

@@ -59,8 +59,8 @@ pub(super) fn listener_keys_for(
     dedicated: Option<&Key>,
     ports: SharedListenerPorts,
 ) -> Result<Vec<ListenerKey>, Condition> {
-    let (name, not_accepted) =
-        (&listener.protocol, |reason, message: String| Condition::new_false("Accepted", reason, message));
+    let name = &listener.protocol;
+    let not_accepted = |reason, message: String| Condition::new_false("Accepted", reason, message);
     let Some(protocol) = listener.socket_protocol() else {
         return Err(not_accepted("UnsupportedProtocol", format!("protocol {name} is not supported")));
     };

@@ -64,7 +64,8 @@ pub(crate) trait RouteSpec: GatewayApiSpec {
 impl<S: RouteSpec> From<&GatewayApiObject<S>> for GatewayRoute {
     fn from(route: &GatewayApiObject<S>) -> Self {
         let HttpRouteSpec { parent_refs: parents, hostnames, rules } = route.spec.to_http();
-        let (metadata, status) = (route.metadata.clone(), route.status.clone());
+        let metadata = route.metadata.clone();
+        let status = route.status.clone();
         let resource = ApiResource::erase::<GatewayApiObject<S>>(&());
         Self { kind: S::KIND, resource, metadata, status, parents, hostnames, rules }
     }

@@ -80,7 +80,8 @@ impl RequestForwarder {
         let mirrors = mirrors
             .filter_map(|mirror| self.send_mirror(client_info, requested, rule, mirror, &request))
             .collect();
-        let (host_override, changes) = (action.host.as_deref(), [&action.edits.request, &edits.request]);
+        let host_override = action.host.as_deref();
+        let changes = [&action.edits.request, &edits.request];
         let upstream = UpstreamRequest {
             host_override,
             edits: &changes,
@@ -107,13 +108,16 @@ impl RequestForwarder {
         let length = request.body().size_hint().exact();
         let (body_sender, body) = (!request.body().is_end_stream()).then(|| mirror_body(length)).unzip();
         let (mut head, body) = Request::new(body.unwrap_or_default()).into_parts();
-        (head.method, head.uri) = (request.method().clone(), request.uri().clone());
-        (head.version, head.headers) = (request.version(), request.headers().clone());
+        head.method = request.method().clone();
+        head.uri = request.uri().clone();
+        head.version = request.version();
+        head.headers = request.headers().clone();
         head.extensions = request.extensions().clone();
         set_forwarding_headers(&mut head.headers, client_info, &requested.authority);
         rule.action.edits.request.apply_to_request(&mut head.headers);
         convert_http_version(&mut head, mirror.backend.http2)?;
-        let (pool, backend) = (client_info.pool.clone(), mirror.backend.clone());
+        let pool = client_info.pool.clone();
+        let backend = mirror.backend.clone();
         let limit = self.config.response_timeout;
         tokio::spawn(timeout(limit, async move {
             _ = pool.send(&backend, None, Request::from_parts(head, body), limit).await;

@@ -47,7 +47,8 @@ impl GatewayService {
         gateway: &GatewayApiObject<GatewaySpec>,
         find: &dyn Fn(&str, &str) -> ServiceWithSlices,
     ) -> Self {
-        let (mut infrastructure, gateway) = (gateway.spec.infrastructure.clone(), &gateway.metadata);
+        let mut infrastructure = gateway.spec.infrastructure.clone();
+        let gateway = &gateway.metadata;
         let Key { namespace, name } = Key::from(gateway);
         let keys = json!([
             Vec::from_iter(infrastructure.labels.keys()),

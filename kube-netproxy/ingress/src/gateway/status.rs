@@ -83,7 +83,8 @@ impl<'a> ControllerEntries<'a> {
     }
 
     pub(super) fn push(&mut self, reference: &Value, conditions: &[Condition]) {
-        let (field, controller) = (self.reference_field, self.controller);
+        let field = self.reference_field;
+        let controller = self.controller;
         let old =
             self.current.iter().find(|old| old["controllerName"] == controller && old[field] == *reference);
         let conditions =

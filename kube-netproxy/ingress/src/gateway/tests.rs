@@ -158,7 +158,8 @@ fn routed_service(plan: &GatewayDesiredState, method: Method, request: &str) -> 
     let (address, header) = request.split_once(' ').unwrap_or((request, ""));
     let (address, query) = address.split_once('?').unwrap_or((address, ""));
     let (host, path) = address.split_once('/').unwrap();
-    let (mut headers, path) = (HeaderMap::new(), format!("/{path}"));
+    let mut headers = HeaderMap::new();
+    let path = format!("/{path}");
     if !header.is_empty() {
         headers.insert("x-test", header.parse().unwrap());
     }
@@ -381,7 +382,8 @@ fn backend_weights_split_traffic_proportionally() {
         route("r", &[], json!([{"backendRefs": refs}])),
     ])
     .plan();
-    let (a, b) = (Cell::new(0), Cell::new(0));
+    let a = Cell::new(0);
+    let b = Cell::new(0);
     for _ in 0..1000 {
         let counter = if routed_service(&plan, Method::GET, "x/") == "a" { &a } else { &b };
         counter.set(counter.get() + 1);
@@ -442,10 +444,8 @@ fn unsupported_access_control_fails_closed_without_fallthrough() {
         };
         fixture.plan().tables.find(listener_key, "shop", &attributes).unwrap().action.pick_backend().is_none()
     };
-    let (wide, admin) = (
-        route("wide", &[], json!([{"backendRefs": backend_refs("web")}])),
-        json!([{"path": {"value": "/admin"}}]),
-    );
+    let wide = route("wide", &[], json!([{"backendRefs": backend_refs("web")}]));
+    let admin = json!([{"path": {"value": "/admin"}}]);
     let filter =
         json!([{"type": "ExtensionRef", "extensionRef": {"group": "a.test", "kind": "Auth", "name": "a"}}]);
     let filtered =

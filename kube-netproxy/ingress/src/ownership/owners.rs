@@ -66,8 +66,8 @@ impl HostOwners {
     }
 
     fn add(&mut self, claim: &HostClaim) {
-        let (holders, shared_with) =
-            (self.holders.entry(claim.name.clone()).or_default(), &claim.claimant.shared_with);
+        let holders = self.holders.entry(claim.name.clone()).or_default();
+        let shared_with = &claim.claimant.shared_with;
         match holders.iter_mut().find(|holder| holder.includes(claim)) {
             Some(holder) => holder.shared_with.extend_from_slice(shared_with),
             None => {
@@ -118,7 +118,8 @@ impl HostOwners {
 
 impl NamespaceHostClaim {
     pub(super) fn includes(&self, other: &HostClaim) -> bool {
-        let (own, other) = (&self.claim.claimant, &other.claimant);
+        let own = &self.claim.claimant;
+        let other = &other.claimant;
         own.api == other.api && own.namespace == other.namespace
     }
 

@@ -86,7 +86,8 @@ struct HostOwnershipFixture {
 impl HostOwnershipFixture {
     /// Builds the routing state for `objects`, which are given oldest first.
     fn new<const N: usize>(mut objects: [Value; N]) -> Self {
-        let (mut secrets, mut certificates) = (BTreeMap::<String, Arc<Secret>>::new(), BTreeMap::new());
+        let mut secrets = BTreeMap::<String, Arc<Secret>>::new();
+        let mut certificates = BTreeMap::new();
         for (second, object) in objects.iter_mut().enumerate() {
             object["metadata"]["creationTimestamp"] = format!("2026-01-01T00:00:0{second}Z").into();
             let namespace = object["metadata"]["namespace"].as_str().unwrap().to_owned();
@@ -185,7 +186,8 @@ fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>
 #[test]
 fn wildcard_route_never_takes_over_ingress_hosts() {
     for hostnames in [&[][..], &["*.test"]] {
-        let (bank, team) = (ingress("bank", "bank.test/app"), [gateway("team"), route("team", hostnames)]);
+        let bank = ingress("bank", "bank.test/app");
+        let team = [gateway("team"), route("team", hostnames)];
         let [gateway, route] = team.clone();
         for proxy in [
             HostOwnershipFixture::new([bank.clone(), gateway.clone(), route.clone()]),
@@ -208,8 +210,10 @@ fn wildcard_route_never_takes_over_ingress_hosts() {
 
 #[test]
 fn host_ownership_goes_to_oldest_ingress_or_gateway() {
-    let (host, bank) = (&["a.test"][..], || ingress("bank", "a.test/"));
-    let (ingress_loses, route_loses) = (&["Ingress bank"][..], &["Gateway team", "HTTPRoute team"][..]);
+    let host = &["a.test"][..];
+    let bank = || ingress("bank", "a.test/");
+    let ingress_loses = &["Ingress bank"][..];
+    let route_loses = &["Gateway team", "HTTPRoute team"][..];
     for (proxy, winner, losers) in [
         (HostOwnershipFixture::new([bank(), gateway("team"), route("team", host)]), "bank/web", route_loses),
         (HostOwnershipFixture::new([gateway("team"), bank(), route("team", host)]), "bank/web", route_loses),

@@ -35,7 +35,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn activity_postpones_idle_timeout() {
-        let (start, activity) = (Instant::now(), LastActivity::now());
+        let start = Instant::now();
+        let activity = LastActivity::now();
         let touch = async {
             sleep(Duration::from_secs(40)).await;
             activity.touch();

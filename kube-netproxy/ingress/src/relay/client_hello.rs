@@ -14,7 +14,8 @@ const MAX_DELAY: Duration = Duration::from_millis(250);
 
 /// Returns the server name, or an empty string if the client sent none.
 pub(super) async fn peek_server_name(stream: &TcpStream) -> Result<String, BoxError> {
-    let (mut buffer, mut delay) = (vec![0; MAX_LENGTH], FIRST_DELAY);
+    let mut buffer = vec![0; MAX_LENGTH];
+    let mut delay = FIRST_DELAY;
     loop {
         let length = stream.peek(&mut buffer).await?;
         if let Some(name) = parse_server_name(&buffer[..length])? {

@@ -53,7 +53,8 @@ impl TcpRelay {
         stream: TcpStream,
         rule: &StreamRule,
     ) -> Result<(), BoxError> {
-        let (config, pool) = (&connection.forwarder.config, &connection.client_info.pool);
+        let config = &connection.forwarder.config;
+        let pool = &connection.client_info.pool;
         let backend = rule.pick_backend().ok_or("the route has no valid backend")?;
         let _permit = self.limits.try_acquire().ok_or("too many relayed connections")?;
         let (client, endpoint): (BoxStream, _) = match self.tls.as_ref().filter(|_| rule.terminates_tls) {
@@ -68,7 +69,8 @@ impl TcpRelay {
 }
 
 async fn route(connection: &ClientConnection, stream: &TcpStream) -> Result<StreamRoute, BoxError> {
-    let (forwarder, key) = (&connection.forwarder, &connection.client_info.listener_key);
+    let forwarder = &connection.forwarder;
+    let key = &connection.client_info.listener_key;
     let mut server_name = String::new();
     if key.protocol == SocketProtocol::Tls {
         if !forwarder.rules.read().0.has_stream_listeners(key) {
@@ -83,7 +85,8 @@ async fn route(connection: &ClientConnection, stream: &TcpStream) -> Result<Stre
 async fn copy_until_idle(client: BoxStream, endpoint: BoxStream, limit: Duration) -> Result<(), BoxError> {
     let activity = LastActivity::now();
     let touch = |_: &[u8]| activity.touch();
-    let (mut client, mut endpoint) = (InspectReader::new(client, touch), InspectReader::new(endpoint, touch));
+    let mut client = InspectReader::new(client, touch);
+    let mut endpoint = InspectReader::new(endpoint, touch);
     tokio::select! {
         copied = copy_bidirectional(&mut client, &mut endpoint) => Ok(copied.map(drop)?),
         () = activity.idle_for(limit) => Err("the connection was idle for too long".into()),
@@ -98,7 +101,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn half_closed_relay_delivers_response_until_idle() {
-        let ((mut client, near), (far, mut endpoint)) = (duplex(64), duplex(64));
+        let (mut client, near) = duplex(64);
+        let (far, mut endpoint) = duplex(64);
         let relay = tokio::spawn(copy_until_idle(Box::new(near), Box::new(far), Duration::from_secs(60)));
         client.shutdown().await.unwrap();
         for byte in 0..3 {

@@ -53,7 +53,8 @@ impl UdpRelay {
 
     /// Relays datagrams. Never returns.
     pub(crate) async fn run(mut self) {
-        let (mut buffer, mut sweeps) = (vec![0; MAX_DATAGRAM], interval(SWEEP_INTERVAL));
+        let mut buffer = vec![0; MAX_DATAGRAM];
+        let mut sweeps = interval(SWEEP_INTERVAL);
         loop {
             tokio::select! {
                 received = self.socket.recv_from(&mut buffer) => {
@@ -91,9 +92,11 @@ impl UdpRelay {
         });
         let permit = permit.ok_or("too many UDP flows")?;
         let upstream = Arc::new(host_network::run_for(endpoint.ip(), connect(endpoint)).await?);
-        let (activity, idle_timeout) =
-            (Arc::new(LastActivity::now()), self.forwarder.config.udp_idle_timeout);
-        let (from, to, tracked) = (upstream.clone(), self.socket.clone(), activity.clone());
+        let activity = Arc::new(LastActivity::now());
+        let idle_timeout = self.forwarder.config.udp_idle_timeout;
+        let from = upstream.clone();
+        let to = self.socket.clone();
+        let tracked = activity.clone();
         let replies = tokio::spawn(async move {
             tokio::select! {
                 () = relay_replies(&from, &to, client, &tracked) => {}

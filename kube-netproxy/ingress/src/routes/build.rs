@@ -40,7 +40,8 @@ impl Routes {
         lookups: &IngressReferenceLookups<'_>,
         patterns: &mut PathRegexCache,
     ) -> (Self, Vec<Vec<WarningEvent>>) {
-        let (mut routes, mut all) = (Self::default(), Vec::new());
+        let mut routes = Self::default();
+        let mut all = Vec::new();
         for ingress in ingresses {
             let mut problems = Vec::new();
             let guard = access::build_guard(ingress, lookups, &mut problems);
@@ -207,7 +208,8 @@ impl IngressRouteBuilder<'_> {
             let describe = |cause| format!("the external name of Service {name} is not called: {cause}");
             self.problems
                 .extend(refused.map(|cause| WarningEvent::new("DestinationRefused", describe(cause))));
-            (backend.name, cause) = (name, "its external name is no Service with that TCP port");
+            backend.name = name;
+            cause = "its external name is no Service with that TCP port";
         }
         if !backend.has_port {
             let message = match service {

@@ -92,8 +92,8 @@ impl CookieAffinity {
         others: &[String],
         is_encrypted: bool,
     ) -> Option<HeaderValue> {
-        let (Self { name, attributes, .. }, tokens) =
-            (self, [&[endpoint_token(backend, endpoint)], others].concat().join("."));
+        let Self { name, attributes, .. } = self;
+        let tokens = [&[endpoint_token(backend, endpoint)], others].concat().join(".");
         let secure = if self.is_secure || is_encrypted { "; Secure" } else { "" };
         format!("{name}={tokens}{attributes}{secure}; HttpOnly").parse().ok()
     }

@@ -49,7 +49,8 @@ impl CorsPolicy {
 
     /// Returns the CORS headers to add to the response for `origin`.
     pub(super) fn headers(&self, origin: Option<&HeaderValue>) -> HeaderMap {
-        let (mut headers, any) = (HeaderMap::new(), HeaderValue::from_static("*"));
+        let mut headers = HeaderMap::new();
+        let any = HeaderValue::from_static("*");
         let is_public = self.origins.iter().any(|allowed| allowed == "*");
         if !is_public {
             headers.insert(header::VARY, HeaderValue::from_static("Origin"));

@@ -69,7 +69,8 @@ impl NginxOptions {
         backend.connect_timeout = self.connect_timeout;
         backend.retries = self.retries;
         if let Some(BackendProtocol { is_http2, is_tls }) = self.protocol {
-            (backend.http2, backend.tls) = (is_http2, is_tls.then(|| "".into()));
+            backend.http2 = is_http2;
+            backend.tls = is_tls.then(|| "".into());
         }
     }
 }

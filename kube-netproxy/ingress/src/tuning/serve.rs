@@ -46,13 +46,15 @@ impl NginxOptions {
             *response.status_mut() = StatusCode::NO_CONTENT;
             return response;
         }
-        let (origin, captures) = (&upstream.client_info.origin, path_captures(target, request.uri().path()));
+        let origin = &upstream.client_info.origin;
+        let captures = path_captures(target, request.uri().path());
         let variables = TemplateVariables::new(origin, upstream.authority, &request, &target.backend);
         let variables = TemplateVariables { captures: &captures, ..variables };
         let expand =
             |template: &Option<NginxTemplate>| template.as_ref().map(|template| template.expand(&variables));
-        let (host, prefix, hash_key) =
-            (expand(&self.upstream_host), expand(&self.forwarded_prefix), expand(&self.hash_key));
+        let host = expand(&self.upstream_host);
+        let prefix = expand(&self.forwarded_prefix);
+        let hash_key = expand(&self.hash_key);
         match self.redirect_or_rewrite(&variables) {
             Ok(Some(uri)) => *request.uri_mut() = uri,
             Ok(None) => {}
@@ -101,8 +103,8 @@ impl NginxOptions {
         request: Request<Incoming>,
     ) -> ProxyResponse {
         let Some(affinity) = &self.affinity else { return upstream.send(backend, request).await };
-        let (first, is_encrypted) =
-            (affinity.endpoint_index(backend, request.headers()), upstream.client_info.origin.is_https);
+        let first = affinity.endpoint_index(backend, request.headers());
+        let is_encrypted = upstream.client_info.origin.is_https;
         let others: Vec<_> = affinity.tokens(request.headers()).map(str::to_owned).collect();
         let mut response = UpstreamRequest { sticky: Some(first), ..upstream }.send(backend, request).await;
         let served_by = response.extensions_mut().remove();

@@ -40,7 +40,9 @@ impl<'v> TemplateVariables<'v> {
         request: &'v Request<B>,
         backend: &'v Backend,
     ) -> Self {
-        let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+        let method = request.method();
+        let uri = request.uri();
+        let headers = request.headers();
         Self { origin, authority, method, uri, headers, backend, captures: &[] }
     }
 

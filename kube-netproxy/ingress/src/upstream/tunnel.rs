@@ -17,9 +17,10 @@ const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Either side may close or reset the tunnel, so errors are not worth reporting.
 pub(crate) async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade) {
     let Ok((client, endpoint)) = tokio::try_join!(client, endpoint) else { return };
-    let ((from_client, to_client), (from_endpoint, to_endpoint)) =
-        (split(TokioIo::new(client)), split(TokioIo::new(endpoint)));
-    let (upload, download) = (pin!(relay(from_client, to_endpoint)), pin!(relay(from_endpoint, to_client)));
+    let (from_client, to_client) = split(TokioIo::new(client));
+    let (from_endpoint, to_endpoint) = split(TokioIo::new(endpoint));
+    let upload = pin!(relay(from_client, to_endpoint));
+    let download = pin!(relay(from_endpoint, to_client));
     match select(upload, download).await {
         Either::Left((Ok(()), rest)) => _ = timeout(HALF_CLOSED_TIMEOUT, rest).await,
         Either::Right((Ok(()), rest)) => _ = timeout(HALF_CLOSED_TIMEOUT, rest).await,

@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn backend_certificate_needs_trusted_ca_and_expected_name() {
-        let (served, other) = (certificate(), certificate());
+        let served = certificate();
+        let other = certificate();
         for (trusted, server_name, names, expected) in [
             (vec![&served], "a.test", json!([]), true),
             (vec![&other, &served], "x.b.test", json!([]), true),

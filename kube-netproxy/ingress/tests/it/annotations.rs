@@ -46,7 +46,8 @@ async fn start_echo_server(is_tls: bool) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (tls, http) = (tls.clone(), Server::new(TokioExecutor::new()));
+            let tls = tls.clone();
+            let http = Server::new(TokioExecutor::new());
             let service = service_fn(move |request| echo(request, address.port()));
             tokio::spawn(async move {
                 match is_tls {
@@ -85,7 +86,8 @@ async fn start_proxy(path: &str, annotations: &[(&str, &str)], endpoints: &[Sock
         ("/endpointslices", slices.collect()),
     ]);
     let proxy = IngressProxy::new(cluster.client(), Config::default()).unwrap();
-    let (mut ready, listener) = (proxy.ready(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let mut ready = proxy.ready();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(proxy.run(Some(listener), None, CancellationToken::new()));
     ready.wait_for(|ready| *ready).await.unwrap();
@@ -97,7 +99,8 @@ async fn exchange(proxy: SocketAddr, request: &str) -> String {
     let (head, body) = request.split_once("\n\n").unwrap_or((request, ""));
     let (line, headers) = head.split_once('\n').unwrap_or((head, "accept: */*"));
     let text = format!("{line} HTTP/1.1\nhost: a.test\nconnection: close\n{headers}\n\n{body}");
-    let (mut stream, mut response) = (TcpStream::connect(proxy).await.unwrap(), Vec::new());
+    let mut stream = TcpStream::connect(proxy).await.unwrap();
+    let mut response = Vec::new();
     stream.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
     // The connection may be reset after a rejected body.
     let _ = stream.read_to_end(&mut response).await;
@@ -182,8 +185,8 @@ async fn cors_allows_only_configured_origins() {
 
 #[tokio::test]
 async fn auth_url_delegates_authentication_to_external_server() {
-    let (url, user) =
-        (("auth-url", "http://web.shop.svc.cluster.local/auth"), ("auth-response-headers", "X-User"));
+    let url = ("auth-url", "http://web.shop.svc.cluster.local/auth");
+    let user = ("auth-response-headers", "X-User");
     let cases: [(_, &[_]); 4] = [
         (
             "GET /a\nx-status: 202\nx-user: root\nx_user: root\nconnection: x-user",

@@ -99,8 +99,8 @@ async fn request_body_keeps_streaming_after_early_response() {
 
 #[tokio::test]
 async fn request_body_survives_failover_to_next_endpoint() {
-    let (dead, listener) =
-        (tokio::net::TcpSocket::new_v4().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let dead = tokio::net::TcpSocket::new_v4().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let running = start(&[dead.local_addr().unwrap(), listener.local_addr().unwrap()], vec![]).await;
     let mut client = RawTcpConnection::connect(&running).await;

@@ -29,8 +29,8 @@ pub(crate) async fn start_with_backend(
     rules: Value,
     secrets: Vec<Value>,
 ) -> ProxyFixture {
-    let (http, https) =
-        (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let https = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addresses = (http.local_addr().unwrap(), https.local_addr().unwrap());
     let mut slice = object("EndpointSlice", "web", Value::Null);
     slice["metadata"]["labels"] = json!({"kubernetes.io/service-name": "web"});
@@ -59,7 +59,9 @@ pub(crate) async fn start_with_backend(
     let config =
         Config { gateways: true, addresses: vec!["192.0.2.1".parse().unwrap()], ..Config::default() };
     let proxy = IngressProxy::new(cluster.client(), config).unwrap();
-    let (mut ready, metrics, shutdown) = (proxy.ready(), proxy.metrics(), CancellationToken::new());
+    let mut ready = proxy.ready();
+    let metrics = proxy.metrics();
+    let shutdown = CancellationToken::new();
     tokio::spawn(proxy.run(Some(http), Some(https), shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
     ProxyFixture { cluster, http: addresses.0, https: addresses.1, metrics, _shutdown: shutdown.drop_guard() }

@@ -124,10 +124,13 @@ async fn start_with(
     let addresses = vec!["192.0.2.1".parse().unwrap()];
     let config = Config { classless: true, addresses, ..setup.config };
     let proxy = IngressProxy::new(cluster.client(), config).unwrap().with_runtimes(setup.runtimes);
-    let (mut ready, metrics, shutdown) = (proxy.ready(), proxy.metrics(), CancellationToken::new());
+    let mut ready = proxy.ready();
+    let metrics = proxy.metrics();
+    let shutdown = CancellationToken::new();
     let listeners =
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let (http, https) = (listeners.0.local_addr().unwrap(), listeners.1.local_addr().unwrap());
+    let http = listeners.0.local_addr().unwrap();
+    let https = listeners.1.local_addr().unwrap();
     tokio::spawn(proxy.run(Some(listeners.0), Some(listeners.1), shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
     ProxyFixture { cluster, http, https, metrics, _shutdown: shutdown.drop_guard() }
@@ -163,8 +166,8 @@ async fn ingress_proxies_requests_and_skips_dead_endpoints() {
 
 /// Starts a thread with its own runtime, which runs until the token is cancelled.
 fn spawn_runtime(end: &CancellationToken) -> Handle {
-    let (runtime, end) =
-        (Builder::new_current_thread().enable_all().build().unwrap(), end.clone().cancelled_owned());
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let end = end.clone().cancelled_owned();
     let handle = runtime.handle().clone();
     std::thread::spawn(move || runtime.block_on(end));
     handle

@@ -14,7 +14,8 @@ async fn leader_replica_publishes_gateway_endpoints_and_follower_binds_their_por
     let mut peers = Peers::default();
     for (node, last, ready) in [("one", 1, true), ("two", 2, false)] {
         let mut peer = Peer::default();
-        (peer.addresses, peer.ready) = (vec![[127, 0, 0, last].into()], ready);
+        peer.addresses = vec![[127, 0, 0, last].into()];
+        peer.ready = ready;
         peers.nodes.insert(node.to_owned(), peer);
     }
     let start = |last: u8, peers: Peers, services: Vec<Value>, slices: Vec<Value>| {

@@ -132,7 +132,8 @@ async fn terminated_tls_route_verifies_backend_by_policy() {
     for (hostname, expected) in [("backend.test", Some("hello")), ("other.test", None)] {
         let (mut secret, trusted) = tls_secret("cert", "a.test", 1);
         let mut config_map = object("ConfigMap", "ca", Value::Null);
-        (secret["kind"], config_map["data"]) = (json!("Secret"), json!({"ca.crt": cert.pem()}));
+        secret["kind"] = json!("Secret");
+        config_map["data"] = json!({"ca.crt": cert.pem()});
         let policy = json!({"targetRefs": [{"group": "", "kind": "Service", "name": "s"}],
             "validation": {"hostname": hostname, "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}});
         let mut fixture = StreamFixture::new("TLS", "TLSRoute", backend);
@@ -146,7 +147,8 @@ async fn terminated_tls_route_verifies_backend_by_policy() {
 async fn tcp_route_lets_server_speak_first_and_refuses_beyond_limit() {
     let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut fixture = StreamFixture::new("TCP", "TCPRoute", backend.local_addr().unwrap());
-    (fixture.config.connections, fixture.config.trusted_proxies) = (4, vec!["127.0.0.0/8".parse().unwrap()]);
+    fixture.config.connections = 4;
+    fixture.config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
     let socket = fixture.start().await;
     let exchange = async {
         let mut client = TcpStream::connect(socket).await.unwrap();
@@ -188,7 +190,8 @@ async fn idle_udp_flow_is_replaced() {
     let backend = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let mut fixture = StreamFixture::new("UDP", "UDPRoute", backend.local_addr().unwrap());
     fixture.config.udp_idle_timeout = Duration::from_millis(10);
-    let (socket, client) = (fixture.start().await, UdpSocket::bind("127.0.0.1:0").await.unwrap());
+    let socket = fixture.start().await;
+    let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let flow_after_pause = async || {
         tokio::time::sleep(Duration::from_millis(50)).await;
         client.send_to(b"ping", socket).await.unwrap();

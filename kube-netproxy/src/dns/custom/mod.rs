@@ -35,7 +35,8 @@ pub(super) struct CustomRules {
 impl CustomRules {
     /// Parses the ConfigMap's data. Also returns a message for everything that has no effect.
     pub(super) fn parse(data: &ConfigMapData, cluster_domain: &Name) -> (Self, Vec<String>) {
-        let (mut rules, mut parser) = (Self::default(), BlockParser::new(data));
+        let mut rules = Self::default();
+        let mut parser = BlockParser::new(data);
         for (key, text) in data {
             parser.key = key;
             match (key.rsplit_once('.').map(|(_, extension)| extension), syntax::parse(text)) {

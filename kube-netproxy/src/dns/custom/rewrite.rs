@@ -56,7 +56,8 @@ impl RewriteRule {
 
     /// Returns `None` if the name does not match, or the result is not a domain name.
     pub(super) fn apply(&self, name: &Name) -> Option<Name> {
-        let (name, to) = (name.to_lowercase().to_ascii(), &self.replacement);
+        let name = name.to_lowercase().to_ascii();
+        let to = &self.replacement;
         let rewritten = match &self.pattern {
             NamePattern::Exact(from) => (name == *from).then(|| to.clone()),
             NamePattern::Prefix(from) => name.strip_prefix(from).map(|rest| format!("{to}{rest}")),

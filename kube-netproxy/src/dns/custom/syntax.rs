@@ -29,7 +29,8 @@ impl Directive {
 }
 
 pub(super) fn parse(text: &str) -> Result<Vec<Directive>, SyntaxError> {
-    let (mut parent, mut ancestors) = (Directive::default(), Vec::new());
+    let mut parent = Directive::default();
+    let mut ancestors = Vec::new();
     for (line, content) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let error = |message| SyntaxError { line, message };
         let mut words = Vec::new();
@@ -65,7 +66,9 @@ fn push_directive(parent: &mut Directive, line: usize, words: Vec<String>) {
 
 /// Splits a line at white space outside double quotes, up to a comment.
 fn split_words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut is_quoted = false;
     for character in line.chars() {
         match character {
             '"' => is_quoted = !is_quoted,

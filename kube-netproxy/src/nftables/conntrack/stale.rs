@@ -62,7 +62,8 @@ fn removed_endpoints(
     before: Option<&Frontend>,
     current: Option<&Frontend>,
 ) -> Vec<RemovedEndpoint> {
-    let (old_endpoints, new_endpoints) = (endpoints(before), endpoints(current));
+    let old_endpoints = endpoints(before);
+    let new_endpoints = endpoints(current);
     let destination_ip = match key.destination {
         Destination::Address(address) => Some(address),
         Destination::NodePort(_) => None,
@@ -121,7 +122,8 @@ mod tests {
         } else {
             FrontendAction::Balance(backends.into())
         };
-        let (service, masquerade) = ("default/dns".into(), Masquerade::Outside);
+        let service = "default/dns".into();
+        let masquerade = Masquerade::Outside;
         Some(Frontend { service, target, local: None, affinity: None, masquerade })
     }
 
@@ -135,7 +137,9 @@ mod tests {
             gone.iter().map(|endpoint| endpoint.address.map(|ip| ip.to_string())).collect::<Vec<_>>()
         };
         let named = |names: &[&str]| names.iter().map(|name| Some((*name).to_owned())).collect::<Vec<_>>();
-        let (a, ab, none) = (frontend(&["10.0.0.1"]), frontend(&["10.0.0.1", "10.0.0.2"]), frontend(&[]));
+        let a = frontend(&["10.0.0.1"]);
+        let ab = frontend(&["10.0.0.1", "10.0.0.2"]);
+        let none = frontend(&[]);
         for (before, current, expected) in [
             (&a, &ab, &[][..]),
             (&ab, &a, &["10.0.0.2"]),

@@ -37,8 +37,8 @@ async fn coredns_custom_hosts_apply_to_external_names_and_spare_cluster_names() 
 
 #[tokio::test]
 async fn coredns_custom_forward_block_uses_its_own_nameservers() {
-    let ((address, udp_queries), server) =
-        (start_upstream().await, start_with(Config::default(), with_custom).await);
+    let (address, udp_queries) = start_upstream().await;
+    let server = start_with(Config::default(), with_custom).await;
     let block = format!("example.test:53 {{\n forward . {address} {{\n force_tcp\n }}\n}}");
     server.send_config_map("ADDED", json!({"a.server": block}));
     server.wait_for_answer("example.test.", &["192.0.2.1"]).await;

@@ -8,8 +8,8 @@ use super::*;
 
 #[tokio::test]
 async fn dns_snapshot_answers_like_the_stopped_server() {
-    let ((upstream, _), (sender, mut snapshots)) =
-        (start_upstream().await, tokio::sync::watch::channel(Vec::new()));
+    let (upstream, _) = start_upstream().await;
+    let (sender, mut snapshots) = tokio::sync::watch::channel(Vec::new());
     let config = Config { upstreams: vec![upstream], ..Config::default() };
     let server =
         start_with(config, |dns| with_custom(dns).with_snapshots(sender).with_deferred_start()).await;
@@ -19,8 +19,8 @@ async fn dns_snapshot_answers_like_the_stopped_server() {
     let stopped = async { while snapshots.changed().await.is_ok() {} };
     tokio::time::timeout(Duration::from_secs(20), stopped).await.unwrap();
 
-    let (udp, tcp) =
-        (UdpSocket::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = udp.local_addr().unwrap();
     tokio::spawn(serve_snapshot(&snapshots.borrow(), udp, tcp).unwrap());
     for (name, kind, expected) in [

@@ -78,7 +78,8 @@ async fn autopath_resolves_external_names_when_enabled() {
 
 #[tokio::test]
 async fn dns_config_map_nameservers_apply_until_deleted() {
-    let ((address, _), server) = (start_upstream().await, start(Config::default()).await);
+    let (address, _) = start_upstream().await;
+    let server = start(Config::default()).await;
     for (key, value) in
         [("stubDomains", json!({"test": [address]})), ("upstreamNameservers", json!([address]))]
     {

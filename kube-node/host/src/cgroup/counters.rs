@@ -41,12 +41,14 @@ impl CgroupHierarchies {
 }
 
 fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
-    let (cpu, memory) = (read("cpu", "cpu.stat"), read("memory", "memory.stat"));
+    let cpu = read("cpu", "cpu.stat");
+    let memory = read("memory", "memory.stat");
     let [counts, bytes] = ["io_serviced", "io_service_bytes"]
         .map(|name| read("blkio", &format!("blkio.throttle.{name}_recursive")));
     let device_io = |device: &str| {
         let [read, write] = ["Read", "Write"].map(|kind| format!("{device} {kind}"));
-        let (reads, writes) = (keyed_value(&counts, &read), keyed_value(&counts, &write));
+        let reads = keyed_value(&counts, &read);
+        let writes = keyed_value(&counts, &write);
         (
             device.to_owned(),
             BlockIoCounters {
@@ -71,7 +73,8 @@ fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
 }
 
 fn read_v2_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
-    let (cpu, max) = (read("cpu", "cpu.stat"), read("cpu", "cpu.max"));
+    let cpu = read("cpu", "cpu.stat");
+    let max = read("cpu", "cpu.max");
     let (quota, period) = max.trim().split_once(' ').unwrap_or_default();
     let device_io = |line: &str| {
         let (device, pairs) = line.split_once(' ')?;

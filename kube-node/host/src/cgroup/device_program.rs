@@ -110,7 +110,8 @@ mod tests {
         let mut pc = 0;
         loop {
             let BpfInstruction { code, registers: pair, offset, value } = program[pc];
-            let (target, source) = (usize::from(pair & 15), usize::from(pair >> 4));
+            let target = usize::from(pair & 15);
+            let source = usize::from(pair >> 4);
             pc += 1;
             match code {
                 LOAD => registers[target] = context[usize::try_from(offset / 4).unwrap()],

@@ -57,8 +57,8 @@ impl CgroupHierarchies {
             ],
         };
         let number = |controller, file| self.read_file(controller, group, file).trim().parse::<u64>().ok();
-        let (memory, stat) =
-            (number("memory", current).unwrap_or(0), self.read_file("memory", group, "memory.stat"));
+        let memory = number("memory", current).unwrap_or(0);
+        let stat = self.read_file("memory", group, "memory.stat");
         let cpu_nanos = match self.is_unified() {
             true => keyed_value(&self.read_file("cpu", group, "cpu.stat"), "usage_usec").saturating_mul(1000),
             false => number("cpuacct", "cpuacct.usage").unwrap_or(0),

@@ -32,7 +32,8 @@ impl SafeDir {
         if self.unlink(name)? || self.rmdir(name)? {
             return Ok(());
         }
-        let (dir, mut name_counter) = (self.open_dir(Path::new(name))?, 0);
+        let dir = self.open_dir(Path::new(name))?;
+        let mut name_counter = 0;
         for _ in 0..MAX_PASSES {
             dir.remove_pass(&mut name_counter)?;
             if self.rmdir(name)? {

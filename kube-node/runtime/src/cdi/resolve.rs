@@ -27,8 +27,9 @@ struct CdiSpecFile {
 /// are applied once, before the edits of its devices. Errors are user-facing messages.
 pub(crate) fn resolve_edits(dirs: &[PathBuf], devices: &[String]) -> Result<ContainerEdits, String> {
     let (sources, errors) = load_specs(dirs);
-    let (mut edits, mut applied_specs, mut missing) =
-        (ContainerEdits::default(), BTreeSet::new(), Vec::new());
+    let mut edits = ContainerEdits::default();
+    let mut applied_specs = BTreeSet::new();
+    let mut missing = Vec::new();
     for name in devices {
         let Some((source, device)) = find_device(&sources, name)? else {
             missing.push(name.as_str());
@@ -64,7 +65,8 @@ fn find_device<'a>(
     let mut best = all.into_iter().filter(|(source, _)| Some(source.dir_index) == last);
     match (best.next(), best.next()) {
         (Some((one, _)), Some((other, _))) => {
-            let (one, other) = (one.path.display(), other.path.display());
+            let one = one.path.display();
+            let other = other.path.display();
             Err(format!("conflicting CDI device {name} (in {one} and {other})"))
         }
         (found, _) => Ok(found),
@@ -73,7 +75,8 @@ fn find_device<'a>(
 
 /// Loads the CDI specs of all directories, and also returns the errors of unreadable files.
 fn load_specs(dirs: &[PathBuf]) -> (Vec<CdiSpecFile>, Vec<String>) {
-    let (mut sources, mut errors) = (Vec::new(), Vec::new());
+    let mut sources = Vec::new();
+    let mut errors = Vec::new();
     for (dir_index, path) in dirs.iter().enumerate() {
         for path in list_spec_files(path) {
             match read_spec(&path) {

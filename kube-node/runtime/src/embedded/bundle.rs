@@ -75,9 +75,11 @@ impl EmbeddedRuntimeInner {
     pub(super) async fn read_bundle_user(&self, record: &ContainerRecord) -> Option<ContainerUser> {
         let file = self.layout.container(&record.sandbox, &record.id).join("config.json");
         let spec: Spec = serde_json::from_slice(&tokio::fs::read(file).await.ok()?).ok()?;
-        let (process_user, mut user) = (spec.process.user, ContainerUser::default());
-        (user.uid, user.gid, user.supplemental_groups) =
-            (process_user.uid, process_user.gid, process_user.additional_gids);
+        let process_user = spec.process.user;
+        let mut user = ContainerUser::default();
+        user.uid = process_user.uid;
+        user.gid = process_user.gid;
+        user.supplemental_groups = process_user.additional_gids;
         Some(user)
     }
 

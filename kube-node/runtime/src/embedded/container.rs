@@ -187,7 +187,8 @@ impl EmbeddedRuntime {
     }
 
     async fn apply_cgroup_limits(&self, group: String, resources: &Resources) -> Result<()> {
-        let (inner, limits) = (self.inner.clone(), limits(resources));
+        let inner = self.inner.clone();
+        let limits = limits(resources);
         let write = move || inner.hierarchies.apply_limits(&group, &limits);
         let written = tokio::task::spawn_blocking(write).await;
         written

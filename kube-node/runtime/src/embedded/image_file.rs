@@ -14,7 +14,9 @@ const MAX_SYMLINKS: usize = 40;
 pub(super) fn read(layers: &[PathBuf], file: &Path) -> Option<String> {
     let components = |path: &Path| path.iter().rev().map(OsString::from).collect::<Vec<_>>();
     // For each directory from the root down to the current one, its copies in the layers.
-    let (mut dirs, mut rest, mut symlinks) = (vec![layers.to_vec()], components(file), 0);
+    let mut dirs = vec![layers.to_vec()];
+    let mut rest = components(file);
+    let mut symlinks = 0;
     while let Some(name) = rest.pop() {
         match name.as_encoded_bytes() {
             b"/" => dirs.truncate(1),

@@ -13,7 +13,8 @@ impl EmbeddedRuntimeInner {
     /// placeholder with just enough data for cleanup.
     pub(super) fn load_records(&self) -> Result<(Vec<SandboxRecord>, Vec<ContainerRecord>)> {
         let failed = || Error::io(format!("read the records in {}", self.layout.data.display()));
-        let (mut sandboxes, mut containers) = (Vec::new(), Vec::new());
+        let mut sandboxes = Vec::new();
+        let mut containers = Vec::new();
         for (id, record) in self.layout.load_sandboxes().map_err(failed())? {
             let sandbox = record.unwrap_or_else(|| self.placeholder_sandbox(&id));
             for (id, record) in self.layout.load_containers(&sandbox.id).map_err(failed())? {

@@ -391,7 +391,8 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
-        let (inner, record) = (self.inner.clone(), self.inner.container(&id.0)?);
+        let inner = self.inner.clone();
+        let record = self.inner.container(&id.0)?;
         let measured = tokio::task::spawn_blocking(move || inner.writable_layer(&record)).await;
         measured.map(Some).map_err(|error| Error::Failed(error.to_string()))
     }

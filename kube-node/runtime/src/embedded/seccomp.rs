@@ -190,7 +190,8 @@ mod tests {
             let capabilities: Vec<String> = capabilities.iter().map(|name| (*name).to_owned()).collect();
             filter(&SecurityProfile::RuntimeDefault, &capabilities).unwrap().unwrap()
         };
-        let (few, many) = (filter(&[]), filter(&["CAP_SYS_ADMIN"]));
+        let few = filter(&[]);
+        let many = filter(&["CAP_SYS_ADMIN"]);
         let denied = |filter: &Seccomp| {
             let denied = filter.syscalls.iter().filter(|rule| rule.action != SeccompAction::Allow);
             denied.flat_map(|rule| rule.names.clone()).collect::<Vec<_>>()

@@ -99,7 +99,8 @@ fn validate_user_namespace(inputs: &OciSpecInputs<'_>, users: IdRange) -> Result
 }
 
 fn process(inputs: &OciSpecInputs<'_>) -> Result<Process, String> {
-    let (config, image) = (inputs.config, inputs.image);
+    let config = inputs.config;
+    let image = inputs.image;
     let security = &config.linux.security;
     let args = arguments(config, image);
     if args.is_empty() {

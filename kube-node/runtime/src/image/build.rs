@@ -61,7 +61,8 @@ impl ImageStore {
     /// # Errors
     /// Fails if a file is missing or the layer cannot be written.
     pub async fn build(&self, name: &str, files: Vec<ImageFile>, config: ImageConfig) -> Result<String> {
-        let (store, name) = (self.clone(), normalize(name));
+        let store = self.clone();
+        let name = normalize(name);
         blocking(move || store.build_blocking(name, &files, config)).await
     }
 

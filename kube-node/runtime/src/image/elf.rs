@@ -72,7 +72,9 @@ impl ElfFile {
         if elf.slice(0)? != [0x7f, b'E', b'L', b'F', 2, 1] {
             return None;
         }
-        let (start, size, count) = (elf.u64(32)?, u64::from(elf.u16(54)?), u64::from(elf.u16(56)?));
+        let start = elf.u64(32)?;
+        let size = u64::from(elf.u16(54)?);
+        let count = u64::from(elf.u16(56)?);
         for number in 0..count {
             let at = start.checked_add(size.checked_mul(number)?)?;
             let segment = (elf.u32(at)?, elf.u64(at + 8)?, elf.u64(at + 16)?, elf.u64(at + 32)?);

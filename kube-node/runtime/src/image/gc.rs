@@ -75,7 +75,8 @@ fn entries(dir: &Path) -> impl Iterator<Item = (String, DirEntry)> + use<> {
 
 /// Returns the total size of the files under a directory, in bytes.
 pub(super) fn dir_size(dir: &Path) -> u64 {
-    let (mut bytes, mut dirs) = (0, vec![dir.to_owned()]);
+    let mut bytes = 0;
+    let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
         for (_, entry) in entries(&dir) {
             match entry.metadata() {

@@ -87,10 +87,12 @@ impl ImageStore {
             .unpack_layers(&config, origins, progress)
             .await
             .map_err(|error| with_image_name(name, error))?;
-        (image.tags, image.digests) = (tags_for(name), [by_digest].into());
+        image.tags = tags_for(name);
+        image.digests = [by_digest].into();
         let store = self.clone();
         blocking(move || {
-            let (id, _leases) = (image.id.clone(), leases);
+            let id = image.id.clone();
+            let _leases = leases;
             store.prune_downloads(DOWNLOAD_RETENTION);
             store.add(image).map(|()| id)
         })

@@ -59,7 +59,8 @@ impl LayerExtractor<'_> {
     }
 
     pub(super) async fn extract(&self, archive: impl Read + Send + 'static) -> Result<StagedLayer> {
-        let (path, diff_id) = (self.store.temp_path("layer"), self.diff_id.to_owned());
+        let path = self.store.temp_path("layer");
+        let diff_id = self.diff_id.to_owned();
         blocking(move || {
             stage(archive, path, &diff_id).map_err(Error::io(format!("extract layer {diff_id}")))
         })
@@ -106,7 +107,8 @@ impl ImageStore {
         let leases = layers.iter().map(|layer| self.lease(layer)).collect();
         let missing = layers.iter().zip(&sources).filter(|(layer, _)| !self.layer_dir(layer).is_dir());
         missing.for_each(|(_, source)| source.register_progress(progress));
-        let (permits, committed) = (Semaphore::new(MAX_PARALLEL_LAYERS), watch::Sender::new(0));
+        let permits = Semaphore::new(MAX_PARALLEL_LAYERS);
+        let committed = watch::Sender::new(0);
         let stack = ImageUnpacker { store: self, diff_ids: &diff_ids, layers, leases, permits, committed };
         let mut tasks = Vec::new();
         for (number, source) in sources.into_iter().enumerate() {
@@ -141,7 +143,9 @@ impl ImageUnpacker<'_> {
     }
 
     async fn commit_layer(&self, number: usize, staged: Option<StagedLayer>) -> Result<u64> {
-        let (store, layer, leases) = (self.store.clone(), self.layers[number].clone(), self.leases.clone());
+        let store = self.store.clone();
+        let layer = self.layers[number].clone();
+        let leases = self.leases.clone();
         let lower: Vec<PathBuf> = self.layers[..number].iter().map(|layer| store.layer_dir(layer)).collect();
         blocking(move || {
             let _leases = leases;

@@ -240,7 +240,8 @@ impl ImageStore {
         if tags.is_subset(&image.tags) {
             return Ok(true);
         }
-        let (store, id) = (self.clone(), image.id.clone());
+        let store = self.clone();
+        let id = image.id.clone();
         blocking(move || {
             let mut found = None;
             store.update_index(|index| {

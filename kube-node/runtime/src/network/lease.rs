@@ -110,8 +110,8 @@ impl IpAllocator {
 
     pub(super) fn next_free(&self, range: IpNet) -> Option<IpAddr> {
         let family = IpFamily::from_address(range.addr());
-        let (first, last) =
-            (ip_to_u128(range.network()).checked_add(2)?, ip_to_u128(range.broadcast()).checked_sub(1)?);
+        let first = ip_to_u128(range.network()).checked_add(2)?;
+        let last = ip_to_u128(range.broadcast()).checked_sub(1)?;
         let next = self.last_allocated.get(&family).map_or(first, |last| last.saturating_add(1));
         let after = if (first..=last).contains(&next) { next } else { first };
         let mut candidates =

@@ -81,7 +81,8 @@ impl NetnsSocket {
 
     /// Returns an interface's flags and attributes, or `None` if the kernel's reply cannot be parsed.
     pub(super) fn link(&self, index: u32) -> io::Result<Option<LinkMessage>> {
-        let (mut request, mut found) = (LinkMessage::default(), None);
+        let mut request = LinkMessage::default();
+        let mut found = None;
         request.header.index = index;
         self.query(0, RouteNetlinkMessage::GetLink(request), |reply| {
             if let RouteNetlinkMessage::NewLink(link) = reply {

@@ -90,8 +90,10 @@ impl RoutedNetwork {
     /// Fails if the kernel rejects a change.
     pub async fn cleanup(&self) -> Result<()> {
         let mut state = self.inner.state.lock().await;
-        (state.pod_cidrs, state.applied) = (Vec::new(), BTreeMap::new());
-        let (name, dir) = (self.inner.config.name.clone(), self.inner.config.state_dir.clone());
+        state.pod_cidrs = Vec::new();
+        state.applied = BTreeMap::new();
+        let name = self.inner.config.name.clone();
+        let dir = self.inner.config.state_dir.clone();
         self.inner
             .on_host(move |host| {
                 IpFamily::BOTH.into_iter().try_for_each(|family| filter::remove(host, family, &name))?;
@@ -107,7 +109,8 @@ impl NetworkPlugin for RoutedNetwork {
         let ranges: Vec<_> = pod_cidrs.iter().map(IpNet::trunc).collect();
         ranges.iter().try_for_each(|range| self.inner.validate_pod_cidr(range))?;
         let mut state = self.inner.state.lock().await;
-        let (desired, dir) = (ranges.clone(), self.inner.config.state_dir.clone());
+        let desired = ranges.clone();
+        let dir = self.inner.config.state_dir.clone();
         self.inner.on_host(move |host| HostNetworkChanges::record(&dir, host, &desired)).await?;
         state.pod_cidrs = ranges;
         self.audit

@@ -146,7 +146,8 @@ fn set_command_line(config: &Path) -> io::Result<()> {
 /// Returns the address and size of the command line from `arg_start` and `arg_end` in `/proc/PID/stat`.
 fn argument_area(stat: &str) -> Option<(u64, usize)> {
     let mut fields = stat.rsplit(')').next()?.split_whitespace().skip(45).map(str::parse::<u64>);
-    let (start, end) = (fields.next()?.ok()?, fields.next()?.ok()?);
+    let start = fields.next()?.ok()?;
+    let end = fields.next()?.ok()?;
     Some((start, end.checked_sub(start)?.try_into().ok()?))
 }
 

@@ -63,7 +63,8 @@ impl ShimLauncher {
     }
 
     fn execute(&self, request: ForkRequest<'_>) -> io::Result<CancellationToken> {
-        let (stdout, stderr) = (request.stdout.try_clone_to_owned()?, request.stderr.try_clone_to_owned()?);
+        let stdout = request.stdout.try_clone_to_owned()?;
+        let stderr = request.stderr.try_clone_to_owned()?;
         self.spawn(PROGRAM_NAME, request.config.as_os_str(), [Stdio::null(), stdout.into(), stderr.into()])
     }
 
@@ -85,7 +86,8 @@ impl ShimLauncher {
 
     /// Executes the program as `name`, and reaps it in the background. Cancelling the token kills it.
     fn spawn(&self, name: &str, last_arg: &OsStr, stdio: [Stdio; 3]) -> io::Result<CancellationToken> {
-        let (sealed, [stdin, stdout, stderr]) = (ReadOnlyBinary::new(&self.program)?, stdio);
+        let sealed = ReadOnlyBinary::new(&self.program)?;
+        let [stdin, stdout, stderr] = stdio;
         let mut command = Command::new(sealed.path());
         command.arg0(name).args(&self.args).arg(last_arg).env_clear();
         let mut child = command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()?;

@@ -38,7 +38,8 @@ pub fn probe_veth() -> io::Result<()> {
 
 /// Creates an overlay, without attaching it, whose writable layer is in the empty directory `dir`.
 pub fn probe_overlay(dir: &Path) -> io::Result<()> {
-    let (context, opened) = (fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?, File::open(dir)?);
+    let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
+    let opened = File::open(dir)?;
     for layer in ["lowerdir", "upperdir", "workdir"] {
         fs::create_dir(dir.join(layer))?;
         // The value of an option is limited to 255 bytes.

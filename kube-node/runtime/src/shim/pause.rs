@@ -24,7 +24,8 @@ use super::sys::{Namespaces, close_all_but, fork, unshare};
 /// An intermediate process creates that namespace, because a shim in a user namespace could not return to the
 /// host's. When it exits, the shim becomes the parent of the pause process.
 pub(super) fn start(dir: &Path) -> io::Result<()> {
-    let ((mut failure, writer), (adopted, mut notifier)) = (pipe()?, pipe()?);
+    let (mut failure, writer) = pipe()?;
+    let (adopted, mut notifier) = pipe()?;
     let report = |error: io::Error| _ = write!(&writer, "kube-pause: {error}");
     let intermediate = fork(|| {
         let pause = unshare(Namespaces::NEWPID).and_then(|()| {

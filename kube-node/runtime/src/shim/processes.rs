@@ -36,7 +36,8 @@ pub(crate) fn complete_stats(hierarchies: &CgroupHierarchies, containers: &mut [
         let read = |file| Vec::from_iter(pids.iter().filter_map(|pid| read_proc(*pid, file)));
         let statuses = read("status");
         let sum = |key| statuses.iter().map(|status| status_value(status, key)).sum::<u64>();
-        (stats.memory_working_set, stats.memory_rss) = (sum("VmRSS:") << 10, sum("RssAnon:") << 10);
+        stats.memory_working_set = sum("VmRSS:") << 10;
+        stats.memory_rss = sum("RssAnon:") << 10;
         stats.pids = sum("Threads:");
         if stats.cpu_nanos == 0 {
             // A process that has run for less than a tick has still run, and zero would read as unknown.

@@ -86,7 +86,8 @@ pub(super) fn execute(program: &CStr, args: &[CString], env: &[CString]) -> io::
     let pointers = |texts: &[CString]| -> Vec<*const c_char> {
         texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
     };
-    let (args, env) = (pointers(args), pointers(env));
+    let args = pointers(args);
+    let env = pointers(env);
     // SAFETY: the arguments are a valid C string and null-terminated arrays of C strings that outlive the
     // call. `SIG_DFL` installs no handler, and the calls for signals that cannot be changed fail harmlessly.
     unsafe {

@@ -80,7 +80,8 @@ impl StoragePlugin for FakeStorage {
     }
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
-        let (volume, target) = (self.volume_path(&request.volume.id)?, &request.target_path);
+        let volume = self.volume_path(&request.volume.id)?;
+        let target = &request.target_path;
         let mut state = self.state.lock();
         if !state.staged.contains(&request.volume.id) {
             return Err(Error::Conflict(format!("volume {:?} is not staged", request.volume.id)));
@@ -118,7 +119,8 @@ impl StoragePlugin for FakeStorage {
         let entries = std::fs::read_dir(path).map_err(Error::io(format!("read {}", path.display())))?;
         let sizes: Vec<u64> =
             entries.flatten().map(|entry| entry.metadata().map_or(0, |meta| meta.len())).collect();
-        let (used_bytes, inodes_used) = (sizes.iter().sum(), sizes.len() as u64);
+        let used_bytes = sizes.iter().sum();
+        let inodes_used = sizes.len() as u64;
         Ok(VolumeStats { capacity_bytes: CAPACITY, used_bytes, inodes: 1 << 16, inodes_used })
     }
 }

@@ -105,7 +105,8 @@ async fn what_was_not_added_is_not_there(harness: &NetworkHarness) {
 async fn each_sandbox_gets_its_own_addresses(harness: &NetworkHarness) {
     let [one, two] = configure_plugin(harness).await;
     let (first, second) = tokio::join!(harness.plugin.add(&one), harness.plugin.add(&two));
-    let (first, second) = (first.unwrap(), second.unwrap());
+    let first = first.unwrap();
+    let second = second.unwrap();
     for status in [&first, &second] {
         let in_range = |ip: &IpNet| harness.range.contains(&ip.addr());
         assert!(status.ips.iter().any(in_range), "an address out of {}: {status:?}", harness.range);

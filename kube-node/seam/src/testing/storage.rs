@@ -111,7 +111,8 @@ async fn pods_share_a_volume(harness: &StorageHarness) {
     for _ in 0..2 {
         harness.stage().await;
     }
-    let (one, two) = (harness.publish("one").await, harness.publish("two").await);
+    let one = harness.publish("one").await;
+    let two = harness.publish("two").await;
     std::fs::write(one.join("file"), "content").unwrap();
     assert_eq!(harness.publish("one").await, one, "publishing again changes nothing");
     assert_eq!(std::fs::read_to_string(two.join("file")).unwrap(), "content", "both see the same files");

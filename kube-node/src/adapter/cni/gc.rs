@@ -37,7 +37,8 @@ impl CniNetworkState {
 
     /// Runs `DEL` for the stale attachments and then `GC`. Returns the first error.
     pub(super) async fn collect_garbage(&self, is_stale: impl Fn(&CachedAttachment) -> bool) -> Result<()> {
-        let (mut collected, mut unfinished) = (Ok(()), 0);
+        let mut collected = Ok(());
+        let mut unfinished = 0;
         for cached in
             self.client.cached().await.map_err(convert::error)?.into_iter().filter(|cached| is_stale(cached))
         {

@@ -199,7 +199,8 @@ impl NetworkPlugin for CniNetwork {
 
     async fn check(&self, pod: &PodNetwork) -> Result<()> {
         let _sandbox_guard = self.inner.lock_sandbox(&pod.sandbox.0).await;
-        let (client, attachment) = (&self.inner.client, convert::attachment_id(pod));
+        let client = &self.inner.client;
+        let attachment = convert::attachment_id(pod);
         let cached = client
             .cached_for(&attachment)
             .await

@@ -67,7 +67,8 @@ impl CniServer {
     /// Registers a sandbox so that its pod's `ADD` gets the labels and annotations, for as long as the
     /// returned value lives.
     pub(crate) fn register_sandbox(&self, config: &SandboxConfig) -> Arc<SandboxConfig> {
-        let (config, mut pending) = (Arc::new(config.clone()), self.pending_sandboxes.lock());
+        let config = Arc::new(config.clone());
+        let mut pending = self.pending_sandboxes.lock();
         pending.retain(|_, config| config.strong_count() > 0);
         pending.insert(config.pod.to_string(), Arc::downgrade(&config));
         config
@@ -90,7 +91,8 @@ impl CniServer {
     /// Serves one plugin request. It runs to completion even if the plugin is killed, since the runtime sends
     /// a `DEL` next.
     async fn serve(self, mut stream: UnixStream) -> io::Result<()> {
-        let (peer, mut line) = (stream.peer_cred()?, Vec::new());
+        let peer = stream.peer_cred()?;
+        let mut line = Vec::new();
         if peer.uid() != rustix::process::geteuid().as_raw() {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
@@ -136,7 +138,8 @@ impl CniServer {
         }
         if let Some(config) = self.pending_sandboxes.lock().get(&pod.pod.to_string()).and_then(Weak::upgrade)
         {
-            (pod.labels, pod.annotations) = (config.labels.clone(), config.annotations.clone());
+            pod.labels = config.labels.clone();
+            pod.annotations = config.annotations.clone();
         }
         Ok(pod)
     }

@@ -50,7 +50,8 @@ pub(super) fn apply_user_namespace(
     let users = linux::user_namespace(users);
     for (cri_config, _) in cri_config.mounts.iter_mut().zip(&from.mounts).filter(|(_, mount)| !mount.host_ids)
     {
-        (cri_config.uid_mappings, cri_config.gid_mappings) = (users.uids.clone(), users.gids.clone());
+        cri_config.uid_mappings = users.uids.clone();
+        cri_config.gid_mappings = users.gids.clone();
     }
     let security = cri_config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
     if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {

@@ -118,8 +118,8 @@ mod tests {
             features: Some(v1::RuntimeFeatures { supplemental_groups_policy: true }),
             ..Default::default()
         };
-        let (old, new) =
-            (containerd("1.6.20~ds1", v1::StatusResponse::default()), containerd("v2.1.4", status));
+        let old = containerd("1.6.20~ds1", v1::StatusResponse::default());
+        let new = containerd("v2.1.4", status);
         let flags = |isolation: Isolation| {
             [
                 isolation.user_namespaces,

@@ -49,7 +49,8 @@ pub(super) fn runtime_info(
 ) -> RuntimeInfo {
     let is_true =
         |kind: &str| conditions.iter().any(|condition| condition.r#type == kind && condition.status);
-    let (ready, network_ready) = (is_true("RuntimeReady"), is_true("NetworkReady"));
+    let ready = is_true("RuntimeReady");
+    let network_ready = is_true("NetworkReady");
     let failed = conditions.into_iter().find(|condition| !condition.status).unwrap_or_default();
     RuntimeInfo {
         name: version.runtime_name,

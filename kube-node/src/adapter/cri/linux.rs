@@ -114,7 +114,8 @@ pub(super) fn namespaces(from: &Namespaces) -> v1::NamespaceOption {
 
 /// Converts a container's UID, GID and supplemental groups from CRI.
 pub(super) fn user(from: &v1::LinuxContainerUser) -> Option<ContainerUser> {
-    let (id, mut user) = (|id: &i64| u32::try_from(*id).ok(), ContainerUser::default());
+    let id = |id: &i64| u32::try_from(*id).ok();
+    let mut user = ContainerUser::default();
     (user.uid, user.gid) = (id(&from.uid)?, id(&from.gid)?);
     user.supplemental_groups = from.supplemental_groups.iter().filter_map(id).collect();
     Some(user)

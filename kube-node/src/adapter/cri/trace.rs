@@ -37,7 +37,8 @@ mod tests {
         let server = Collector::start(&socket).unwrap();
         let tracer =
             Tracer::new(&server.config(1_000_000), Process::new("kubelet", Clock::system())).unwrap();
-        let (runtime, id) = (CriRuntime::connect(&socket).await.unwrap(), ContainerId("c".to_owned()));
+        let runtime = CriRuntime::connect(&socket).await.unwrap();
+        let id = ContainerId("c".to_owned());
         tracer.start("sync").instrument(runtime.start_container(&id)).await.unwrap();
         tracer.flush().await;
         let call = server.span("runtime.v1.RuntimeService/StartContainer").unwrap();

@@ -30,7 +30,8 @@ impl DbusDaemon {
         if !test_support::require_programs(&["dbus-daemon"]) {
             return None;
         }
-        let (socket, config) = (dir.join("bus"), dir.join("bus.conf"));
+        let socket = dir.join("bus");
+        let config = dir.join("bus.conf");
         let text = format!(
             "<busconfig><listen>unix:path={}</listen><auth>EXTERNAL</auth><policy context='default'>\
              <allow send_destination='*'/><allow receive_sender='*'/><allow own='*'/></policy></busconfig>",

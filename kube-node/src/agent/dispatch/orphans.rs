@@ -75,7 +75,8 @@ impl PodDispatcher {
         survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
         let own = self.runtime_pods(&survey).await?;
         for sandbox in self.context.runtime.sandboxes(&SandboxFilter::default()).await? {
-            let (uid, mut pod) = (sandbox.pod.uid.clone(), orphan_pod(sandbox.pod));
+            let uid = sandbox.pod.uid.clone();
+            let mut pod = orphan_pod(sandbox.pod);
             pod.metadata.annotations = sandbox
                 .annotations
                 .get_key_value(SOURCE_ANNOTATION)
@@ -106,7 +107,8 @@ impl PodDispatcher {
 
     /// Returns this kubelet's pods that have a sandbox or container in the runtime, by UID.
     async fn runtime_pods(&self, survey: &PodDirInventory) -> Result<BTreeMap<String, PodRef>> {
-        let (runtime, config) = (&self.context.runtime, &self.context.config);
+        let runtime = &self.context.runtime;
+        let config = &self.context.config;
         let is_shared = config.files == PodFilesMode::Write && runtime.isolation("").await?.shared;
         let root = config.root_dir.to_string_lossy();
         let mut found = BTreeMap::new();
@@ -117,8 +119,9 @@ impl PodDispatcher {
         }
         for container in runtime.containers(&ContainerFilter::default()).await? {
             let label = |key| container.labels.get(key).cloned().unwrap_or_default();
-            let (namespace, name, uid) =
-                (label(names::POD_NAMESPACE), label(names::POD_NAME), label(names::POD_UID));
+            let namespace = label(names::POD_NAMESPACE);
+            let name = label(names::POD_NAME);
+            let uid = label(names::POD_UID);
             if !is_shared || survey.owned.contains(&uid) {
                 found.entry(uid.clone()).or_insert(PodRef { namespace, name, uid });
             }
@@ -222,7 +225,8 @@ mod tests {
             unclaimed: uids(&["old", "logs"]),
             logs: Vec::new(),
         };
-        let (ready, over) = (SandboxState::Ready, SandboxState::NotReady);
+        let ready = SandboxState::Ready;
+        let over = SandboxState::NotReady;
         for (uid, annotation, state, expected) in [
             ("noted", None, ready, true),
             ("wiped", Some((names::KUBELET_ROOT_DIR, "/own")), ready, true),

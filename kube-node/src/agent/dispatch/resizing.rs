@@ -90,7 +90,8 @@ impl PodDispatcher {
     /// Sends a worker its pod with the allocated resources and the resize decision.
     pub(super) fn notify_worker(&self, pod: &Arc<Pod>) {
         let Some(handle) = self.workers.get(&uid_of(pod)) else { return };
-        let (allocated, refusal) = (self.allocated_pod(pod), self.pending_resize_reason(pod));
+        let allocated = self.allocated_pod(pod);
+        let refusal = self.pending_resize_reason(pod);
         handle.updates.send_modify(|news| {
             news.state = ApiPodState::Pod(allocated);
             news.resize_refusal = refusal;

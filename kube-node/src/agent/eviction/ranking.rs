@@ -79,7 +79,8 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
 
 /// Builds the eviction message in upstream's format.
 pub(super) fn eviction_message(starved: &StarvedResource, candidate: &EvictionCandidate) -> String {
-    let (name, crossed) = (starved.resource.name(), starved.threshold);
+    let name = starved.resource.name();
+    let crossed = starved.threshold;
     let amount = |value: u64| {
         let value = i64::try_from(value).unwrap_or(i64::MAX);
         match starved.resource {
@@ -105,7 +106,8 @@ pub(super) fn eviction_message(starved: &StarvedResource, candidate: &EvictionCa
         };
         let requested = container.resources.as_ref().and_then(|r| r.requests.as_ref()?.get(name));
         if i64::try_from(used).unwrap_or(i64::MAX) > requested.map_or(0, quantity::value) {
-            let (used, requested) = (amount(used), requested.map_or("0", |requested| requested.0.as_str()));
+            let used = amount(used);
+            let requested = requested.map_or("0", |requested| requested.0.as_str());
             text += &format!(
                 "Container {} was using {used}, request is {requested}, has larger consumption of {name}. ",
                 stats.name
@@ -130,7 +132,8 @@ pub(super) fn has_storage_limit(pod: &Pod) -> bool {
 
 /// Returns an eviction message in upstream's format if the pod exceeds a local storage limit.
 pub(super) fn storage_limit_violation(candidate: &EvictionCandidate) -> Option<String> {
-    let (spec, used) = (candidate.pod.spec.as_ref()?, candidate.stats.as_ref()?);
+    let spec = candidate.pod.spec.as_ref()?;
+    let used = candidate.stats.as_ref()?;
     let exceeds = |used: u64, limit: &Quantity| {
         let limit = quantity::value(limit);
         limit > 0 && i64::try_from(used).unwrap_or(i64::MAX) > limit

@@ -46,7 +46,8 @@ const FULLY_AVAILABLE: Availability = Availability { available: 1000 << 20, capa
 impl EvictionFixture {
     fn new() -> Self {
         let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
-        let (api, stats) = (FakeApi::new(clock), FakeStatsProvider::default());
+        let api = FakeApi::new(clock);
+        let stats = FakeStatsProvider::default();
         let (events, write) =
             KubeletEventRecorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
         tokio::spawn(write);
@@ -214,7 +215,8 @@ async fn pod_exceeding_local_storage_limit_is_evicted() {
 
 #[tokio::test(start_paused = true)]
 async fn disk_eviction_waits_for_previous_pod_cleanup() {
-    let (mut node, root) = (EvictionFixture::new(), tempfile::tempdir().unwrap());
+    let mut node = EvictionFixture::new();
+    let root = tempfile::tempdir().unwrap();
     node.evictor.config = Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() });
     node.add_pod("small", json!({}), 0, 10);
     node.add_pod("large", json!({}), 0, 400);
@@ -231,7 +233,8 @@ async fn disk_eviction_waits_for_previous_pod_cleanup() {
 
 #[tokio::test(start_paused = true)]
 async fn eviction_is_skipped_if_reclaim_frees_enough() {
-    let (mut node, (images, mut requests)) = (EvictionFixture::new(), ImageReclaimer::new());
+    let mut node = EvictionFixture::new();
+    let (images, mut requests) = ImageReclaimer::new();
     node.evictor.images = images;
     node.add_pod("a", json!({}), 0, 400);
     node.fill_disk();
@@ -257,7 +260,8 @@ async fn eviction_ranks_by_usage_of_starved_filesystem() {
                 Some(FsStats { used_bytes: amount, inodes_used: Some(amount), ..FsStats::default() })
             };
             for (pod, (layer, total)) in summary.pods.iter_mut().zip([(90, 100), (1, 50)]) {
-                (pod.containers[0].rootfs, pod.ephemeral_storage) = (disk(layer), disk(total));
+                pod.containers[0].rootfs = disk(layer);
+                pod.ephemeral_storage = disk(total);
             }
         }
         assert_eq!(node.evicted().await, [expected], "{}", SIGNALS[signal]);

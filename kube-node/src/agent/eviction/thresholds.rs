@@ -117,8 +117,8 @@ impl ThresholdTracker {
         signals: &SignalObservations,
         now: Timestamp,
     ) -> ([bool; 3], Option<StarvedResource>) {
-        let (hard, soft) =
-            (config.eviction_hard.thresholds_met(signals), config.eviction_soft.thresholds_met(signals));
+        let hard = config.eviction_hard.thresholds_met(signals);
+        let soft = config.eviction_soft.thresholds_met(signals);
         for signal in 0..self.soft_met_since.len() {
             let is_crossed = soft.iter().any(|(crossed, _)| crossed.signal == signal);
             self.soft_met_since[signal] = self.soft_met_since[signal].or(Some(now)).filter(|_| is_crossed);
@@ -179,7 +179,9 @@ mod tests {
                 tracker.evaluate(&config, &signals, Timestamp::from_second(second).expect("in range"));
             (pressures, starved.map(|starved| (starved.resource, starved.is_hard)))
         };
-        let (none, memory, both) = ([false; 3], [true, false, false], [true, true, false]);
+        let none = [false; 3];
+        let memory = [true, false, false];
+        let both = [true, true, false];
         assert_eq!(evaluate(0, 500, 500), (none, None));
         assert_eq!(evaluate(10, 150, 500), (memory, None), "not long enough");
         assert_eq!(evaluate(39, 150, 500), (memory, None));

@@ -104,7 +104,8 @@ impl ImageGcManager {
 
     /// Removes unused images if disk usage has reached the high threshold.
     async fn garbage_collect(&mut self, disk: Availability) -> Result<()> {
-        let (high, low) = (self.config.image_gc_high_percent, self.config.image_gc_low_percent);
+        let high = self.config.image_gc_high_percent;
+        let low = self.config.image_gc_low_percent;
         let Some(excess) = bytes_to_free(disk, high, low) else {
             self.pulls.prune(&*self.runtime.images()).await;
             return self.detect_images().await.map(drop);
@@ -124,7 +125,8 @@ impl ImageGcManager {
     async fn remove_expired(&mut self, started: Timestamp) -> Result<()> {
         let Some(max_age) = self.config.image_gc_max_age else { return Ok(()) };
         let max_age = SignedDuration::try_from(max_age).unwrap_or(SignedDuration::MAX);
-        let ((images, now), service) = (self.detect_images().await?, self.runtime.images());
+        let (images, now) = self.detect_images().await?;
+        let service = self.runtime.images();
         let mut result = Ok(());
         for image in removable_images(&images, &self.records, now, max_age) {
             let last_used = self.records.get(&image.id).and_then(|record| record.last_used);
@@ -138,7 +140,8 @@ impl ImageGcManager {
 
     /// Lists the images and updates their usage records. Also returns the timestamp recorded for images in use.
     async fn detect_images(&mut self) -> Result<(Vec<ImageStatus>, Timestamp)> {
-        let (service, now) = (self.runtime.images(), self.clock.now());
+        let service = self.runtime.images();
+        let now = self.clock.now();
         let images = service.list().await?;
         let containers = self.runtime.containers(&ContainerFilter::default()).await?;
         self.records.retain(|id, _| images.iter().any(|image| image.id == *id));
@@ -156,9 +159,11 @@ impl ImageGcManager {
 
     /// Removes unused images until `excess` bytes are freed, and returns the bytes freed.
     async fn remove_unused(&mut self, excess: u64) -> Result<u64> {
-        let ((images, now), service) = (self.detect_images().await?, self.runtime.images());
+        let (images, now) = self.detect_images().await?;
+        let service = self.runtime.images();
         let min_age = SignedDuration::try_from(self.config.image_gc_min_age).unwrap_or(SignedDuration::MAX);
-        let (mut freed, mut failure) = (0, service.prune().await.err());
+        let mut freed = 0;
+        let mut failure = service.prune().await.err();
         for image in removable_images(&images, &self.records, now, min_age) {
             if freed >= excess {
                 break;

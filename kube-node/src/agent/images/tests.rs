@@ -18,7 +18,8 @@ struct ImageGcFixture {
 impl ImageGcFixture {
     fn new() -> Self {
         let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
-        let (api, runtime) = (FakeApi::new(clock), FakeRuntime::new(clock, Vec::new()));
+        let api = FakeApi::new(clock);
+        let runtime = FakeRuntime::new(clock, Vec::new());
         let config = Arc::new(Config { node_name: "n1".to_owned(), ..Config::default() });
         let (events, write) =
             KubeletEventRecorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());

@@ -89,8 +89,8 @@ fn remove(path: &Path) -> Result<()> {
 }
 
 fn compress(path: &Path) -> Result<()> {
-    let (target, tmp_path) =
-        (with_suffix(path, GZIP_SUFFIX), with_suffix(path, &format!("{GZIP_SUFFIX}{TMP_SUFFIX}")));
+    let target = with_suffix(path, GZIP_SUFFIX);
+    let tmp_path = with_suffix(path, &format!("{GZIP_SUFFIX}{TMP_SUFFIX}"));
     let work = || {
         let mut from = BufReader::new(File::open(path)?);
         let mut to = GzEncoder::new(BufWriter::new(File::create(&tmp_path)?), Compression::default());

@@ -35,15 +35,16 @@ pub(in crate::agent) async fn run_symlink_sync(runtime: &dyn Runtime, config: &C
 async fn sync_symlinks(runtime: &dyn Runtime, dir: &Path, log_dir: &Path) -> Result<()> {
     let containers = runtime.containers(&ContainerFilter::default()).await?;
     let desired = containers.iter().filter_map(|container| symlink_for(container, log_dir)).collect();
-    let (dir, log_dir) = (dir.to_owned(), log_dir.to_owned());
+    let dir = dir.to_owned();
+    let log_dir = log_dir.to_owned();
     blocking(move || apply_symlinks(&dir, &log_dir, desired).map_err(Error::io(dir.display().to_string())))
         .await
 }
 
 /// Returns the name and target of a container's log symlink.
 fn symlink_for(container: &ContainerStatus, log_dir: &Path) -> Option<(String, PathBuf)> {
-    let (pod, namespace) =
-        (container.labels.get(names::POD_NAME)?, container.labels.get(names::POD_NAMESPACE)?);
+    let pod = container.labels.get(names::POD_NAME)?;
+    let namespace = container.labels.get(names::POD_NAMESPACE)?;
     let mut name = format!("{pod}_{namespace}_{}-{}", container.name, container.id.0);
     name.truncate(name.floor_char_boundary(MAX_STEM_LEN));
     // Use only the last three components of the log path, since the runtime may report the log directory
@@ -74,7 +75,8 @@ mod tests {
     #[test]
     fn log_symlinks_are_created_and_removed_with_logs() {
         let dir = tempfile::tempdir().unwrap();
-        let (links, pods) = (dir.path().join("containers"), dir.path().join("pods"));
+        let links = dir.path().join("containers");
+        let pods = dir.path().join("pods");
         let log = pods.join("0.log");
         std::fs::create_dir(&pods).unwrap();
         std::fs::write(&log, "said").unwrap();

@@ -63,7 +63,8 @@ async fn rotate_log(
     let target = files::rotated_path(path, now);
     // The new log and the log being rotated count toward `max_files`, so keep two fewer old logs.
     let keep = max_files.saturating_sub(2) as usize;
-    let (log, to) = (path.to_owned(), target.clone());
+    let log = path.to_owned();
+    let to = target.clone();
     let renamed = tokio::task::spawn_blocking(move || {
         files::prune_and_compress(&log, keep)?;
         files::rename(&log, &to)

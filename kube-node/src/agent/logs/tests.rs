@@ -10,7 +10,8 @@ fn at(second: i64) -> Timestamp {
 /// Returns the name and decompressed content of each file in a directory.
 fn dir_contents(dir: &Path) -> BTreeMap<String, String> {
     let read = |entry: std::fs::DirEntry| {
-        let (name, bytes) = (entry.file_name().into_string().unwrap(), std::fs::read(entry.path()).unwrap());
+        let name = entry.file_name().into_string().unwrap();
+        let bytes = std::fs::read(entry.path()).unwrap();
         let mut text = String::new();
         match name.ends_with(".gz") {
             true => flate2::read::GzDecoder::new(&*bytes).read_to_string(&mut text).unwrap(),

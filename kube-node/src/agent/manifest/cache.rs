@@ -40,7 +40,8 @@ impl ManifestCache {
         validator: Option<PodValidator>,
     ) -> Vec<String> {
         self.0.retain(|path, _| texts.contains_key(path));
-        let (mut new_errors, mut names) = (Vec::new(), BTreeMap::new());
+        let mut new_errors = Vec::new();
+        let mut names = BTreeMap::new();
         for (path, text) in texts {
             let display_path = path.display().to_string();
             let file = self.0.entry(path).or_default();
@@ -60,7 +61,8 @@ impl ManifestCache {
                 match names.entry(name) {
                     Entry::Vacant(slot) => drop(slot.insert(display_path.clone())),
                     Entry::Occupied(first) => {
-                        let ((namespace, name), first) = (first.key(), first.get());
+                        let (namespace, name) = first.key();
+                        let first = first.get();
                         problem.get_or_insert(format!("{first} already defines pod {namespace}/{name}"));
                     }
                 }

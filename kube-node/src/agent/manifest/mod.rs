@@ -127,7 +127,8 @@ impl StaticPodSource {
     }
 
     fn update(&mut self, texts: Option<ManifestContents>) -> DesiredStaticPods {
-        let (node, now) = (&self.config.node_name, self.clock.now());
+        let node = &self.config.node_name;
+        let now = self.clock.now();
         let is_listed = texts.is_some();
         for problem in texts
             .map(|texts| self.cache.update(texts, node, now, self.config.static_pod_validator))

@@ -191,7 +191,8 @@ fn apply_versions(versions: &[&[(&str, &str)]]) -> Vec<(Vec<String>, Vec<String>
 
 #[test]
 fn unparsable_manifest_keeps_previous_pods() {
-    let (db, newer) = (WEB.replace("name: web", "name: db"), WEB.replace("busybox", "nginx"));
+    let db = WEB.replace("name: web", "name: db");
+    let newer = WEB.replace("busybox", "nginx");
     let steps = apply_versions(&[
         &[("a", WEB), ("b", &db)],
         &[("a", "spec: ["), ("b", &db)],

@@ -150,7 +150,8 @@ fn validate_containers(spec: &Value) -> ValidationResult {
     if items(&spec["containers"]).is_empty() {
         return Err("spec.containers: Required value".to_owned());
     }
-    let (mut volumes, mut names) = (BTreeSet::new(), BTreeSet::new());
+    let mut volumes = BTreeSet::new();
+    let mut names = BTreeSet::new();
     for name in items(&spec["volumes"]).iter().map(name_of) {
         if !is_valid_name(name) || !volumes.insert(name) {
             return Err(format!("spec.volumes: Invalid value: {name:?} as a name"));

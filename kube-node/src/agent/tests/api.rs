@@ -164,7 +164,8 @@ impl FakeApi {
     /// Simulates an etcd restore that loses a cluster-scoped object: its watches fail with 410 Expired and
     /// get no delete event.
     pub(crate) fn restore_without(&self, resource: &str, name: &str) {
-        let (mut state, key) = (self.state.lock(), (resource.to_owned(), String::new(), name.to_owned()));
+        let mut state = self.state.lock();
+        let key = (resource.to_owned(), String::new(), name.to_owned());
         state.objects.remove(&key);
         let expired = json!({"kind": "Status", "status": "Failure", "code": 410, "reason": "Expired", "message": "too old"});
         state.log.push(("ERROR", key, expired));
@@ -324,10 +325,13 @@ impl FakeApi {
             .split('&')
             .find_map(|q| q.strip_prefix("resourceVersion="))
             .and_then(|v| v.parse().ok());
-        let (state, length, delay) = (Arc::clone(&self.state), self.log_len.subscribe(), self.watch_delay);
+        let state = Arc::clone(&self.state);
+        let length = self.log_len.subscribe();
+        let delay = self.watch_delay;
         let stream =
             futures::stream::unfold((from.unwrap_or(0usize), length), move |(mut next, mut length)| {
-                let (state, target) = (Arc::clone(&state), target.clone());
+                let state = Arc::clone(&state);
+                let target = target.clone();
                 async move {
                     loop {
                         let change = state.lock().log.get(next).cloned();

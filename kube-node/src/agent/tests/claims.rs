@@ -80,7 +80,8 @@ impl DraFixture {
 #[tokio::test]
 async fn dra_claims_are_prepared_before_pod_starts_and_survive_restart() {
     let node = DraFixture::new();
-    let (cluster, driver) = (&node.cluster, &node.driver);
+    let cluster = &node.cluster;
+    let driver = &node.driver;
     let _driver = driver.start(&node.dir.path().join("root"));
     cluster.api.put("resourceclaims", claim("made", &[]));
     let (stop, task) = node.start();
@@ -121,7 +122,8 @@ async fn dra_claims_are_prepared_before_pod_starts_and_survive_restart() {
 #[tokio::test]
 async fn dra_claim_is_unprepared_before_last_pod_turns_terminal() {
     let node = DraFixture::new();
-    let (cluster, driver) = (&node.cluster, &node.driver);
+    let cluster = &node.cluster;
+    let driver = &node.driver;
     let done = Script { run_for: Some(Duration::from_millis(300)), ..Script::default() };
     cluster.runtime.script("job", done);
     cluster.api.put("resourceclaims", claim("shared", &["a", "b"]));
@@ -215,7 +217,8 @@ async fn corrupt_dra_checkpoint_prevents_kubelet_start() {
 #[tokio::test]
 async fn dra_device_health_appears_in_pod_status_while_driver_runs() {
     let node = DraFixture::new();
-    let (cluster, driver) = (&node.cluster, &node.driver);
+    let cluster = &node.cluster;
+    let driver = &node.driver;
     let serving = driver.start(&node.dir.path().join("root"));
     cluster.api.put("resourceclaims", claim("shared", &["a"]));
     let _kubelet = node.start();

@@ -22,7 +22,8 @@ impl KubeletDirFixture {
     }
 
     fn config(&self) -> Config {
-        let (root_dir, log_dir) = (self.path("root"), self.path("logs"));
+        let root_dir = self.path("root");
+        let log_dir = self.path("logs");
         Config { root_dir, log_dir, container_log_links: Some(self.path("links")), ..Config::default() }
     }
 

@@ -39,7 +39,8 @@ async fn force_deleted_pod_holds_host_port_until_container_exits() {
 /// The device plugin is gone, so the next pod is rejected as soon as device allocation is attempted.
 #[tokio::test(start_paused = true)]
 async fn force_deleted_pod_holds_device_until_container_exits() {
-    let (cluster, root) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let cluster = KubeletFixture::new();
+    let root = tempfile::tempdir().expect("a directory");
     let grant =
         json!({"resource": GPU, "ids": ["0"], "envs": [], "mounts": [], "devices": [], "annotations": {}});
     let checkpoint = json!({"resources": [GPU], "grants": {"uid-old": {"c": [grant]}}});

@@ -11,7 +11,8 @@ impl KubeletFixture {
     /// Starts a kubelet with a 30 s shutdown grace period, the last 10 s of it for critical pods. The
     /// returned switch triggers the node shutdown.
     async fn start_with_shutdown_switch(&self, pods: Vec<Pod>) -> ShutdownSwitch {
-        let (switch, seconds) = (ShutdownSwitch::default(), Duration::from_secs);
+        let switch = ShutdownSwitch::default();
+        let seconds = Duration::from_secs;
         let config = Config {
             node_name: "n1".to_owned(),
             shutdown_grace: ShutdownGrace::new(seconds(30), seconds(10)).expect("valid"),

@@ -224,8 +224,10 @@ async fn pod_for_other_os_is_rejected() {
 
 #[tokio::test(start_paused = true)]
 async fn node_reports_runtime_features_and_image_volumes_follow_pull_policy() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
-    let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
+    let root_dir = dir.path().join("root");
+    let log_dir = dir.path().join("logs");
     cluster.start_with(Config { root_dir, log_dir, ..Config::default() }, Vec::new());
     for policy in ["Always", "Never"] {
         let container =

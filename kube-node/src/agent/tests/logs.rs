@@ -6,8 +6,10 @@ use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn oversized_container_log_is_rotated() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
-    let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
+    let root_dir = dir.path().join("root");
+    let log_dir = dir.path().join("logs");
     cluster.runtime.script("web", Script { logs: vec!["hello".to_owned()], ..Script::default() });
     let config = Config { root_dir, log_dir, container_log_max_size: 1000, ..Config::default() };
     cluster.start_with(Config { container_log_max_files: 3, ..config }, Vec::new());
@@ -29,8 +31,10 @@ async fn oversized_container_log_is_rotated() {
 
 #[tokio::test(start_paused = true)]
 async fn logs_are_removed_with_their_pod() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
-    let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
+    let root_dir = dir.path().join("root");
+    let log_dir = dir.path().join("logs");
     std::fs::create_dir_all(log_dir.join("somebody-elses")).expect("a folder");
     let script = |run_for| Script { logs: vec!["hello".to_owned()], run_for, ..Script::default() };
     cluster.runtime.script("web", script(None));

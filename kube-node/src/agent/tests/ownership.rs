@@ -36,7 +36,8 @@ fn remaining_files(dir: &Path) -> [Vec<String>; 3] {
 
 #[tokio::test(start_paused = true)]
 async fn orphan_cleanup_keeps_other_kubelets_pods_and_sockets() {
-    let (mut cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let mut cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
     write_pod_files(dir.path(), "before");
     fs::create_dir(dir.path().join("root/device-plugins")).expect("a folder");
     let socket = dir.path().join("root/device-plugins/kubelet.sock");
@@ -68,7 +69,8 @@ async fn orphan_cleanup_keeps_other_kubelets_pods_and_sockets() {
 
 #[tokio::test(start_paused = true)]
 async fn orphan_cleanup_removes_pods_left_by_older_kubelet_version() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
     ["running", "gone", "noted"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
     let other = dir.path().join("root/owners/fake/n2");
     fs::create_dir_all(&other).expect("a folder");
@@ -83,7 +85,8 @@ async fn orphan_cleanup_removes_pods_left_by_older_kubelet_version() {
 
 #[tokio::test(start_paused = true)]
 async fn orphan_cleanup_removes_leftover_static_pod_identified_by_mirror_pod() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
     ["hash", "other"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
     let mut mirror = pod("etcd-n1", "Always", json!([{"name": "c", "image": "web"}]));
     mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "hash"});

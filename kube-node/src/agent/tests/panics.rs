@@ -6,7 +6,8 @@ use super::{isolation::MinimalRuntime, *};
 
 #[tokio::test(start_paused = true)]
 async fn pod_worker_restarts_after_panic() {
-    let (cluster, panics_left) = (KubeletFixture::new(), Arc::<AtomicU32>::default());
+    let cluster = KubeletFixture::new();
+    let panics_left = Arc::<AtomicU32>::default();
     let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime = Arc::new(MinimalRuntime(cluster.runtime.clone(), Arc::clone(&panics_left)));
     let agent = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);

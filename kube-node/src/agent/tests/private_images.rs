@@ -47,7 +47,8 @@ impl PrivateImageFixture {
         let text =
             format!("{{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, {fields}}}");
         let image_verification = Settings::from_yaml(&text).expect("valid").agent.image_verification;
-        let (root_dir, log_dir) = (self.dir.path().join("root"), self.dir.path().join("logs"));
+        let root_dir = self.dir.path().join("root");
+        let log_dir = self.dir.path().join("logs");
         // Disable image garbage collection, so that the host's disk usage cannot affect the test.
         let config = Config { root_dir, log_dir, image_gc_high_percent: 100, ..Config::default() };
         self.cluster.start_with(Config { image_verification, ..config }, Vec::new())
@@ -128,7 +129,8 @@ async fn verified_pull_credentials_skip_registry() {
 
 #[tokio::test(start_paused = true)]
 async fn anonymous_pull_marks_image_public() {
-    let (node, public) = (PrivateImageFixture::new(), "example.com/public:1");
+    let node = PrivateImageFixture::new();
+    let public = "example.com/public:1";
     node.start("");
     assert_eq!(node.run(public, "IfNotPresent", Some("owner")).await, "Running");
     assert_eq!(node.run(public, "IfNotPresent", None).await, "Running");
@@ -147,7 +149,8 @@ async fn credential_verification_policy_applies_to_preloaded_images() {
         (&allowlist("example.com/other"), [false, false]),
         ("AlwaysVerify", [false, false]),
     ] {
-        let (node, pulled) = (PrivateImageFixture::new(), "example.com/app:2");
+        let node = PrivateImageFixture::new();
+        let pulled = "example.com/app:2";
         let owner = RegistryAuth { username: "owner".to_owned(), ..RegistryAuth::default() };
         node.cluster.runtime.images().pull(IMAGE, Some(&owner)).await.expect("preloaded");
         let (stop, _) = node.start(&format!("imagePullCredentialsVerificationPolicy: {policy}"));

@@ -74,7 +74,8 @@ async fn readiness_probe_runs_while_pod_terminates() {
 
 #[tokio::test(start_paused = true)]
 async fn readiness_probe_retries_quickly_after_early_failure() {
-    let (cluster, mut failing) = (KubeletFixture::new(), Script::default());
+    let cluster = KubeletFixture::new();
+    let mut failing = Script::default();
     failing.exec.exit_code = 1;
     cluster.runtime.script("web", failing);
     cluster.start();

@@ -46,7 +46,8 @@ async fn node_reregisters_after_restore_and_switches_pod_cidr() {
 
 #[tokio::test(start_paused = true)]
 async fn pod_cidr_change_while_kubelet_stopped_recreates_sandboxes() {
-    let (cluster, root) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let cluster = KubeletFixture::new();
+    let root = tempfile::tempdir().expect("a directory");
     let config = Config {
         root_dir: root.path().join("kubelet"),
         log_dir: root.path().join("logs"),

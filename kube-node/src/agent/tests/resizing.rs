@@ -168,8 +168,8 @@ async fn pod_level_resize_restarts_container_that_inherits_the_limit() {
     let (stop, task) = cluster.start_with(config.clone(), Vec::new());
     let policy = json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
     let mut object = pod("web", "OnFailure", json!([{"name": "c", "image": "web", "resizePolicy": policy}]));
-    (object["spec"]["resources"], object["spec"]["overhead"]) =
-        (cpu_resources("100m"), json!({"cpu": "10m"}));
+    object["spec"]["resources"] = cpu_resources("100m");
+    object["spec"]["overhead"] = json!({"cpu": "10m"});
     cluster.api.put("pods", object);
     cluster.wait_for_pod("web", "running", |pod| phase(pod) == "Running").await;
     cluster.api.update_pod_spec("web", |spec| spec["resources"] = cpu_resources("250m"));

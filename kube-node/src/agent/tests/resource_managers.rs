@@ -33,13 +33,15 @@ impl KubeletFixture {
 
 #[tokio::test(start_paused = true)]
 async fn shared_pool_follows_exclusive_cpus() {
-    let (cluster, mut config) = (KubeletFixture::new(), static_config(two_sockets()));
+    let cluster = KubeletFixture::new();
+    let mut config = static_config(two_sockets());
     config.resource_policies.topology_manager = TopologyManagerPolicy::SingleNumaNode;
     cluster.start_with(config, Vec::new());
     cluster.run_until_ready(guaranteed("shared", "500m")).await;
     assert_eq!(cluster.resources_of("shared").await.cpuset_cpus, "0-15");
     cluster.run_until_ready(guaranteed("pinned", "2")).await;
-    let (shared, pinned) = (cluster.resources_of("shared").await, cluster.resources_of("pinned").await);
+    let shared = cluster.resources_of("shared").await;
+    let pinned = cluster.resources_of("pinned").await;
     assert_eq!((shared.cpuset_cpus.as_str(), shared.cpu_quota), ("0,2-8,10-15", Some(50_000)));
     assert_eq!((pinned.cpuset_cpus.as_str(), pinned.cpu_quota), ("1,9", Some(-1)));
 
@@ -87,7 +89,8 @@ async fn runtime_without_cpusets_runs_no_container_under_static_policy() {
 
 #[tokio::test(start_paused = true)]
 async fn pod_is_rejected_if_node_lacks_its_huge_pages() {
-    let (cluster, mut pod) = (KubeletFixture::new(), guaranteed("huge", "100m"));
+    let cluster = KubeletFixture::new();
+    let mut pod = guaranteed("huge", "100m");
     cluster.start();
     pod["spec"]["containers"][0]["resources"]["limits"]["hugepages-2Mi"] = json!("4Mi");
     cluster.api.put("pods", pod);
@@ -97,10 +100,12 @@ async fn pod_is_rejected_if_node_lacks_its_huge_pages() {
 
 #[tokio::test]
 async fn pod_resources_api_lists_exclusive_cpus_and_memory() {
-    let (cluster, dir, mut config) =
-        (KubeletFixture::new(), tempfile::tempdir().unwrap(), static_config(two_sockets()));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = static_config(two_sockets());
     pin_memory(&mut config);
-    let (root_dir, log_dir) = (dir.path().to_owned(), dir.path().join("logs"));
+    let root_dir = dir.path().to_owned();
+    let log_dir = dir.path().join("logs");
     cluster.start_with(Config { root_dir, log_dir, files: PodFilesMode::Write, ..config }, Vec::new());
     cluster.run_until_ready(guaranteed("pinned", "2")).await;
     assert_eq!(cluster.resources_of("pinned").await.cpuset_mems, "0");

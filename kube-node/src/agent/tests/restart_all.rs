@@ -47,7 +47,8 @@ async fn restart_all_containers_restarts_in_order_in_same_sandbox() {
     cluster.start();
     create_restart_all_pod(&cluster);
     let first = cluster.wait_for_pod("p", "ready", is_ready_after_restarts(0)).await;
-    let (started, history_len) = (tokio::time::Instant::now(), cluster.api.history("p").len());
+    let started = tokio::time::Instant::now();
+    let history_len = cluster.api.history("p").len();
     cluster.exit("worker", 42).await;
     let second = cluster.wait_for_pod("p", "restarted", is_ready_after_restarts(1)).await;
     assert!(started.elapsed() < Duration::from_secs(5), "there is no grace period");

@@ -17,7 +17,8 @@ fn is_running(pod: &Value) -> bool {
 fn with_pod(policy: &str, script: Script, mut fields: Value) -> KubeletFixture {
     let cluster = KubeletFixture::new();
     cluster.runtime.script("app", script);
-    (fields["name"], fields["image"]) = ("c".into(), "app".into());
+    fields["name"] = "c".into();
+    fields["image"] = "app".into();
     cluster.api.put("pods", pod("p", policy, json!([fields])));
     cluster.start();
     cluster

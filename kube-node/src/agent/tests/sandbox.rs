@@ -15,7 +15,9 @@ impl KubeletFixture {
     /// Stops every sandbox as soon as it is ready, and records each creation time in seconds.
     fn kill_sandboxes(&self) -> (Arc<Mutex<Vec<i64>>>, JoinHandle<()>) {
         let created_at = Arc::new(Mutex::new(Vec::new()));
-        let (runtime, log, started) = (self.runtime.clone(), Arc::clone(&created_at), self.clock.now());
+        let runtime = self.runtime.clone();
+        let log = Arc::clone(&created_at);
+        let started = self.clock.now();
         let mut events = runtime.events();
         let killer = tokio::spawn(async move {
             while let Some(event) = events.next().await {
@@ -118,8 +120,10 @@ async fn missing_cluster_dns_is_recorded_for_pod_and_node() {
     for (policy, server, expected) in
         [("ClusterFirst", "", 2), ("ClusterFirst", "10.96.0.10", 0), ("Default", "", 0)]
     {
-        let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
-        let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
+        let cluster = KubeletFixture::new();
+        let dir = tempfile::tempdir().expect("a directory");
+        let root_dir = dir.path().join("root");
+        let log_dir = dir.path().join("logs");
         let cluster_dns = server.parse().into_iter().collect();
         cluster.start_with(Config { root_dir, log_dir, cluster_dns, ..Config::default() }, Vec::new());
         let mut object = pod("web", "Always", json!([{"name": "c", "image": "web"}]));

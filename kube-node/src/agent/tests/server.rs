@@ -19,8 +19,8 @@ async fn send(server: &KubeletServer, mut request: Request<()>) -> (StatusCode, 
     let groups = vec!["system:masters".to_owned()];
     request.extensions_mut().insert(Peer { user: "admin".to_owned(), groups });
     let response = server.clone().oneshot(request).await.expect("an answer");
-    let (status, body) =
-        (response.status(), response.into_body().collect().await.expect("a body").to_bytes());
+    let status = response.status();
+    let body = response.into_body().collect().await.expect("a body").to_bytes();
     (status, String::from_utf8(body.to_vec()).expect("text"))
 }
 
@@ -115,8 +115,10 @@ async fn metrics_count_each_container_termination_once() {
 
 #[tokio::test(start_paused = true)]
 async fn checkpoint_endpoint_explains_its_failures() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
-    let (node_name, root_dir) = ("n1".to_owned(), dir.path().to_owned());
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
+    let node_name = "n1".to_owned();
+    let root_dir = dir.path().to_owned();
     let config = Config { node_name, root_dir, files: PodFilesMode::Skip, ..Config::default() };
     let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
     let agent =

@@ -14,7 +14,8 @@ fn status_history(cluster: &KubeletFixture, name: &str) -> Vec<String> {
 
 /// Creates a fixture with a pod whose container takes `delay` to start and to stop.
 fn with_pod(delay: Duration) -> KubeletFixture {
-    let (cluster, hook) = (KubeletFixture::new(), vec!["prepare".to_owned()]);
+    let cluster = KubeletFixture::new();
+    let hook = vec!["prepare".to_owned()];
     let commands = [(hook.clone(), Command { takes: delay, ..Command::default() })].into();
     cluster.runtime.script("web", Script { commands, stop_takes: delay, ..Script::default() });
     let lifecycle = json!({"postStart": {"exec": {"command": hook}}});

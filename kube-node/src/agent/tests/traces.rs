@@ -16,7 +16,8 @@ fn config(collector: &Collector, rate: i32) -> Config {
 
 #[tokio::test]
 async fn pod_syncs_are_traced_and_flushed_at_shutdown() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().unwrap());
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().unwrap();
     let collector = Collector::start(&dir.path().join("otlp")).unwrap();
     let (stop, kubelet) = cluster.start_with(config(&collector, 1_000_000), Vec::new());
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
@@ -32,9 +33,11 @@ async fn pod_syncs_are_traced_and_flushed_at_shutdown() {
 
 #[tokio::test]
 async fn only_authorized_requests_continue_their_trace() {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().unwrap());
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().unwrap();
     let collector = Collector::start(&dir.path().join("otlp")).unwrap();
-    let (runtime, config) = (Arc::new(cluster.runtime.clone()), config(&collector, 0));
+    let runtime = Arc::new(cluster.runtime.clone());
+    let config = config(&collector, 0);
     let kubelet = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).unwrap();
     let admin = Peer { user: "admin".to_owned(), groups: vec!["system:masters".to_owned()] };
     for (trace, peer) in [(1, None), (2, Some(admin))] {

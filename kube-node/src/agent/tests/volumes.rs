@@ -12,7 +12,8 @@ use crate::{
 
 /// Creates a fixture with a bound PVC named `data`, a fake storage driver and a temporary directory.
 fn cluster() -> (KubeletFixture, Arc<FakeStorage>, tempfile::TempDir) {
-    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let cluster = KubeletFixture::new();
+    let dir = tempfile::tempdir().expect("a directory");
     let spec = json!({"csi": {"driver": "fake.example", "volumeHandle": "v1"}});
     cluster.api.put("persistentvolumes", json!({"metadata": {"name": "pv"}, "spec": spec}));
     cluster.api.put(
@@ -92,8 +93,8 @@ async fn volume_is_staged_only_when_in_use_and_attached() {
     cluster.api.put("csidrivers", json!({"metadata": {"name": "fake.example"}, "spec": {}}));
     cluster.start_with(config(&dir), vec![driver.clone()]);
     cluster.api.put("pods", pod_with_pvc("a"));
-    let (name, node) =
-        ("kubernetes.io/csi/fake.example^v1", || cluster.api.get("nodes", "", "n1").unwrap_or_default());
+    let name = "kubernetes.io/csi/fake.example^v1";
+    let node = || cluster.api.get("nodes", "", "n1").unwrap_or_default();
     eventually("in use", || node()["status"]["volumesInUse"] == json!([name])).await;
     tokio::time::sleep(Duration::from_secs(100)).await;
     assert!(driver.staged().is_empty(), "it is not there yet");

@@ -80,7 +80,8 @@ impl FakeDraDriver {
 
     async fn stream_health(self, request: http::Request<Incoming>) -> http::Response<Body> {
         let service = tower::service_fn(move |_: tonic::Request<Empty>| {
-            let ((sender, updates), mut state) = (mpsc::unbounded(), self.0.lock());
+            let (sender, updates) = mpsc::unbounded();
+            let mut state = self.0.lock();
             state.health_streams.push(sender);
             let all = stream::iter([state.health.clone()]).chain(updates).map(Ok::<_, tonic::Status>);
             ready(Ok::<_, tonic::Status>(tonic::Response::new(all)))

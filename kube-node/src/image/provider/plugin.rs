@@ -91,7 +91,8 @@ impl CredentialProviderPlugin {
         image: &str,
         account: Option<&ServiceAccountInfo>,
     ) -> Result<CredentialsByRegistry, String> {
-        let (mut cache, key) = (self.cache.lock().await, |kind| self.cache_key(kind, image, account));
+        let mut cache = self.cache.lock().await;
+        let key = |kind| self.cache_key(kind, image, account);
         cache.retain(|_, (expires_at, _)| *expires_at > Instant::now());
         if let Some((_, auths)) = [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global]
             .iter()
@@ -100,10 +101,8 @@ impl CredentialProviderPlugin {
             return Ok(auths.clone());
         }
         let response = self.request_credentials(image, account).await?;
-        let (auths, ttl) = (
-            response.auth.unwrap_or_default(),
-            response.cache_duration.unwrap_or(self.provider.default_cache_duration),
-        );
+        let auths = response.auth.unwrap_or_default();
+        let ttl = response.cache_duration.unwrap_or(self.provider.default_cache_duration);
         let is_token = |auth: &Value| account.is_some_and(|account| auth["password"] == *account.token);
         if !self.caches_by_token() && auths.values().any(is_token) {
             return Err("it returned the service account token as the password, which needs cacheType Token"

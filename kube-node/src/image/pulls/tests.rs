@@ -32,9 +32,11 @@ impl ImagePullFixture {
 #[tokio::test]
 async fn image_from_interrupted_pull_does_not_count_as_preloaded() {
     let node = ImagePullFixture::new();
-    let (pulls, before) = (node.open().await, node.pull("example.com/app:1").await);
+    let pulls = node.open().await;
+    let before = node.pull("example.com/app:1").await;
     let _killed = pulls.begin_pull(&*node.images, "example.com/app:2").await.unwrap();
-    let (private, other) = (node.pull("example.com/app:2").await, node.pull("example.com/other").await);
+    let private = node.pull("example.com/app:2").await;
+    let other = node.pull("example.com/other").await;
     assert_eq!(pulls.record_of(&private).await, PullRecord::default());
     let restarted = node.open().await;
     for _ in 0..3 {
@@ -48,9 +50,10 @@ async fn image_from_interrupted_pull_does_not_count_as_preloaded() {
 #[tokio::test]
 async fn pull_intent_lasts_until_last_concurrent_pull_ends() {
     let node = ImagePullFixture::new();
-    let (pulls, images) = (node.open().await, &*node.images);
-    let (first, second) =
-        (pulls.begin_pull(images, "app:1").await.unwrap(), pulls.begin_pull(images, "app:2").await.unwrap());
+    let pulls = node.open().await;
+    let images = &*node.images;
+    let first = pulls.begin_pull(images, "app:1").await.unwrap();
+    let second = pulls.begin_pull(images, "app:2").await.unwrap();
     pulls.end_pull(images, first).await;
     pulls.prune(images).await;
     pulls.prune(images).await;
@@ -63,7 +66,8 @@ async fn pull_intent_lasts_until_last_concurrent_pull_ends() {
 #[tokio::test]
 async fn pull_records_are_bounded_and_pruned_with_images() {
     let node = ImagePullFixture::new();
-    let (pulls, image) = (node.open().await, node.pull("app").await);
+    let pulls = node.open().await;
+    let image = node.pull("app").await;
     pulls.record_pulled(&image.id, &Vec::from_iter((0..500).map(|n| n.to_string()))).await;
     assert_eq!(node.open().await.record_of(&image).await.fingerprints.len(), 200);
     node.images.remove(&image.id).await.unwrap();

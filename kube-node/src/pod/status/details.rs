@@ -22,8 +22,10 @@ pub(super) fn mounts(container: &Container, supports_recursive: bool) -> Option<
             _ => "Disabled",
         };
         let mut status = VolumeMountStatus::default();
-        (status.name, status.mount_path) = (mount.name.clone(), mount.mount_path.clone());
-        (status.read_only, status.recursive_read_only) = (read_only, read_only.map(|_| recursion.to_owned()));
+        status.name = mount.name.clone();
+        status.mount_path = mount.mount_path.clone();
+        status.read_only = read_only;
+        status.recursive_read_only = read_only.map(|_| recursion.to_owned());
         status
     };
     let mounts = container.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?;

@@ -19,7 +19,8 @@ fn final_states(init: Value, codes: &[i32]) -> Vec<String> {
         ..ContainerStatus::default()
     };
     let observed = ObservedPod::new(Vec::new(), containers.iter().zip(codes).map(ended).collect());
-    let (worker_state, now) = (&PodWorkerState::default(), Timestamp::UNIX_EPOCH);
+    let worker_state = &PodWorkerState::default();
+    let now = Timestamp::UNIX_EPOCH;
     let input =
         PodSyncInput { pod: &pod, containers: &containers, observed: &observed, memory: worker_state, now };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
@@ -52,8 +53,10 @@ fn terminal_pod_keeps_statuses_of_containers_lost_by_runtime() {
     let status = json!({"phase": "Failed", "reason": "Evicted", "containerStatuses": [app]});
     let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "app"}]}, "status": status});
     let pod = serde_json::from_value(pod).expect("a pod");
-    let (containers, observed) = (&containers(&pod), &ObservedPod::new(Vec::new(), Vec::new()));
-    let (worker_state, now) = (&PodWorkerState::default(), Timestamp::UNIX_EPOCH);
+    let containers = &containers(&pod);
+    let observed = &ObservedPod::new(Vec::new(), Vec::new());
+    let worker_state = &PodWorkerState::default();
+    let now = Timestamp::UNIX_EPOCH;
     let input = PodSyncInput { pod: &pod, containers, observed, memory: worker_state, now };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
     let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);

@@ -20,7 +20,8 @@ fn cpu_manager_takes_whole_sockets_and_cores_and_fills_gaps() {
 
 #[test]
 fn cpu_manager_pins_only_guaranteed_pods_without_pod_level_resources() {
-    let (layout, mut pod_level) = (layout(&static_config(two_sockets())).unwrap(), pod("app 2"));
+    let layout = layout(&static_config(two_sockets())).unwrap();
+    let mut pod_level = pod("app 2");
     let spec = pod_level.spec.as_mut().unwrap();
     spec.resources = spec.containers[0].resources.clone();
     for pod in [pod_level, pod("app 2 0"), pod("app 2, app 0")] {

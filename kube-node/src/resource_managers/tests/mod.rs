@@ -67,7 +67,8 @@ pub(crate) fn pin_memory(config: &mut Config) {
 /// Builds a pod from containers such as `init 2 1Gi, sidecar 1, app 500m`: a kind, and the limits of CPU,
 /// memory and huge pages. The containers are named `c0`, `c1` and so on.
 fn pod(containers: &str) -> Pod {
-    let (mut init, mut apps) = (Vec::<Value>::new(), Vec::new());
+    let mut init = Vec::<Value>::new();
+    let mut apps = Vec::new();
     for (index, text) in containers.split(", ").enumerate() {
         let words: Vec<&str> = text.split(' ').collect();
         let limits = json!({"cpu": words[1], "memory": words.get(2).unwrap_or(&"1Mi"), "hugepages-2Mi": words.get(3).unwrap_or(&"0")});
@@ -101,7 +102,8 @@ fn place(layout: &Layout, pods: &mut Assignments, pod: &Pod, devices: DeviceInve
 /// Places pods one after the other, and compares each result.
 #[track_caller]
 fn check(config: &Config, cases: &[(&str, &str)]) {
-    let (layout, mut pods) = (layout(config).unwrap(), Assignments::new());
+    let layout = layout(config).unwrap();
+    let mut pods = Assignments::new();
     for (containers, expected) in cases {
         assert_eq!(
             place(&layout, &mut pods, &pod(containers), DeviceInventory::default()),

@@ -86,7 +86,8 @@ fn resize_of_pinned_or_swapping_resources_is_infeasible() {
     let refusal = |policies: &ResourcePolicies, from: &Pod, to: &Pod| {
         infeasible_resize(policies, to, from).map(|it| it.message)
     };
-    let (before, more_memory) = (pod("app 1 1Gi"), pod("app 1 2Gi"));
+    let before = pod("app 1 1Gi");
+    let more_memory = pod("app 1 2Gi");
     assert!(refusal(&policies, &before, &pod("app 2 1Gi")).unwrap().contains("CPU Manager"));
     assert_eq!(refusal(&policies, &before, &more_memory), None);
     policies.memory_manager = MemoryManagerPolicy::Static;

@@ -28,7 +28,8 @@ impl ImageService for FakeImageService {
     }
 
     async fn status(&self, image: &str) -> Result<Option<ImageStatus>> {
-        let (state, name) = (self.state.lock(), normalize(image));
+        let state = self.state.lock();
+        let name = normalize(image);
         let by_digest = || state.images.values().find(|i| i.id == image || i.repo_digests.contains(&name));
         Ok(state.images.get(&name).or_else(by_digest).cloned())
     }

@@ -34,7 +34,8 @@ impl SimulatedUsage {
         let seed = names.iter().flat_map(|name| name.bytes());
         let seed = seed.fold(0, |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
         let mut random = fastrand::Rng::with_seed(seed);
-        let (percent, small) = (random.u64(30..=70), random.u64(1..=20));
+        let percent = random.u64(30..=70);
+        let small = random.u64(1..=20);
         let resources = &config.linux.resources;
         // A container without a CPU request has the minimum of two cgroup CPU shares.
         let cpu = resources.cpu_shares.filter(|shares| *shares > 2).map(|shares| shares * 1000 / 1024);
@@ -65,7 +66,8 @@ mod tests {
 
     #[test]
     fn simulated_usage_comes_from_annotations_or_fraction_of_request() {
-        let (mut config, mut pod) = (ContainerConfig::default(), SandboxConfig::default());
+        let mut config = ContainerConfig::default();
+        let mut pod = SandboxConfig::default();
         config.linux.resources.cpu_shares = Some(1024);
         config.linux.resources.memory_limit = Some(100 << 20);
         let load = SimulatedUsage::new(&config, &pod);

@@ -131,7 +131,10 @@ impl FakeRuntime {
 
     fn schedule_exit(&self, id: &ContainerId, script: &Script) {
         let Some(run_for) = script.run_for else { return };
-        let (runtime, id, code, oom) = (self.clone(), id.clone(), script.exit_code, script.oom_killed);
+        let runtime = self.clone();
+        let id = id.clone();
+        let code = script.exit_code;
+        let oom = script.oom_killed;
         tokio::spawn(async move {
             tokio::time::sleep(run_for).await;
             runtime.terminate(&id, code, reason_for(code, oom));
@@ -399,7 +402,8 @@ impl Runtime for FakeRuntime {
     }
 
     async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        let (now, state) = (self.sample_time(), self.state.lock());
+        let now = self.sample_time();
+        let state = self.state.lock();
         let running =
             state.matching(filter).filter(|container| container.status.state == ContainerState::Running);
         Ok(running.map(|container| container.stats(now)).collect())
@@ -435,7 +439,8 @@ impl Runtime for FakeRuntime {
 
     async fn set_pod_cidrs(&self, cidrs: &[IpNet]) -> Result<()> {
         let mut state = self.state.lock();
-        (state.cidrs, state.needs_cidrs) = (cidrs.to_vec(), false);
+        state.cidrs = cidrs.to_vec();
+        state.needs_cidrs = false;
         Ok(())
     }
 }

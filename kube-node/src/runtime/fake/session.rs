@@ -33,7 +33,8 @@ where
     let (stdout, client_stdout) = tokio::io::duplex(BUFFER_SIZE);
     let (stderr, client_stderr) = tokio::io::duplex(BUFFER_SIZE);
     let (resize, sizes) = mpsc::channel(1);
-    let (stdin, terminal) = (request.stdin.then_some(stdin), request.tty.then(Terminal::default));
+    let stdin = request.stdin.then_some(stdin);
+    let terminal = request.tty.then(Terminal::default);
     let process = run(FakeProcess { stdin, stdout, stderr, sizes, terminal, prints_sizes: false });
     let exit = AbortOnDropHandle::new(tokio::spawn(process));
     ExecSession {

@@ -42,8 +42,8 @@ impl ExecSessionRelay {
         inputs: impl Stream<Item = ExecClientMessage>,
         write: impl FnOnce(mpsc::Receiver<Bytes>) -> W,
     ) {
-        let (Self { protocol, session, replay_log }, (sender, messages)) =
-            (self, mpsc::channel(QUEUE_CAPACITY));
+        let Self { protocol, session, replay_log } = self;
+        let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         let ExecSession { stdin, stdout, stderr, resize, exit } = session;
         let run = async move {
             let (had_output, result) = forward_output(stdout, stderr, exit, &sender).await;
@@ -55,7 +55,8 @@ impl ExecSessionRelay {
             }
         };
 
-        let (mut output, has_tty) = (pin!(futures::future::join(run, write(messages))), resize.is_some());
+        let mut output = pin!(futures::future::join(run, write(messages)));
+        let has_tty = resize.is_some();
         let had_input = tokio::select! {
             _ = &mut output => return,
             had_input = forward_input(inputs, stdin, resize) => had_input,
@@ -73,7 +74,8 @@ async fn forward_output(
     exit: BoxFuture<'static, Result<i32>>,
     sender: &mpsc::Sender<Bytes>,
 ) -> (bool, Result<i32>) {
-    let (had_output, exited) = (AtomicBool::new(false), CancellationToken::new());
+    let had_output = AtomicBool::new(false);
+    let exited = CancellationToken::new();
     let (result, (), ()) = tokio::join!(
         exit.inspect(|_| exited.cancel()),
         forward_stream(stdout, STDOUT, sender, &had_output, &exited),
@@ -118,7 +120,8 @@ async fn forward_input(
     mut stdin: Option<InputStream>,
     resize: Option<mpsc::Sender<TerminalSize>>,
 ) -> bool {
-    let (mut inputs, mut had_input) = (pin!(inputs), false);
+    let mut inputs = pin!(inputs);
+    let mut had_input = false;
     while let Some(input) = inputs.next().await {
         match input {
             ExecClientMessage::Stdin(data) => {
@@ -153,7 +156,8 @@ mod tests {
     /// Sends `input` and disconnects. Returns what a process has read that starts reading after `delay`, or `None`
     /// if it was terminated.
     async fn read_after_disconnect(input: Option<&'static str>, delay: Duration) -> Option<String> {
-        let ((stdin, mut process), (sender, read)) = (tokio::io::duplex(64), tokio::sync::oneshot::channel());
+        let (stdin, mut process) = tokio::io::duplex(64);
+        let (sender, read) = tokio::sync::oneshot::channel();
         let exit = async move {
             tokio::time::sleep(delay).await;
             let mut text = String::new();
@@ -177,7 +181,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn exec_process_consumes_stdin_after_client_disconnects() {
-        let (soon, late) = (INPUT_DRAIN_TIMEOUT / 2, INPUT_DRAIN_TIMEOUT * 2);
+        let soon = INPUT_DRAIN_TIMEOUT / 2;
+        let late = INPUT_DRAIN_TIMEOUT * 2;
         assert_eq!(read_after_disconnect(Some("file"), soon).await.as_deref(), Some("file"));
         assert_eq!(read_after_disconnect(Some("file"), late).await, None);
         assert_eq!(read_after_disconnect(None, soon).await, None);

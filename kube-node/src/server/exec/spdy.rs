@@ -60,7 +60,8 @@ async fn accept_streams(
     session: &mut Session,
     mut expected: ExpectedSpdyStreams,
 ) -> Option<(BTreeMap<u8, Reader>, BTreeMap<u8, Writer>)> {
-    let (mut readers, mut writers) = (BTreeMap::new(), BTreeMap::new());
+    let mut readers = BTreeMap::new();
+    let mut writers = BTreeMap::new();
     while !expected.is_empty() {
         let stream = session.accept().await?;
         if let Some(channel) = stream.headers().get("streamtype").and_then(|name| expected.remove(name)) {

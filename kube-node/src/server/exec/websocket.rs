@@ -24,7 +24,9 @@ pub(super) async fn serve(mut socket: UpgradedWebSocket, process: ExecSessionRel
 }
 
 async fn exchange(socket: &mut UpgradedWebSocket, process: ExecSessionRelay) {
-    let ((mut sink, stream), protocol, received) = (socket.split(), process.protocol, &Notify::new());
+    let (mut sink, stream) = socket.split();
+    let protocol = process.protocol;
+    let received = &Notify::new();
     let incoming = stream.inspect(|_| received.notify_one()).scan((), |(), message| ready(message.ok()));
     let write = |mut messages: mpsc::Receiver<Bytes>| async move {
         if sink.send(Message::Ping(Bytes::new())).await.is_ok() {

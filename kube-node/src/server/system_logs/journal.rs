@@ -50,7 +50,8 @@ pub(super) async fn service_logs(
 /// Returns those of `services` that have entries in the journal, or `None` if there is no `journalctl`.
 async fn journal_units(journalctl: &Path, services: &[String]) -> Option<Vec<String>> {
     let mut child = spawn(journalctl, ["--field=_SYSTEMD_UNIT".to_owned()])?;
-    let (mut lines, mut units) = (BufReader::new(child.stdout.take()?).lines(), Vec::new());
+    let mut lines = BufReader::new(child.stdout.take()?).lines();
+    let mut units = Vec::new();
     while let Ok(Some(unit)) = lines.next_line().await {
         let is_named =
             |service: &&String| unit == **service || unit.strip_suffix(".service") == Some(service.as_str());
@@ -101,7 +102,8 @@ mod tests {
         std::fs::create_dir(root.path().join("b")).unwrap();
         std::fs::write(root.path().join("a.log"), "one ").unwrap();
         std::fs::write(root.path().join("b/b.log"), "two").unwrap();
-        let (missing, services) = (root.path().join("journalctl"), ["a", "b", "c"].map(str::to_owned));
+        let missing = root.path().join("journalctl");
+        let services = ["a", "b", "c"].map(str::to_owned);
         let logs = async |query: &str| {
             text(service_logs(&missing, root.path(), &services, &LogQuery::from_text(query).unwrap()).await)
                 .await

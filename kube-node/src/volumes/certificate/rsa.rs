@@ -16,7 +16,8 @@ const PUBLIC_EXPONENT: U4096 = U4096::from_u32(65_537);
 /// Returns a PKCS #1 `RSAPrivateKey` whose two primes have `LIMBS` words each, and at most 2048 bits.
 pub(super) fn generate<const LIMBS: usize>() -> Result<Vec<u8>> {
     loop {
-        let (p, q) = (random_prime::<LIMBS>()?, random_prime::<LIMBS>()?);
+        let p = random_prime::<LIMBS>()?;
+        let q = random_prime::<LIMBS>()?;
         if let Some(key) = private_key(&p.max(q).resize(), &p.min(q).resize()) {
             return Ok(key);
         }
@@ -44,7 +45,8 @@ fn private_key(p: &U4096, q: &U4096) -> Option<Vec<u8>> {
     let inverse = |n: &U4096, of: U4096| -> Option<U4096> { n.invert_mod(&modulus(of)?).into() };
     let [p_order, q_order] = [p, q].map(|prime| prime.wrapping_sub(&U4096::ONE));
     let d = inverse(&PUBLIC_EXPONENT, p_order.wrapping_mul(&q_order))?;
-    let (dp, dq) = (d.rem(&modulus(p_order)?), d.rem(&modulus(q_order)?));
+    let dp = d.rem(&modulus(p_order)?);
+    let dq = d.rem(&modulus(q_order)?);
     let version = U4096::ZERO;
     let fields = [version, p.wrapping_mul(q), PUBLIC_EXPONENT, d, *p, *q, dp, dq, inverse(q, *p)?];
     Some(yasna::construct_der(|der| {

@@ -95,7 +95,8 @@ pub(super) async fn detach(image: &Path) -> Result<()> {
 /// Grows an image that is in use and its loop device. Unless it is a raw block volume, also grows the
 /// filesystem that is mounted at `mounted`.
 pub(super) async fn grow(image: &Path, current_size: u64, bytes: u64, mounted: Option<&Path>) -> Result<()> {
-    let (file, bytes) = (image.to_owned(), round_up_size(bytes)?.max(current_size));
+    let file = image.to_owned();
+    let bytes = round_up_size(bytes)?.max(current_size);
     let grow = move || {
         File::options()
             .write(true)

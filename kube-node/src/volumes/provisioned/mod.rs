@@ -119,7 +119,8 @@ fn requested_size(volume: &NewVolume) -> Result<u64> {
 #[async_trait]
 impl VolumeProvisioner for LocalVolumes {
     async fn create(&self, volume: &NewVolume) -> Result<u64> {
-        let (name, bytes) = (&volume.name, requested_size(volume)?);
+        let name = &volume.name;
+        let bytes = requested_size(volume)?;
         let _guard = self.locks.lock(name).await;
         match self.capacity(name).await {
             Ok(existing) if existing >= bytes && (existing == 0) == (bytes == 0) => return Ok(existing),

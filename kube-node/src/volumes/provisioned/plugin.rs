@@ -47,8 +47,8 @@ impl StoragePlugin for LocalVolumes {
 
     async fn publish(&self, request: &PublishVolume) -> Result<()> {
         let _guard = self.locks.lock(&request.volume.id).await;
-        let (target, not_staged) =
-            (&request.target_path, || Error::Conflict("the volume is not staged".to_owned()));
+        let target = &request.target_path;
+        let not_staged = || Error::Conflict("the volume is not staged".to_owned());
         let (source, flags) = match self.find(&request.volume.id).await? {
             LocalVolumeBacking::Directory(path) => (path, request.mount_flags.as_slice()),
             LocalVolumeBacking::Image(path, _) if request.options.block => {
@@ -88,7 +88,8 @@ impl StoragePlugin for LocalVolumes {
     }
 
     async fn stats(&self, volume: &VolumeRef, path: &Path) -> Result<VolumeStats> {
-        let (stored, path) = (self.find_published(volume, path).await?, path.to_owned());
+        let stored = self.find_published(volume, path).await?;
+        let path = path.to_owned();
         blocking(move || usage(&stored, &path)).await
     }
 

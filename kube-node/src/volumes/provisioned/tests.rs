@@ -38,10 +38,12 @@ async fn local_block_volume_expands_and_refuses_delete_while_staged() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let (local, mut new) = (volumes(dir.path()), NewVolume::new("v", 2 * MIB));
+    let local = volumes(dir.path());
+    let mut new = NewVolume::new("v", 2 * MIB);
     new.block = true;
     local.create(&new).await.unwrap();
-    let (volume, target) = (VolumeRef { id: "v".into(), ..VolumeRef::default() }, dir.path().join("device"));
+    let volume = VolumeRef { id: "v".into(), ..VolumeRef::default() };
+    let target = dir.path().join("device");
     let mut stage = StageVolume {
         volume: volume.clone(),
         staging_path: dir.path().join("staging"),
@@ -58,7 +60,9 @@ async fn local_block_volume_expands_and_refuses_delete_while_staged() {
     local.publish(&publish).await.unwrap();
     assert!(target.metadata().unwrap().file_type().is_block_device());
     let mut expand = ExpandVolume::default();
-    (expand.volume, expand.path, expand.bytes) = (volume.clone(), target.clone(), 3 * MIB);
+    expand.volume = volume.clone();
+    expand.path = target.clone();
+    expand.bytes = 3 * MIB;
     local.expand(&expand).await.unwrap();
     assert_eq!(std::fs::read(&target).unwrap().len() as u64, 3 * MIB);
     assert!(matches!(local.delete("v").await, Err(Error::Conflict(_))));
@@ -69,7 +73,8 @@ async fn local_block_volume_expands_and_refuses_delete_while_staged() {
 #[tokio::test]
 async fn local_volume_failed_create_or_stage_leaves_no_files() {
     let dir = tempfile::tempdir().unwrap();
-    let (local, mut unsupported) = (volumes(dir.path()), NewVolume::new("odd", MIB));
+    let local = volumes(dir.path());
+    let mut unsupported = NewVolume::new("odd", MIB);
     unsupported.fs_type = "vfat".into();
     for (volume, expected) in [
         (NewVolume::new("huge", 1 << 60), "No space left"),

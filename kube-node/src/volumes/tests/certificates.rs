@@ -83,7 +83,8 @@ fn pod_with_certificate(key_type: &str) -> Pod {
 async fn pod_certificate_is_awaited_and_renewed() {
     for key_type in ["ECDSAP256", "ECDSAP384", "ED25519"] {
         let node = VolumeFixture::with_identities();
-        let (volumes, pod) = (node.volumes(Vec::new()), pod_with_certificate(key_type));
+        let volumes = node.volumes(Vec::new());
+        let pod = pod_with_certificate(key_type);
         let files = async || {
             let mounted = mount(&volumes, &pod).await.unwrap();
             ["both", "key", "chain"].map(|file| read(&mounted, "v", file).unwrap())

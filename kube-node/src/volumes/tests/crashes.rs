@@ -77,7 +77,8 @@ async fn run_volume_lifecycle(volumes: &VolumeManager) {
 async fn csi_volume_recovers_from_kubelet_crash_without_data_loss() {
     for (point, is_deleted) in (0..8).flat_map(|point| [(point, false), (point, true)]) {
         let node = VolumeFixture::new();
-        let (driver, file) = (node.driver(), node.dir.path().join("volumes/v1/f"));
+        let driver = node.driver();
+        let file = node.dir.path().join("volumes/v1/f");
         node.csi_claim("one", "v1");
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(&file, "data").unwrap();

@@ -97,12 +97,15 @@ pub(super) struct CsiFixture {
 /// Sets up a node with a registered driver that needs no attachment, and a PVC `one` bound to a PV with the
 /// given fields.
 pub(super) async fn csi_fixture(mut driver_spec: Value, mut volume: Value) -> CsiFixture {
-    let (node, driver) = (VolumeFixture::new(), Arc::new(RecordingPlugin::default()));
-    let (volumes, endpoint) = (node.volumes(Vec::new()), node.dir.path().join("csi.sock"));
+    let node = VolumeFixture::new();
+    let driver = Arc::new(RecordingPlugin::default());
+    let volumes = node.volumes(Vec::new());
+    let endpoint = node.dir.path().join("csi.sock");
     let _server =
         AbortOnDropHandle::new(tokio::spawn(CsiServer::new(driver.clone()).listen(&endpoint).unwrap()));
-    (driver_spec["attachRequired"], volume["csi"]["driver"], volume["csi"]["volumeHandle"]) =
-        (false.into(), DRIVER.into(), "v1".into());
+    driver_spec["attachRequired"] = false.into();
+    volume["csi"]["driver"] = DRIVER.into();
+    volume["csi"]["volumeHandle"] = "v1".into();
     node.put("csidrivers", "", DRIVER, json!({"spec": driver_spec}));
     node.put("nodes", "", "n1", json!({}));
     node.claim("one", volume);

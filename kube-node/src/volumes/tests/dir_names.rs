@@ -23,7 +23,8 @@ fn local_claim(node: &VolumeFixture, options: &[&str]) -> PathBuf {
 #[tokio::test]
 async fn pvc_is_mounted_under_pv_name_and_reported_under_volume_name() {
     let node = VolumeFixture::new();
-    let (driver, dirs) = (node.driver(), PodDirs::new(&node.root(), "uid-p"));
+    let driver = node.driver();
+    let dirs = PodDirs::new(&node.root(), "uid-p");
     let disk = local_claim(&node, &[]);
     node.csi_claim("one", "v1");
     let volumes = node.volumes(vec![driver.clone()]);
@@ -64,7 +65,8 @@ fn volumes_never_share_a_directory() {
 #[tokio::test]
 async fn pod_of_earlier_release_keeps_its_paths_and_is_cleaned_up() {
     let node = VolumeFixture::new();
-    let (driver, dirs) = (node.driver(), PodDirs::new(&node.root(), "uid-p"));
+    let driver = node.driver();
+    let dirs = PodDirs::new(&node.root(), "uid-p");
     let disk = local_claim(&node, &[]);
     node.csi_claim("one", "v1");
     CsiVolumeData::new("fake.example", "v1", false).write(&dirs.volume("csi", "a"), "").unwrap();
@@ -92,7 +94,8 @@ async fn as_root_local_volume_is_a_mount_whose_data_survives_teardown() {
     }
     for options in [&[][..], &["noexec"]] {
         let node = VolumeFixture::new();
-        let (disk, dirs) = (local_claim(&node, options), PodDirs::new(&node.root(), "uid-p"));
+        let disk = local_claim(&node, options);
+        let dirs = PodDirs::new(&node.root(), "uid-p");
         mount(&node.volumes(Vec::new()), &pod_with_pvc("p", "disk")).await.unwrap();
         let dir = dirs.volume("local-volume", "pv-disk");
         assert!(crate::volumes::filesystem::is_mounted(&dir).await.unwrap());
@@ -107,8 +110,8 @@ async fn selinux_relabel_is_set_only_for_volumes_that_the_kubelet_manages() {
     let node = VolumeFixture::new();
     let disk = local_claim(&node, &[]);
     let read_only = json!({"name": "ro", "persistentVolumeClaim": {"claimName": "disk", "readOnly": true}});
-    let (empty, host) =
-        (json!({"name": "empty", "emptyDir": {}}), json!({"name": "host", "hostPath": {"path": disk}}));
+    let empty = json!({"name": "empty", "emptyDir": {}});
+    let host = json!({"name": "host", "hostPath": {"path": disk}});
     let pod = pod("p", json!([empty, host, pvc_volume("rw", "disk"), read_only]));
     let mounted = mount(&node.volumes(Vec::new()), &pod).await.unwrap();
     let requested = ["empty", "host", "rw", "ro"].map(|name| json!({"name": name, "mountPath": name}));

@@ -106,7 +106,8 @@ const TAMPERINGS: [(&str, VolumeTamperFn); 9] = [
 async fn security_volume_update_distrusts_files_left_by_containers() {
     for (name, tamper) in TAMPERINGS {
         let node = VolumeFixture::new();
-        let (volumes, host) = (node.volumes(Vec::new()), node.dir.path().join("host"));
+        let volumes = node.volumes(Vec::new());
+        let host = node.dir.path().join("host");
         fs::create_dir(&host).unwrap();
         fs::write(host.join("file"), "2").unwrap();
         let items = json!([{"key": "a", "path": "a"}, {"key": "a", "path": "in/file"}]);

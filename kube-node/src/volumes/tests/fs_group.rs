@@ -89,7 +89,8 @@ async fn security_fs_group_is_applied_only_before_containers_start() {
 #[test]
 fn security_fs_group_does_not_follow_swapped_symlink() {
     let dir = tempfile::tempdir().unwrap();
-    let (volume, host) = (dir.path().join("volume"), dir.path().join("host"));
+    let volume = dir.path().join("volume");
+    let host = dir.path().join("host");
     for subdir in [&volume.join("in"), &host] {
         fs::create_dir_all(subdir).unwrap();
         for name in ["a", "b", "c"] {

@@ -22,7 +22,8 @@ async fn as_root_local_volume_grows_with_its_device() {
         return;
     }
     let node = VolumeFixture::new();
-    let (volumes, image) = (node.volumes(Vec::new()), node.dir.path().join("disk"));
+    let volumes = node.volumes(Vec::new());
+    let image = node.dir.path().join("disk");
     let file = std::fs::File::create(&image).unwrap();
     file.set_len(32 << 20).unwrap();
     let device = run("losetup", &["--find", "--show"], &[image.as_os_str()]).await.unwrap();

@@ -89,7 +89,8 @@ async fn ephemeral_volume_pvc_must_be_owned_by_pod() {
 
 #[tokio::test]
 async fn csi_volume_is_unstaged_after_its_last_pod() {
-    let (node, other) = (VolumeFixture::new(), "also");
+    let node = VolumeFixture::new();
+    let other = "also";
     let driver = node.driver();
     let volumes = node.volumes(vec![driver.clone()]);
     node.csi_claim("one", "v1");
@@ -213,7 +214,8 @@ async fn csi_volume_is_not_unstaged_while_being_mounted() {
 
 #[tokio::test]
 async fn pvc_unused_by_containers_is_not_set_up() {
-    let (node, mut unused) = (VolumeFixture::new(), pod_with_pvc("a", "missing"));
+    let node = VolumeFixture::new();
+    let mut unused = pod_with_pvc("a", "missing");
     unused.spec.as_mut().unwrap().containers[0].volume_mounts = None;
     assert!(mount(&node.volumes(Vec::new()), &unused).await.unwrap().volumes.is_empty());
 }

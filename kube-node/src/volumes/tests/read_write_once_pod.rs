@@ -34,8 +34,8 @@ async fn read_write_once_pod_stays_exclusive_across_kubelet_restart_until_unmoun
 async fn only_read_write_once_pod_refuses_concurrent_mounts() {
     for (mode, expected) in [("ReadWriteOncePod", 1), ("ReadWriteOnce", 3)] {
         let node = node_with_claim("hostPath", mode);
-        let (volumes, pods) =
-            (node.volumes(Vec::new()), ["a", "b", "c"].map(|name| pod_with_pvc(name, "data")));
+        let volumes = node.volumes(Vec::new());
+        let pods = ["a", "b", "c"].map(|name| pod_with_pvc(name, "data"));
         let mounted = futures::future::join_all(pods.iter().map(|pod| mount(&volumes, pod))).await;
         assert_eq!(mounted.iter().flatten().count(), expected, "{mode}");
     }
@@ -43,7 +43,8 @@ async fn only_read_write_once_pod_refuses_concurrent_mounts() {
 
 #[tokio::test]
 async fn read_write_once_pod_rejects_second_pod_if_older_kubelet_started_first() {
-    let (node, running) = (node_with_claim("hostPath", "ReadWriteOncePod"), pod_with_pvc("a", "data"));
+    let node = node_with_claim("hostPath", "ReadWriteOncePod");
+    let running = pod_with_pvc("a", "data");
     node.api.put("pods", json!(running));
     std::fs::create_dir_all(PodDirs::new(&node.root(), "uid-a").containers()).unwrap();
     let volumes = node.volumes(Vec::new());

@@ -13,7 +13,8 @@ use crate::volumes::subpath;
 
 /// Mounts a pod that has one emptyDir, named `e`.
 async fn with_empty_dir(node: &VolumeFixture) -> (VolumeManager, Pod, MountedVolumes) {
-    let (volumes, pod) = (node.volumes(Vec::new()), pod("p", json!([{"name": "e", "emptyDir": {}}])));
+    let volumes = node.volumes(Vec::new());
+    let pod = pod("p", json!([{"name": "e", "emptyDir": {}}]));
     let mounted = mount(&volumes, &pod).await.unwrap();
     (volumes, pod, mounted)
 }
@@ -55,7 +56,8 @@ async fn nested_mount_points_are_created_in_read_only_volume() {
     let node = VolumeFixture::new();
     node.put("configmaps", "default", "settings", json!({"data": {"a": "1"}}));
     let volume = json!([{"name": "v", "configMap": {"name": "settings"}}, {"name": "e", "emptyDir": {}}]);
-    let (volumes, pod) = (node.volumes(Vec::new()), pod("p", volume));
+    let volumes = node.volumes(Vec::new());
+    let pod = pod("p", volume);
     let mounted = mount(&volumes, &pod).await.unwrap();
     let mounts = json!([
         {"name": "v", "mountPath": "/etc"},
@@ -134,7 +136,8 @@ async fn invalid_sub_path_fails_with_upstream_message() {
 #[test]
 fn security_sub_path_never_escapes_during_symlink_race() {
     let dir = tempfile::tempdir().unwrap();
-    let (volume, host) = (dir.path().join("volume"), dir.path().join("host"));
+    let volume = dir.path().join("volume");
+    let host = dir.path().join("host");
     for subdir in [&volume.join("in/part"), &host.join("part")] {
         fs::create_dir_all(subdir).unwrap();
     }
@@ -143,7 +146,8 @@ fn security_sub_path_never_escapes_during_symlink_race() {
     let outside = fs::metadata(host.join("part")).unwrap().ino();
     let _swap = SymlinkRacer::start(volume.join("in"), volume.join("link"));
     for number in 0..5000 {
-        let (found, new) = (subpath::find(&root, Path::new("in/part")), format!("in/new-{number}"));
+        let found = subpath::find(&root, Path::new("in/part"));
+        let new = format!("in/new-{number}");
         let inode = found.ok().flatten().map(|found| rustix::fs::fstat(&found).unwrap().st_ino);
         assert_ne!(inode, Some(outside));
         // A failure to create the `subPath` is fine too: it means that the swapped directory was a symlink at
@@ -162,7 +166,8 @@ async fn security_sub_path_bind_mount_ignores_later_symlink_swap() {
     }
     let node = VolumeFixture::new();
     let (volumes, pod, mounted) = with_empty_dir(&node).await;
-    let (volume, host) = (&mounted.volumes["e"].path, node.dir.path().join("host"));
+    let volume = &mounted.volumes["e"].path;
+    let host = node.dir.path().join("host");
     fs::create_dir(&host).unwrap();
     fs::write(host.join("secret"), "").unwrap();
     let mounts = || {

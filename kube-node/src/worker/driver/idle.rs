@@ -70,16 +70,19 @@ impl PodWorker {
         {
             return None;
         }
-        (self.pod, self.api_pod, self.containers) =
-            (PLACEHOLDER_POD.clone(), PLACEHOLDER_POD.clone(), Arc::default());
+        self.pod = PLACEHOLDER_POD.clone();
+        self.api_pod = PLACEHOLDER_POD.clone();
+        self.containers = Arc::default();
         // Clone the worker's state to release the spare capacity that emptied maps keep.
-        (self.memory, self.starts) = (self.memory.clone(), self.starts.clone());
+        self.memory = self.memory.clone();
+        self.starts = self.starts.clone();
         Some(kept)
     }
 
     fn unpack(&mut self, kept: &CompressiblePod) {
         self.api_pod = kept.get();
-        (self.pod, self.containers) = (Arc::clone(&self.api_pod), Arc::new(containers(&self.api_pod)));
+        self.pod = Arc::clone(&self.api_pod);
+        self.containers = Arc::new(containers(&self.api_pod));
     }
 
     async fn next_wakeup(

@@ -48,7 +48,8 @@ impl PodWorker {
     pub(super) fn handle_clock_step(&mut self) {
         if self.context.clock.has_stepped_since(self.clock_step) {
             self.clock_step = self.context.clock.step();
-            (self.report_after, self.memory.sandbox_retry) = (None, None);
+            self.report_after = None;
+            self.memory.sandbox_retry = None;
             let now = self.context.clock.now();
             self.memory.mount_retry = self.memory.mount_retry.map(|_| now);
             self.memory.start_failures.values_mut().for_each(|problem| problem.retry_at = now);

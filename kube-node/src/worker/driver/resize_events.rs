@@ -23,7 +23,8 @@ impl PodWorker {
             return;
         }
         self.memory.resize_generation = self.pod.metadata.generation;
-        (self.memory.resize_error, self.memory.dropped_fields) = (None, NewerStatusFields::default());
+        self.memory.resize_error = None;
+        self.memory.dropped_fields = NewerStatusFields::default();
         self.retry_after.remove(&PodOperationKey::Resize);
         self.emit_resize_event(Level::Normal, "ResizeStarted", "Pod resize started", None);
     }
@@ -37,7 +38,8 @@ impl PodWorker {
         } else if self.memory.resize_generation.is_some()
             && !self.containers.iter().any(|c| self.is_restarting(c.name()))
         {
-            (self.memory.resize_generation, self.memory.resize_error) = (None, None);
+            self.memory.resize_generation = None;
+            self.memory.resize_error = None;
             self.emit_resize_event(Level::Normal, "ResizeCompleted", "Pod resize completed", None);
         }
     }

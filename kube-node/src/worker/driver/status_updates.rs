@@ -91,7 +91,8 @@ impl PodWorker {
             return false;
         }
         let is_terminal = has_terminal_phase(new_status);
-        (self.status_in_flight, self.reported_newer_fields) = (true, NewerStatusFields::of(new_status));
+        self.status_in_flight = true;
+        self.reported_newer_fields = NewerStatusFields::of(new_status);
         self.report_base_version.clone_from(&self.pod.metadata.resource_version);
         let subject = subject.clone();
         self.ops.spawn(async move { (None, send_status(subject, change, is_terminal).await) });

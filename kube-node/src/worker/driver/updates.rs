@@ -67,7 +67,8 @@ impl PodWorker {
         }
         let spec_changed = self.pod.spec != pod.spec;
         let is_resized = spec_changed && resize::is_resized(&self.pod, &pod);
-        let (old, new) = (&self.pod.metadata, &pod.metadata);
+        let old = &self.pod.metadata;
+        let new = &pod.metadata;
         let relabelled = (&old.labels, &old.annotations) != (&new.labels, &new.annotations);
         if old.deletion_timestamp.is_none() && new.deletion_timestamp.is_some() {
             self.unreported_since = Some(self.context.clock.now());
@@ -78,7 +79,8 @@ impl PodWorker {
         let mut status = merge_status(pod.status.clone().unwrap_or_default(), local);
         adopt_terminal_phase(&pod, &mut status);
         adopt_not_ready(&self.api_pod, &pod, &mut status);
-        (self.pod, self.api_pod) = (Arc::clone(&pod), pod);
+        self.pod = Arc::clone(&pod);
+        self.api_pod = pod;
         self.set_status(status);
         if is_adopted {
             adopt_reported_health(&self.pod, &self.containers, &self.observed, &mut self.memory);

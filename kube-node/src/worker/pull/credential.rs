@@ -77,7 +77,9 @@ pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> ImageCrede
 /// Returns the pod's pull Secrets, and the names of those that cannot be read.
 async fn pull_secrets(snapshot: &PodSnapshot) -> (Vec<Secret>, Vec<String>) {
     let namespace = pod_ref(&snapshot.pod).namespace;
-    let (spec, mut secrets, mut missing) = (spec_of(&snapshot.pod), Vec::new(), Vec::new());
+    let spec = spec_of(&snapshot.pod);
+    let mut secrets = Vec::new();
+    let mut missing = Vec::new();
     for reference in spec.image_pull_secrets.iter().flatten() {
         match snapshot.context.objects.secret(&namespace, &reference.name).await {
             Ok(Some(secret)) => secrets.push(secret),

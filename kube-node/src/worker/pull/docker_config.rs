@@ -55,7 +55,8 @@ mod tests {
     #[tokio::test]
     async fn first_valid_docker_config_supplies_node_credentials() {
         let dir = tempfile::tempdir().unwrap();
-        let (root_dir, home) = (dir.path().to_owned(), dir.path().join("home"));
+        let root_dir = dir.path().to_owned();
+        let home = dir.path().join("home");
         fs::create_dir_all(home.join(".docker")).unwrap();
         let credential_providers = CredentialProviders::default().with_docker_config_in([home.clone()]);
         let config = Config { root_dir: root_dir.clone(), credential_providers, ..Config::default() };

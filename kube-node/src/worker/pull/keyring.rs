@@ -96,7 +96,8 @@ fn normalize_pattern(pattern: &str) -> String {
 fn pattern_matches(pattern: &str, image: &str) -> bool {
     let (pattern, path) = pattern.split_once('/').unwrap_or((pattern, ""));
     let (registry, repository) = image.split_once('/').unwrap_or((image, ""));
-    let ((host, port), (image_host, image_port)) = (host_and_port(pattern), host_and_port(registry));
+    let (host, port) = host_and_port(pattern);
+    let (image_host, image_port) = host_and_port(registry);
     let end = repository.strip_prefix(path);
     port == image_port
         && host_matches(host, image_host)
@@ -115,7 +116,8 @@ fn host_matches(pattern: &str, host: &str) -> bool {
     if pattern.starts_with('[') || pattern == host {
         return pattern == host;
     }
-    let (patterns, labels) = (pattern.split('.'), host.split('.'));
+    let patterns = pattern.split('.');
+    let labels = host.split('.');
     let is_match = |(pattern, label): (&str, &str)| Pattern::new(pattern).is_ok_and(|p| p.matches(label));
     patterns.clone().count() == labels.clone().count() && patterns.zip(labels).all(is_match)
 }

@@ -18,7 +18,8 @@ use crate::{Error, Result};
 /// skipped. The cause goes only to the kubelet's log, because the plugin's output must not be exposed to the
 /// pod's owner.
 pub(super) async fn credentials(snapshot: &PodSnapshot, image: &str) -> Vec<PullCredential> {
-    let (name, mut auths) = (normalize(image), Vec::new());
+    let name = normalize(image);
+    let mut auths = Vec::new();
     for plugin in snapshot.context.config.credential_providers.plugins() {
         if !plugin.match_images().iter().any(|pattern| keyring::matches_image(pattern, &name)) {
             continue;
@@ -98,10 +99,8 @@ fn select_annotations(
     mut annotations: BTreeMap<String, String>,
     attributes: &TokenAttributes,
 ) -> Option<BTreeMap<String, String>> {
-    let (required, optional) = (
-        &attributes.required_service_account_annotation_keys,
-        &attributes.optional_service_account_annotation_keys,
-    );
+    let required = &attributes.required_service_account_annotation_keys;
+    let optional = &attributes.optional_service_account_annotation_keys;
     annotations.retain(|key, _| required.contains(key) || optional.contains(key));
     required.iter().all(|key| annotations.contains_key(key)).then_some(annotations)
 }

@@ -7,7 +7,8 @@ use kube_api_compat::regexp::Regex;
 static REFERENCE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let registry = r"([a-zA-Z0-9][a-zA-Z0-9.-]*|\[[a-fA-F0-9:]+\])(:[0-9]+)?";
     let segment = r"[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*";
-    let (tag, digest) = (r"\w[\w.-]{0,127}", r"[a-zA-Z][a-zA-Z0-9+._-]*:[0-9a-fA-F]{32,}");
+    let tag = r"\w[\w.-]{0,127}";
+    let digest = r"[a-zA-Z][a-zA-Z0-9+._-]*:[0-9a-fA-F]{32,}";
     Regex::new(&format!("^({registry}/)?{segment}(/{segment})*(:{tag})?(@{digest})?$")).ok()
 });
 

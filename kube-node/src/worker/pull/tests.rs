@@ -45,10 +45,9 @@ async fn image_pull_tries_credentials_until_one_is_accepted() {
         (&[], &["nobody"], Err("nobody may not")),
     ] {
         let auth = |user: &&str| RegistryAuth { username: (*user).to_owned(), ..RegistryAuth::default() };
-        let (images, auths) = (
-            PrivateRegistry::default(),
-            users.iter().map(|user| PullCredential::from_plugin(auth(user), None)).collect::<Vec<_>>(),
-        );
+        let images = PrivateRegistry::default();
+        let auths =
+            users.iter().map(|user| PullCredential::from_plugin(auth(user), None)).collect::<Vec<_>>();
         let found = pull_with_intent(&images, &ImagePullManager::default(), "example.com/app", &auths).await;
         assert_eq!(found.as_ref().map(|status| &*status.id).map_err(|error| &**error), expected);
         assert_eq!(*images.0.lock(), attempted);

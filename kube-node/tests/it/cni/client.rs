@@ -37,7 +37,8 @@ impl CniFixture {
 
     async fn start(&self, timeout: Duration) -> CniNetwork {
         let mut config = CniConfig::new(self.0.path());
-        (config.conf_dir, config.bin_dirs) = (self.0.path().into(), vec![self.0.path().into()]);
+        config.conf_dir = self.0.path().into();
+        config.bin_dirs = vec![self.0.path().into()];
         config.plugin_timeout = timeout;
         let network = CniNetwork::new(config).unwrap();
         network.configure(&["10.1.0.0/24".parse().unwrap()]).await.unwrap();

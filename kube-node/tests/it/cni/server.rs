@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 async fn call(command: &str, config: &Value) -> Value {
     let env =
         [("CNI_COMMAND", command), ("CNI_CONTAINERID", "a"), ("CNI_NETNS", "/ns"), ("CNI_IFNAME", "eth0")];
-    let (env, config) = (env.map(|(name, value)| (name.to_owned(), value.to_owned())), config.to_string());
+    let env = env.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let config = config.to_string();
     let run = move || {
         let mut stdout = Vec::new();
         let exit = run_plugin(env, config.as_bytes(), &mut stdout);
@@ -29,7 +30,8 @@ fn with_field(config: &Value, key: &str, value: Value) -> Value {
 
 #[tokio::test]
 async fn cni_server_exposes_network_plugin_over_cni_protocol() {
-    let (dir, network) = (tempfile::tempdir().unwrap(), Arc::new(FakeNetwork::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let network = Arc::new(FakeNetwork::default());
     let socket = dir.path().join("cni.sock");
     let config = with_field(&conflist("net", &socket)["plugins"][0], "cniVersion", json!("1.1.0"));
     for (command, code) in [("ADD", 11), ("DEL", 11), ("STATUS", 50)] {

@@ -177,10 +177,12 @@ async fn check_run_as_group_without_user(runtime: &dyn Runtime, pod: &(SandboxId
 }
 
 async fn check_pod_cgroup_limits(containerd: &Containerd) {
-    let (runtime, mut config, uid) =
-        (&containerd.runtime, sandbox_config(containerd), format!("limited-{}", std::process::id()));
+    let runtime = &containerd.runtime;
+    let mut config = sandbox_config(containerd);
+    let uid = format!("limited-{}", std::process::id());
     config.linux.cgroup_parent = format!("/kubepods/pod{uid}");
-    (config.pod.uid, config.linux.resources.memory_limit) = (uid, Some(64 << 20));
+    config.pod.uid = uid;
+    config.linux.resources.memory_limit = Some(64 << 20);
     let files = [("memory", "memory.limit_in_bytes"), ("", "memory.max")];
     let files = files
         .map(|(hierarchy, file)| format!("/sys/fs/cgroup/{hierarchy}{}/{file}", config.linux.cgroup_parent));

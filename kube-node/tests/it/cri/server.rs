@@ -15,9 +15,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Serves `runtime` on a socket in `dir` until the guard is dropped.
 pub(crate) async fn serve(runtime: Arc<dyn Runtime>, dir: &Path) -> (Client, DropGuard) {
-    let (path, shutdown) = (dir.join("cri.sock"), CancellationToken::new());
-    let (socket, streams) =
-        (UnixListener::bind(&path).unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let path = dir.join("cri.sock");
+    let shutdown = CancellationToken::new();
+    let socket = UnixListener::bind(&path).unwrap();
+    let streams = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = CriServer::new(runtime, Clock::system()).with_pod_cidr_file(dir.join("pod-cidrs"));
     tokio::spawn(server.serve(socket, streams, shutdown.clone()));
     (Client::connect(path, cri_client::Config::default()).await.unwrap(), shutdown.drop_guard())
@@ -60,8 +61,8 @@ async fn cri_server_provides_events_and_status_for_upstream_kubelet() {
 
 #[tokio::test]
 async fn cri_server_persists_pod_cidrs_across_restart() {
-    let (dir, fresh) =
-        (tempfile::tempdir().unwrap(), || Arc::new(FakeRuntime::new(Clock::system(), Vec::new())));
+    let dir = tempfile::tempdir().unwrap();
+    let fresh = || Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
     let (client, server) = serve(fresh(), dir.path()).await;
     let cidr: ipnet::IpNet = "10.7.0.0/24".parse().unwrap();
     CriRuntime::from_client(client).await.unwrap().set_pod_cidrs(&[cidr]).await.unwrap();

@@ -11,7 +11,8 @@ const BUSYBOX_IMAGE: &str = "docker.io/library/busybox:latest";
 async fn as_root_containerd_passes_runtime_conformance_suite() {
     let Some(containerd) = Containerd::start().await else { return };
     import(containerd.dir.path(), &containerd.busybox, BUSYBOX_IMAGE);
-    let (runtime, logs) = (Arc::new(containerd.runtime.clone()), containerd.dir.path().join("logs"));
+    let runtime = Arc::new(containerd.runtime.clone());
+    let logs = containerd.dir.path().join("logs");
     let mut harness = RuntimeHarness::with_shell(runtime, BUSYBOX_IMAGE, &["/bin/busybox", "sh"], logs);
     // Debian's containerd streams with protocol v4, which cannot close stdin.
     harness.ends_input = false;

@@ -19,8 +19,9 @@ async fn as_root_cni_reference_plugins_pass_conformance_suite() {
         return;
     }
     for kind in ["ptp", "bridge"] {
-        let (dir, host, pods) =
-            (tempfile::tempdir().unwrap(), TestNetns::new(), [TestNetns::new(), TestNetns::new()]);
+        let dir = tempfile::tempdir().unwrap();
+        let host = TestNetns::new();
+        let pods = [TestNetns::new(), TestNetns::new()];
         crate::cni::install(
             dir.path(),
             kind,
@@ -35,7 +36,8 @@ async fn as_root_cni_reference_plugins_pass_conformance_suite() {
         let list = json!({"cniVersion": "1.0.0", "name": "net", "plugins": [plugin]});
         std::fs::write(dir.path().join("10.conflist"), list.to_string()).unwrap();
         let mut config = CniConfig::new(dir.path());
-        (config.conf_dir, config.bin_dirs) = (dir.path().into(), vec![dir.path().into(), PLUGINS.into()]);
+        config.conf_dir = dir.path().into();
+        config.bin_dirs = vec![dir.path().into(), PLUGINS.into()];
         let network = Arc::new(CniNetwork::new(config).unwrap());
         network_checks().run(&NetworkHarness::new(network, pods.each_ref().map(|pod| &pod.path))).await;
         let mut files =

@@ -72,7 +72,8 @@ async fn as_root_seccomp_default_profile_depends_on_capabilities() {
     let run = async |name: &str, profile: SecurityProfile, privileged: bool, capability: &[&str]| {
         let mut config = shell_container(name, "unshare -U sh -c : 2>/dev/null && echo made || echo refused");
         let security = &mut config.linux.security;
-        (security.seccomp, security.privileged) = (profile, privileged);
+        security.seccomp = profile;
+        security.privileged = privileged;
         security.capabilities.add = capability.iter().map(|name| (*name).to_owned()).collect();
         node.output(&pod, config).await.join(" ")
     };
@@ -160,7 +161,8 @@ async fn as_root_dev_shm_is_shared_within_pod_only() {
         return;
     }
     let node = NodeFixture::start().await;
-    let (pod, other) = (node.sandbox("web").await, node.sandbox("other").await);
+    let pod = node.sandbox("web").await;
+    let other = node.sandbox("other").await;
     let mut writer = shell_container("writer", "echo shared > /dev/shm/file");
     writer.linux.security.run_as_user = Some(33);
     assert!(node.output(&pod, writer).await.is_empty());

@@ -62,8 +62,8 @@ async fn as_root_cri_server_resolves_container_id_prefix() {
     let container_id = id[..13].to_owned();
     let request = v1::ContainerStatusRequest { container_id: container_id.clone(), verbose: true };
     let response = client.container_status(request).await.unwrap();
-    let (status, image) =
-        (response.status.unwrap(), node.runtime.images().status(IMAGE).await.unwrap().unwrap());
+    let status = response.status.unwrap();
+    let image = node.runtime.images().status(IMAGE).await.unwrap().unwrap();
     assert_eq!(
         (status.id, status.image_id, status.mounts[0].container_path.as_str()),
         (id, image.id, "/logs")

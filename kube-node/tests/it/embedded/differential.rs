@@ -141,7 +141,8 @@ async fn as_root_container_sees_the_same_as_under_containerd() {
     let only = |one: &BTreeSet<String>, other| {
         Vec::from_iter(one.difference(other).filter(|fact| !is_known_difference(fact)).cloned())
     };
-    let (extra, missing) = (only(&ours, &theirs), only(&theirs, &ours));
+    let extra = only(&ours, &theirs);
+    let missing = only(&theirs, &ours);
     assert!(
         extra.is_empty() && missing.is_empty(),
         "only embedded: {extra:#?}\nonly containerd: {missing:#?}"

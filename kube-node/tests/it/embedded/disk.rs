@@ -35,7 +35,8 @@ async fn as_root_image_prune_frees_layers_after_last_container() {
         return;
     }
     let node = NodeFixture::start().await;
-    let (images, pod) = (node.runtime.images(), node.sandbox("p").await);
+    let images = node.runtime.images();
+    let pod = node.sandbox("p").await;
     let layers = images.filesystem().await.unwrap().unwrap();
     let id = node.run(&pod, shell_container("c", "echo up")).await;
     images.remove(IMAGE).await.unwrap();

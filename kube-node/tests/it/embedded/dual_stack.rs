@@ -30,10 +30,12 @@ async fn as_root_ipv6_only_network_passes_conformance_suite() {
     if skip() {
         return;
     }
-    let (dir, host, pods) =
-        (tempfile::tempdir().unwrap(), TestNetns::new(), [TestNetns::new(), TestNetns::new()]);
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
+    let pods = [TestNetns::new(), TestNetns::new()];
     let mut harness = NetworkHarness::new(Arc::new(open(&dir, &host)), pods.each_ref().map(|pod| &pod.path));
-    (harness.range, harness.next_range) = ("fd00:2::/64".parse().unwrap(), "fd00:1::/64".parse().unwrap());
+    harness.range = "fd00:2::/64".parse().unwrap();
+    harness.next_range = "fd00:1::/64".parse().unwrap();
     network_checks().run(&harness).await;
 }
 
@@ -42,8 +44,9 @@ async fn as_root_dual_stack_host_ports_work_and_gc_frees_addresses() {
     if skip() {
         return;
     }
-    let (dir, host, [one, two]) =
-        (tempfile::tempdir().unwrap(), TestNetns::new(), [TestNetns::new(), TestNetns::new()]);
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
+    let [one, two] = [TestNetns::new(), TestNetns::new()];
     let network = open(&dir, &host);
     network.configure(&["fd00:1::/64".parse().unwrap(), "10.1.0.0/24".parse().unwrap()]).await.unwrap();
     let client = network.add(&pod("one", &one.path)).await.unwrap();
@@ -65,7 +68,8 @@ async fn as_root_ipv6_forwarding_keeps_accept_ra_and_is_reverted() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
     run(
         &host,
         "ip link add uplink type veth; cd /proc/sys/net/ipv6/conf; echo 0 > all/forwarding; echo 1 > uplink/accept_ra",

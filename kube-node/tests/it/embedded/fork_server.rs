@@ -50,8 +50,10 @@ async fn as_root_forked_shims_share_relocated_pages_but_no_files() {
         return;
     }
     let node = NodeFixture::start().await;
-    let (first, second) = (node.sandbox("first").await.0, node.sandbox("second").await.0);
-    let (one, other) = (shim_pid(&node, &first).await, shim_pid(&node, &second).await);
+    let first = node.sandbox("first").await.0;
+    let second = node.sandbox("second").await.0;
+    let one = shim_pid(&node, &first).await;
+    let other = shim_pid(&node, &second).await;
     let server = parent(one);
     assert_eq!(parent(other), server);
     assert!(read_proc(server, "cmdline").starts_with("kube-fork\0"));
@@ -116,7 +118,8 @@ async fn as_root_executed_shim_reports_readiness_or_its_failure() {
     let node = NodeFixture::start().await;
     // The pod provides a cgroup that is removed at the end.
     let cgroup = format!("{}/executed", node.sandbox("web").await.1.linux.cgroup_parent);
-    let (dir, program) = (tempfile::tempdir().unwrap(), std::env::current_exe().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let program = std::env::current_exe().unwrap();
     let mut config = ShimConfig::new("id", dir.path().to_owned(), dir.path().to_owned(), cgroup);
     shim::start(&program, &shim_args(), &config).await.unwrap().call(&Request::Shutdown).await.unwrap();
     let error = shim::start(Path::new("/bin/true"), &[], &config).await.unwrap_err().to_string();

@@ -11,7 +11,8 @@ use sha2::{Digest, Sha256};
 use super::node::{NodeFixture, build_image_as, shell_container, skip};
 
 fn layer(path: &str, content: &[u8]) -> Vec<u8> {
-    let (mut layer, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut layer = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_size(content.len() as u64);
     header.set_mode(0o755);
     layer.append_data(&mut header, path, content).unwrap();

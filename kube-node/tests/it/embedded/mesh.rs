@@ -60,7 +60,8 @@ struct MeshNodeFixture {
 impl MeshNodeFixture {
     /// Sets up the node `name` in a network namespace that already has its address.
     async fn new(netns: TestNetns, name: &str, machine: &MeshNode, mode: Mode) -> Self {
-        let (state, pod) = (tempfile::tempdir().unwrap(), TestNetns::new());
+        let state = tempfile::tempdir().unwrap();
+        let pod = TestNetns::new();
         let router = Router::new(config(&netns, name, mode)).unwrap();
         let mut network = NetworkConfig::new(state.path().to_owned());
         network.host_netns = Some(netns.path.clone());
@@ -81,7 +82,8 @@ impl MeshNodeFixture {
 
 fn config(netns: &TestNetns, name: &str, mode: Mode) -> MeshConfig {
     let mut config = MeshConfig::new(name);
-    (config.mode, config.host_netns) = (mode, Some(netns.path.clone()));
+    config.mode = mode;
+    config.host_netns = Some(netns.path.clone());
     config.cluster_cidrs = vec!["10.98.0.0/16".parse().unwrap()];
     config
 }
@@ -129,8 +131,10 @@ async fn as_root_mesh_routes_directly_between_nodes_on_one_link() {
     if skip() {
         return;
     }
-    let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("192.0.2.11", "10.98.1.0/24"));
-    let (one, other) = (TestNetns::new(), TestNetns::new());
+    let a = machine("192.0.2.10", "10.98.0.0/24");
+    let b = machine("192.0.2.11", "10.98.1.0/24");
+    let one = TestNetns::new();
+    let other = TestNetns::new();
     connect((&one, "eth0", "192.0.2.10/24"), (&other, "eth0", "192.0.2.11/24"));
     let one = MeshNodeFixture::new(one, "a", &a, Mode::Auto).await;
     let other = MeshNodeFixture::new(other, "b", &b, Mode::Auto).await;
@@ -162,8 +166,11 @@ async fn as_root_mesh_routes_directly_between_nodes_on_one_link() {
 async fn nodes_behind_router(
     mode: Mode,
 ) -> (TestNetns, MeshNodeFixture, MeshNodeFixture, BTreeMap<String, MeshNode>) {
-    let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("198.51.100.10", "10.98.1.0/24"));
-    let (between, one, other) = (TestNetns::new(), TestNetns::new(), TestNetns::new());
+    let a = machine("192.0.2.10", "10.98.0.0/24");
+    let b = machine("198.51.100.10", "10.98.1.0/24");
+    let between = TestNetns::new();
+    let one = TestNetns::new();
+    let other = TestNetns::new();
     connect((&between, "one", "192.0.2.1/24"), (&one, "eth0", "192.0.2.10/24"));
     connect((&between, "other", "198.51.100.1/24"), (&other, "eth0", "198.51.100.10/24"));
     ip(&one, "route add default via 192.0.2.1");
@@ -281,7 +288,8 @@ async fn as_root_mesh_vxlan_accepts_packets_only_from_cluster_nodes() {
     for host in [&one, &other] {
         host.router.apply(&all).await.unwrap();
     }
-    let (listener, end) = (PodUdpListener::new(&other), [198, 51, 100, 10]);
+    let listener = PodUdpListener::new(&other);
+    let end = [198, 51, 100, 10];
     listener.send_forged(&between, end);
     listener.assert_nothing_received(&one);
     // Add the sender as a cluster node, to prove that the spoofed VXLAN packet is well-formed, and then
@@ -357,11 +365,13 @@ async fn as_root_mesh_routes_follow_node_objects() {
     let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await.unwrap();
     let client = kube::Client::new(server.as_user(User::admin()), "default");
     let nodes = kube::Api::<Node>::all(client.clone());
-    let (netns, beside) = (TestNetns::new(), TestNetns::new());
+    let netns = TestNetns::new();
+    let beside = TestNetns::new();
     connect((&netns, "eth0", "192.0.2.10/24"), (&beside, "eth0", "192.0.2.11/24"));
     register(&nodes, "a", "192.0.2.10", "10.98.0.0/24").await;
     register(&nodes, "b", "192.0.2.11", "10.98.1.0/24").await;
-    let (shutdown, mut settings) = (CancellationToken::new(), config(&netns, "a", Mode::Auto));
+    let shutdown = CancellationToken::new();
+    let mut settings = config(&netns, "a", Mode::Auto);
     settings.audit = Duration::from_millis(100);
     let mesh = Mesh::new(client.clone(), settings.clone()).unwrap();
     let mut ready = mesh.ready();
@@ -382,7 +392,8 @@ async fn as_root_mesh_routes_follow_node_objects() {
     assert!(ip(&netns, "route").contains("10.98.2.0/24"), "the ways outlive the process");
     // Restarted with `Mode::None`, the mesh removes the routes it created.
     settings.mode = Mode::None;
-    let (mesh, shutdown) = (Mesh::new(client, settings).unwrap(), CancellationToken::new());
+    let mesh = Mesh::new(client, settings).unwrap();
+    let shutdown = CancellationToken::new();
     let mut ready = mesh.ready();
     let running = tokio::spawn(mesh.run(shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
@@ -396,7 +407,9 @@ async fn as_root_mesh_masquerades_egress_of_third_party_pod_network() {
     if skip() {
         return;
     }
-    let (host, pod, outside) = (TestNetns::new(), TestNetns::new(), TestNetns::new());
+    let host = TestNetns::new();
+    let pod = TestNetns::new();
+    let outside = TestNetns::new();
     connect((&host, "pod", "10.98.0.1/24"), (&pod, "eth0", "10.98.0.2/24"));
     connect((&host, "eth0", "192.0.2.10/24"), (&outside, "eth0", "192.0.2.1/24"));
     ip(&pod, "route add default via 10.98.0.1");

@@ -44,7 +44,8 @@ async fn as_root_network_connects_pods_and_host() {
         return;
     }
     let node = NodeFixture::start().await;
-    let (one, two) = (node.sandbox("one").await.0, node.sandbox("two").await.0);
+    let one = node.sandbox("one").await.0;
+    let two = node.sandbox("two").await.0;
     let netns = |id: &SandboxId| node.dir.path().join("run/netns").join(&id.0);
     let statuses = node.runtime.sandboxes(&SandboxFilter::default()).await.unwrap();
     let address = |id: &SandboxId| statuses.iter().find(|status| status.id == *id).unwrap().ips[0];
@@ -115,8 +116,10 @@ async fn as_root_first_packet_reaches_new_pod() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
-    let (network, sender) = (open(dir.path(), &host).await, bind_udp(&host));
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
+    let network = open(dir.path(), &host).await;
+    let sender = bind_udp(&host);
     // The race with the kernel's activation of a link is rare, so add many pods concurrently.
     let namespaces: Vec<_> = (0..100).map(|_| TestNetns::new()).collect();
     let receivers: Vec<_> = namespaces.iter().map(bind_udp).collect();
@@ -135,7 +138,9 @@ async fn as_root_udp_host_port_reaches_each_new_pod() {
     if skip() {
         return;
     }
-    let (dir, host, client) = (tempfile::tempdir().unwrap(), TestNetns::new(), TestNetns::new());
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
+    let client = TestNetns::new();
     let network = open(dir.path(), &host).await;
     network.add(&pod("client", &client.path)).await.unwrap();
     let sender = bind_udp(&client);
@@ -167,7 +172,8 @@ async fn as_root_concurrent_pods_get_distinct_addresses() {
     let pods: Vec<(TestNetns, String)> =
         (0..100).map(|number| (TestNetns::new(), format!("pod-{number}"))).collect();
     let adds = pods.iter().map(|(netns, name)| {
-        let (network, pod) = (network.clone(), pod(name, &netns.path));
+        let network = network.clone();
+        let pod = pod(name, &netns.path);
         tokio::spawn(async move { network.add(&pod).await.unwrap().ips[0] })
     });
     let addresses: BTreeSet<_> =
@@ -219,7 +225,8 @@ async fn as_root_addresses_of_vanished_sandboxes_are_reclaimed() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
     let range = ["10.98.0.0/29".parse().unwrap()];
     let network = open(dir.path(), &host).await;
     network.configure(&range).await.unwrap();
@@ -254,8 +261,10 @@ async fn as_root_corrupt_ip_lease_does_not_reassign_running_pod_address() {
     if skip() {
         return;
     }
-    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
-    let (one, two) = (TestNetns::new(), TestNetns::new());
+    let dir = tempfile::tempdir().unwrap();
+    let host = TestNetns::new();
+    let one = TestNetns::new();
+    let two = TestNetns::new();
     let address = open(dir.path(), &host).await.add(&pod("one", &one.path)).await.unwrap().ips[0].addr();
     std::fs::write(dir.path().join("leases").join(address.to_string()), "{").unwrap();
     let network = open(dir.path(), &host).await;
@@ -279,7 +288,8 @@ async fn as_root_network_cleanup_restores_host_state() {
     if skip() {
         return;
     }
-    let (host, dir) = (TestNetns::new(), tempfile::tempdir().unwrap());
+    let host = TestNetns::new();
+    let dir = tempfile::tempdir().unwrap();
     let host_state = || {
         let host_state = || {
             let table = std::fs::read_to_string("/proc/thread-self/net/route").unwrap();

@@ -26,11 +26,12 @@ async fn as_root_corrupt_state_file_stops_its_sandbox_or_container() {
         return;
     }
     let node = NodeFixture::start().await;
-    let (lost, kept) = (node.sandbox("lost").await, node.sandbox("kept").await);
+    let lost = node.sandbox("lost").await;
+    let kept = node.sandbox("kept").await;
     let long_running = |name| shell_container(name, "echo up; sleep 1000");
     let first = node.run(&lost, long_running("c")).await;
-    let (damaged, whole) =
-        (node.run(&kept, long_running("damaged")).await, node.run(&kept, long_running("whole")).await);
+    let damaged = node.run(&kept, long_running("damaged")).await;
+    let whole = node.run(&kept, long_running("whole")).await;
     for id in [&first, &damaged, &whole] {
         node.wait_for_log(id, "up").await;
     }
@@ -85,7 +86,8 @@ async fn as_root_unwritable_state_files_do_not_block_pod_lifecycle() {
 fn collect_accessible_paths(dir: &Path, found: &mut Vec<PathBuf>) {
     const MOUNTED: [&str; 5] = ["upper", "rootfs", "shm", "resolv.conf", "hostname"];
     for entry in fs::read_dir(dir).unwrap().flatten() {
-        let (kind, path) = (entry.file_type().unwrap(), entry.path());
+        let kind = entry.file_type().unwrap();
+        let path = entry.path();
         if MOUNTED.iter().any(|name| path.ends_with(name)) || kind.is_symlink() {
             continue;
         }

@@ -108,7 +108,8 @@ async fn as_root_attach_connects_to_container_tty() {
     let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let mut config = shell_container("c", "read word; echo got $word; exit 9");
-    (config.tty, config.stdin) = (true, true);
+    config.tty = true;
+    config.stdin = true;
     let id = node.run(&pod, config).await;
     let request = ExecRequest { stdin: true, stdout: true, tty: true, ..ExecRequest::default() };
     let mut session = node.runtime.attach(&id, request).await.unwrap();

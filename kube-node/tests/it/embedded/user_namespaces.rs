@@ -39,7 +39,8 @@ async fn as_root_user_namespace_owns_container_files_but_not_host_files() {
     }
     let node = NodeFixture::start().await;
     let Some(pod) = userns_sandbox(&node).await else { return node.finish().await };
-    let (mapped, plain) = (node.dir.path().join("mapped"), node.dir.path().join("plain"));
+    let mapped = node.dir.path().join("mapped");
+    let plain = node.dir.path().join("plain");
     let mut config = shell_container("c", "echo up > /dev/stdout; sleep 1000");
     for (dir, container_path, host_ids) in [(&mapped, "/mapped", false), (&plain, "/mapped/plain", true)] {
         fs::create_dir(dir).unwrap();
@@ -84,7 +85,8 @@ async fn as_root_user_namespace_supports_other_users_and_ttys() {
     let Some(pod) = userns_sandbox(&node).await else { return node.finish().await };
     let mut config =
         shell_container("web", "id -u; test -O $(tty) && echo own; touch /x 2>/dev/null || echo denied");
-    (config.tty, config.linux.security.run_as_user) = (true, Some(33));
+    config.tty = true;
+    config.linux.security.run_as_user = Some(33);
     let output = node.output(&pod, config).await;
     assert_eq!(output.iter().map(|line| line.trim()).collect::<Vec<_>>(), ["33", "own", "denied"]);
     let mut config = shell_container("far", "true");

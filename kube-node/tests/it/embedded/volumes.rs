@@ -11,7 +11,8 @@ fn file(path: &str, text: &str) -> ImageFile {
 
 fn image_mount(container_path: &str, sub_path: &str) -> Mount {
     let mut image = ImageMount::default();
-    (image.image, image.sub_path) = ("localhost/data".into(), sub_path.into());
+    image.image = "localhost/data".into();
+    image.sub_path = sub_path.into();
     Mount { container_path: container_path.into(), read_only: true, image: Some(image), ..Mount::default() }
 }
 
@@ -32,7 +33,8 @@ async fn as_root_anonymous_volumes_are_writable_and_seeded_from_image() {
         let pod = (node.runtime.run_sandbox(&pod).await.unwrap(), pod);
         let text = "echo more >> /data/inner/seed; cat /data/inner/seed; touch /new/x && echo written; touch /x 2>/dev/null || echo root";
         let mut config = shell_container("c", text);
-        (config.image, config.linux.security.readonly_rootfs) = ("localhost/db".into(), true);
+        config.image = "localhost/db".into();
+        config.linux.security.readonly_rootfs = true;
         assert_eq!(node.output(&pod, config).await, ["seed", "more", "written", "root"], "{name}");
     }
     node.finish().await;

@@ -63,8 +63,9 @@ impl SingleNodeCluster {
         if !test_support::require_programs(&["kubectl"]) {
             return None;
         }
-        let (dir, stop, connector) =
-            (tempfile::tempdir().unwrap(), CancellationToken::new(), KubeletConnector::default());
+        let dir = tempfile::tempdir().unwrap();
+        let stop = CancellationToken::new();
+        let connector = KubeletConnector::default();
         let store = Arc::new(kube_store::MemoryStore::new());
         let api =
             ApiServer::builder(store).node_connector(Arc::new(connector.clone())).build().await.unwrap();

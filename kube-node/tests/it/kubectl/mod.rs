@@ -70,7 +70,8 @@ async fn kubectl_port_forward_reaches_pod_and_service() {
     for over in WEBSOCKET_MODES {
         let (_kubectl, ports) = start_port_forward(&cluster, over, "pod/web :80 :81", 2).await;
         let many = (0..40).map(|n| {
-            let (payload, port) = (format!("{n} ").repeat(20_000), ports[n % 2].0);
+            let payload = format!("{n} ").repeat(20_000);
+            let port = ports[n % 2].0;
             async move { assert!(echo(port, &payload).await == payload, "connection {n}") }
         });
         futures::future::join_all(many).await;

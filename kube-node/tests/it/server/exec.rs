@@ -100,8 +100,10 @@ async fn exec_over_spdy_uses_one_stream_per_channel() {
         upgrade_to_spdy(&node, "/exec/default/web/app?command=fails&command=-x&tty=1&input=1&output=1", V4)
             .await;
     let open = async |kind| session.open(Headers::from([("streamType", kind)])).await.unwrap().split();
-    let (status, stdin) = (open("error").await.0, open("stdin").await.1);
-    let (mut stdout, resize) = (open("stdout").await.0, open("resize").await.1);
+    let status = open("error").await.0;
+    let stdin = open("stdin").await.1;
+    let mut stdout = open("stdout").await.0;
+    let resize = open("resize").await.1;
     assert_eq!(with_timeout(stdout.next()).await.unwrap().unwrap(), "out\n");
     resize.write("{\"Width\":80,\"Height\":24}\n").await.unwrap();
     assert_eq!(with_timeout(stdout.next()).await.unwrap().unwrap(), "24 80\n");

@@ -70,7 +70,8 @@ async fn container_logs_follow_ends_when_container_exits() {
         node.send_request(Method::GET, "/containerLogs/default/web/app?follow=true", api_server_peer()).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert_eq!(response.headers()["content-type"], "text/plain; charset=utf-8");
-    let (mut body, mut seen) = (response.into_body(), String::new());
+    let mut body = response.into_body();
+    let mut seen = String::new();
     append_log(&node, "0.log", "2026-01-01T00:00:59Z stdout F last\n");
     while !seen.ends_with("last\n") {
         let frame = with_timeout(body.frame()).await.unwrap().unwrap();

@@ -33,7 +33,8 @@ pub(super) async fn upgrade_to_spdy(node: &KubeletFixture, path: &str, protocol:
 
 /// Opens the error stream and the data stream of one forwarded connection.
 async fn open_streams(session: &Session, number: usize, port: u16) -> (Reader, Stream) {
-    let (number, port) = (number.to_string(), port.to_string());
+    let number = number.to_string();
+    let port = port.to_string();
     let headers =
         |kind| Headers::from([("streamType", kind), ("port", port.as_str()), ("requestID", &number)]);
     let (errors, error_writer) = session.open(headers("error")).await.unwrap().split();
@@ -129,7 +130,8 @@ async fn port_forward_accepts_spdy_tunneled_through_websocket() {
     let client =
         node.open_websocket("/portForward/default/web", "SPDY/3.1+portforward.k8s.io").await.unwrap();
     assert_eq!(client.protocol, "SPDY/3.1+portforward.k8s.io");
-    let ((mut sink, mut messages), (near, far)) = (client.socket.split(), tokio::io::duplex(4096));
+    let (mut sink, mut messages) = client.socket.split();
+    let (near, far) = tokio::io::duplex(4096);
     let (reader, mut writer) = tokio::io::split(far);
     tokio::spawn(async move {
         let mut chunks = tokio_util::io::ReaderStream::new(reader);

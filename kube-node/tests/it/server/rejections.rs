@@ -70,7 +70,8 @@ async fn invalid_exec_and_attach_are_rejected_before_upgrade() {
     let node = KubeletFixture::start(Script::default()).await;
     let refused =
         async |path: &str, protocols| node.open_websocket(path, protocols).await.err().expect("a refusal");
-    let (v5, exec) = ("v5.channel.k8s.io", "/exec/default/web/app?command=x");
+    let v5 = "v5.channel.k8s.io";
+    let exec = "/exec/default/web/app?command=x";
     assert_eq!(
         refused("/exec/default/web/none?command=x", v5).await,
         (StatusCode::NOT_FOUND, NOT_FOUND_MESSAGE.into())

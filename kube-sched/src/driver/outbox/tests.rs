@@ -36,7 +36,8 @@ fn describe(next: &OutboxPollResult, start: Instant) -> String {
 
 #[test]
 fn outbox_sends_latest_write_per_pod_serially() {
-    let (mut state, now) = (OutboxState::default(), Instant::now());
+    let mut state = OutboxState::default();
+    let now = Instant::now();
     for write in [condition("a", "1"), condition("b", "1"), condition("a", "2")] {
         state.put(write, 0, now);
     }
@@ -55,7 +56,8 @@ fn outbox_sends_latest_write_per_pod_serially() {
 
 #[test]
 fn repeated_eviction_keeps_queue_position_and_backoff() {
-    let (mut state, now) = (OutboxState::default(), Instant::now());
+    let mut state = OutboxState::default();
+    let now = Instant::now();
     for write in [eviction("a"), eviction("b"), eviction("a")] {
         state.put(write, 0, now);
     }
@@ -90,7 +92,8 @@ async fn outbox_reports_permanently_failed_eviction() {
 
 #[test]
 fn outbox_retries_with_exponential_backoff() {
-    let (mut state, start) = (OutboxState::default(), Instant::now());
+    let mut state = OutboxState::default();
+    let start = Instant::now();
     state.put(condition("a", "1"), 0, start);
     let mut now = start;
     for seconds in [1, 2, 4, 8, 16, 30, 30] {
@@ -103,7 +106,8 @@ fn outbox_retries_with_exponential_backoff() {
 
 #[test]
 fn outbox_skips_cancelled_writes() {
-    let (mut state, now) = (OutboxState::default(), Instant::now());
+    let mut state = OutboxState::default();
+    let now = Instant::now();
     for write in [condition("a", "1"), condition("b", "1"), eviction("c"), eviction("d")] {
         state.put(write, 0, now);
     }

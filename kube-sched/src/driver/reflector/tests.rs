@@ -13,7 +13,8 @@ use crate::driver::watches::WATCHED_RESOURCES;
 /// request URIs.
 fn mock_client(script: Vec<(u16, String)>) -> (Client, Arc<Mutex<Vec<String>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
-    let (log, script) = (Arc::clone(&requests), Arc::new(Mutex::new(script.into_iter())));
+    let log = Arc::clone(&requests);
+    let script = Arc::new(Mutex::new(script.into_iter()));
     let service = tower::service_fn(move |request: http::Request<Body>| {
         let next = script.lock().next();
         log.lock().push(request.uri().to_string());

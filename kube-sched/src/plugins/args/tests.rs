@@ -26,7 +26,8 @@ fn plugin_args_reject_unknown_fields() {
 
 #[test]
 fn default_preemption_args_are_validated() {
-    let (first, second) = ("minCandidateNodesPercentage", "minCandidateNodesAbsolute");
+    let first = "minCandidateNodesPercentage";
+    let second = "minCandidateNodesAbsolute";
     let check = |percentage: i64, absolute: i64, expected: &str| {
         check("DefaultPreemption", json!({first: percentage, second: absolute}), expected);
     };

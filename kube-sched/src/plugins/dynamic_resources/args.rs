@@ -55,7 +55,8 @@ impl DynamicResources {
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let args: DynamicResourcesArgs =
             decode(Self::NAME, args, &["filterTimeout", "bindingTimeout", "featureGates"])?;
-        let (mut plugin, mut errors) = (Self::default(), FieldErrors::default());
+        let mut plugin = Self::default();
+        let mut errors = FieldErrors::default();
         if let Some(Timeout(timeout)) = args.filter_timeout {
             let text = format!("{:?}", duration::format(timeout));
             errors.invalid_if(timeout.is_negative(), "filterTimeout", text, "must be zero or positive");

@@ -30,7 +30,8 @@ impl<'a> ClassDevices<'a> {
     /// Returns how many of the devices a node can access, and how many of those are allocated. Returns `None` if a
     /// selector fails.
     pub(crate) fn count_on(&self, node: &NodeInfo) -> Option<(i64, i64)> {
-        let (mut total, mut allocated) = (0, 0);
+        let mut total = 0;
+        let mut allocated = 0;
         for (id, pool) in self.devices.pools_for(&node.name) {
             let taken = self.devices.taken_of(id);
             for slice in pool.slices() {

@@ -48,8 +48,9 @@ pub(super) async fn wait_until_met(
     if !has_binding_conditions(planned.allocation.as_ref().or(allocation(&planned.claim))) {
         return Ok(());
     }
-    let (key, claims, start) =
-        (claim_key(&planned.claim), UntypedApi::device_claims(client, pod.namespace()), Instant::now());
+    let key = claim_key(&planned.claim);
+    let claims = UntypedApi::device_claims(client, pod.namespace());
+    let start = Instant::now();
     let name = planned.claim.metadata.name.as_deref().unwrap_or_default();
     let failed = |error| Error::from_api(&key, error);
     loop {

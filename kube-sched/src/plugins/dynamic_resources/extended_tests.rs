@@ -71,7 +71,9 @@ fn extended_resource_maps_to_newest_class_and_implicit_name_needs_1_36() {
 
 #[test]
 fn new_device_class_invalidates_cached_fit_results() {
-    let (mut snapshot, profile, mut cache) = (cluster(), Profile::default(), EquivalenceCache::default());
+    let mut snapshot = cluster();
+    let profile = Profile::default();
+    let mut cache = EquivalenceCache::default();
     let mut fits = |snapshot: &Snapshot| {
         cache.schedule(snapshot, &pod("p", GPU, 1), &profile, &mut Rng::with_seed(1)).node().is_some()
     };
@@ -108,7 +110,8 @@ fn init_containers_borrow_extended_resources_of_later_containers() {
 #[test]
 fn stale_extended_resource_claim_is_deleted_only_if_pod_owns_it() {
     for is_owned in [true, false] {
-        let (mut snapshot, pod) = (gpu_cluster(), pod("p", GPU, 1));
+        let mut snapshot = gpu_cluster();
+        let pod = pod("p", GPU, 1);
         let mut claim =
             ExtendedResourceClaim::for_node(&snapshot, &pod, &testing::node("a", json!({}))).unwrap().claim;
         claim.metadata.owner_references.take_if(|_| !is_owned);
@@ -135,9 +138,10 @@ fn extended_resource_is_scored_by_allocated_devices_of_its_class() {
     let resources = vec![ResourceWeight { name: GPU.into(), weight: 1 }];
     let plugin = NodeResourcesFit { resources, ..NodeResourcesFit::default() };
     let scores = |snapshot: &Snapshot| {
-        let (pod, nodes) = (pod("p", GPU, 1), ["a", "b"].map(|name| snapshot.node(name).unwrap().id()));
-        let (mut scorer, mut scores) =
-            (Score::compile(&plugin, &Cycle { snapshot, pod: &pod }, &nodes).unwrap(), [0; 2]);
+        let pod = pod("p", GPU, 1);
+        let nodes = ["a", "b"].map(|name| snapshot.node(name).unwrap().id());
+        let mut scorer = Score::compile(&plugin, &Cycle { snapshot, pod: &pod }, &nodes).unwrap();
+        let mut scores = [0; 2];
         scorer.score(&nodes, &mut scores);
         assert_eq!(scorer.reach(), ResultDependencies::Cluster);
         scores

@@ -41,7 +41,8 @@ impl<'a> PodResourceClaims<'a> {
         if all.is_empty() && !extended::uses_classes(snapshot, pod) {
             return Ok(None);
         }
-        let (devices, features) = (snapshot.devices(), plugin.features);
+        let devices = snapshot.devices();
+        let features = plugin.features;
         let new = || Allocator::new(devices, unallocated(&all), &plugin.selectors, features, plugin.budget);
         let allocator = unallocated(&all).next().map(|_| new()).transpose().map_err(failure_status)?;
         Ok(Some(Self { plugin, snapshot, pod, all, allocator, extended_budget: plugin.budget }))

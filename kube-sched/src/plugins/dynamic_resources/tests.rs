@@ -152,7 +152,8 @@ fn dra_reports_missing_device_class_and_invalid_requests() {
 #[test]
 fn dra_reserve_prevents_double_allocation() {
     let mut snapshot = cluster();
-    let (plugin, mut nodes) = (DynamicResources::default(), Vec::new());
+    let plugin = DynamicResources::default();
+    let mut nodes = Vec::new();
     for name in ["p1", "p2", "p3"] {
         upsert(&mut snapshot, claim(name, json!({})));
     }
@@ -284,7 +285,8 @@ fn dra_args_set_feature_gates_and_filter_timeout() {
     let gates = json!({"featureGates": {"DRADeviceTaints": true, "DRAPartitionableDevices": false}});
     let expected = DeviceFeatures { device_taints: true, partitionable_devices: false };
     assert_eq!(plugin(gates).features, expected);
-    let (half, whole) = (plugin(json!({"filterTimeout": "500ms"})), plugin(json!({"filterTimeout": "1s"})));
+    let half = plugin(json!({"filterTimeout": "500ms"}));
+    let whole = plugin(json!({"filterTimeout": "1s"}));
     assert_eq!(whole.budget, 2 * half.budget);
     assert_eq!(plugin(json!(null)).budget, 10 * whole.budget);
     assert_eq!(plugin(json!({"filterTimeout": "0s"})).budget, u64::MAX);

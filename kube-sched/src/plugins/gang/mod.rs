@@ -108,7 +108,8 @@ impl Permit for GangScheduling {
             return Ok(PermitDecision::Allow);
         };
         let required = min_count(snapshot.gangs(), pod, &reference).map_err(|missing| {
-            let (namespace, name) = (pod.namespace(), &reference.name);
+            let namespace = pod.namespace();
+            let name = &reference.name;
             Status::error(match missing {
                 WorkloadRefError::Workload => {
                     let absent = format!("workload.scheduling.k8s.io {name:?} not found");

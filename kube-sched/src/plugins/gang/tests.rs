@@ -29,7 +29,8 @@ fn permit(plugin: &GangScheduling, snapshot: &Snapshot, pod: &PodInfo) -> Result
 
 #[test]
 fn gang_is_gated_until_min_count_pods_exist() {
-    let (plugin, mut snapshot) = (GangScheduling::default(), cluster());
+    let plugin = GangScheduling::default();
+    let mut snapshot = cluster();
     let mut gate = |pod: &PodInfo, join: &[&PodInfo]| {
         join.iter().for_each(|pod| _ = snapshot.gangs_mut().join(pod));
         plugin.pre_enqueue(pod, &snapshot.gate_view()).map_err(|status| status.message())
@@ -57,7 +58,8 @@ fn gang_is_gated_until_min_count_pods_exist() {
 
 #[tokio::test(start_paused = true)]
 async fn gang_waits_on_permit_until_min_count_assumed() {
-    let (plugin, mut snapshot) = (GangScheduling::default(), cluster());
+    let plugin = GangScheduling::default();
+    let mut snapshot = cluster();
     let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| pod(name, "w", "gang", ""));
     [&a, &b, &c, &d].iter().for_each(|pod| _ = snapshot.gangs_mut().join(pod));
     let wait = |seconds| Ok(PermitDecision::Wait(Duration::from_secs(seconds)));

@@ -38,7 +38,8 @@ impl Filter for NodeResourcesFit {
 
 impl NodeFilter for ResourceFitFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        let (total, used) = (node.allocatable(), node.requested());
+        let total = node.allocatable();
+        let used = node.requested();
         let fits =
             |request: i64, total: i64, used: i64| request == 0 || request <= total.saturating_sub(used);
         let base = fits(1, total.pods, used.pods)
@@ -70,7 +71,8 @@ impl<'a> ResourceFitFilter<'a> {
 
     /// Returns a status that lists every insufficient resource, in upstream's wording.
     fn rejection_status(&self, node: NodeView<'_>) -> Status {
-        let (total, used) = (node.allocatable(), node.requested());
+        let total = node.allocatable();
+        let used = node.requested();
         let Amounts { milli_cpu, memory, ephemeral_storage, .. } = self.base;
         let base = [
             ("Insufficient cpu", milli_cpu, total.milli_cpu, used.milli_cpu),

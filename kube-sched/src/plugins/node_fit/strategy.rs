@@ -59,7 +59,8 @@ impl ScoringStrategy {
     )]
     pub(super) fn weighted_score(&self, usage: impl Iterator<Item = (i64, (i64, i64))>) -> i64 {
         let shaped = matches!(self, Self::RequestedToCapacityRatio(_));
-        let (mut sum, mut weights) = (0, 0);
+        let mut sum = 0;
+        let mut weights = 0;
         for (weight, (requested, capacity)) in usage.filter(|(_, (_, capacity))| *capacity != 0) {
             let score = self.resource_score(requested, capacity);
             if !shaped || score > 0 {

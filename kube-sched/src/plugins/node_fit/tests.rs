@@ -23,8 +23,9 @@ fn parse(args: Value) -> Result<NodeResourcesFit, String> {
 
 #[track_caller]
 fn check_score(strategy: Value, requests: Value, expected: i64) {
-    let (plugin, snapshot, pod) =
-        (parse(json!({"scoringStrategy": strategy})).unwrap(), snapshot(), pod(requests));
+    let plugin = parse(json!({"scoringStrategy": strategy})).unwrap();
+    let snapshot = snapshot();
+    let pod = pod(requests);
     let nodes = [snapshot.node("n").unwrap().id()];
     let mut scores = [0];
     let mut score = Score::compile(&plugin, &Cycle { snapshot: &snapshot, pod: &pod }, &nodes).unwrap();
@@ -37,7 +38,8 @@ fn fit_score_ignores_pod_level_requests_of_incoming_pod() {
     let containers = json!([{"name": "c"}, {"name": "d", "resources": {"requests": {"cpu": "1"}}}]);
     let spec =
         json!({"containers": containers, "resources": {"requests": {"cpu": "4"}}, "overhead": {"cpu": "1"}});
-    let (mut snapshot, pod) = (snapshot(), testing::pod("p", json!({"spec": spec})));
+    let mut snapshot = snapshot();
+    let pod = testing::pod("p", json!({"spec": spec}));
     let args = json!({"type": "MostAllocated", "resources": [{"name": "cpu"}]});
     let plugin = parse(json!({"scoringStrategy": args})).unwrap();
     let nodes = [snapshot.node("n").unwrap().id()];
@@ -85,7 +87,9 @@ fn fit_scores_nodes_by_utilization_under_each_strategy() {
 #[test]
 fn fit_filter_skips_ignored_extended_resources() {
     let verdict = |args: Value, requests: Value| {
-        let (plugin, snapshot, pod) = (parse(args).unwrap(), snapshot(), pod(requests));
+        let plugin = parse(args).unwrap();
+        let snapshot = snapshot();
+        let pod = pod(requests);
         let mut filter = Filter::compile(&plugin, &Cycle { snapshot: &snapshot, pod: &pod }).unwrap();
         filter.check(snapshot.node("n").unwrap()).map_or_else(|status| status.message(), |()| String::new())
     };

@@ -43,7 +43,8 @@ impl InterPodAffinity {
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["hardPodAffinityWeight", "ignorePreferredTermsOfExistingPods"];
         let plugin: Self = decode(Self::NAME, args, fields)?;
-        let (mut errors, weight) = (FieldErrors::default(), plugin.hard_pod_affinity_weight);
+        let mut errors = FieldErrors::default();
+        let weight = plugin.hard_pod_affinity_weight;
         let reason = "not in valid range [0, 100]";
         errors.invalid_if(!(0..=100).contains(&weight), "hardPodAffinityWeight", weight, reason);
         errors_to_result(Self::NAME, errors)?;

@@ -87,7 +87,8 @@ fn pod_affinity_score_weighs_preferred_terms() {
                 });
             assert_eq!(found, expected);
         };
-    let (plugin, web) = (InterPodAffinity::default(), || pod("web", json!({"app": "web"}), json!({})));
+    let plugin = InterPodAffinity::default();
+    let web = || pod("web", json!({"app": "web"}), json!({}));
     let prefers_web =
         |name: &str| pod(name, json!({"app": "fond"}), json!({"podAffinity": preferred("web", 10)}));
     let avoids_web = pod("p", json!({"app": "p"}), json!({"podAntiAffinity": preferred("web", 10)}));

@@ -110,7 +110,9 @@ impl<'a> PreemptionDryRun<'a> {
     }
 
     fn fits(&mut self, node: NodeId) -> Result<(), Status> {
-        let (pod, view, mut no_observer) = (self.cycle.pod, self.fork.view(node), ());
+        let pod = self.cycle.pod;
+        let view = self.fork.view(node);
+        let mut no_observer = ();
         let observer = &mut ObserverHandle::new(&mut no_observer);
         self.filters.check_node_local(view, observer).map_err(|(_, status)| status)?;
         let cycle = Cycle { snapshot: &self.fork, pod };

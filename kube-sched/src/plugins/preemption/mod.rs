@@ -63,10 +63,12 @@ impl DefaultPreemption {
             min_candidate_nodes_percentage: percentage,
             min_candidate_nodes_absolute: absolute,
         } = decode(Self::NAME, args, fields)?;
-        let (mut errors, default) = (FieldErrors::default(), Self::default());
+        let mut errors = FieldErrors::default();
+        let default = Self::default();
         let percentage = percentage.unwrap_or(default.min_candidate_nodes_percentage.into());
         let absolute = absolute.unwrap_or(default.min_candidate_nodes_absolute.into());
-        let (first, second) = ("minCandidateNodesPercentage", "minCandidateNodesAbsolute");
+        let first = "minCandidateNodesPercentage";
+        let second = "minCandidateNodesAbsolute";
         let it = &mut errors;
         it.invalid_if(!(0..=100).contains(&percentage), first, percentage, "not in valid range [0, 100]");
         it.invalid_if(absolute < 0, second, absolute, "not in valid range [0, inf)");
@@ -155,8 +157,8 @@ impl DefaultPreemption {
         let potential_nodes = refused.iter().filter(|refused| refused.status.code == Code::Unschedulable);
         let mut run = PreemptionDryRun::new(cycle, profile);
         cache.refresh(cycle.snapshot);
-        let (mut evaluated, mut has_non_violating) =
-            (DryRunNodeResults { candidates: Vec::new(), failed: Vec::new() }, false);
+        let mut evaluated = DryRunNodeResults { candidates: Vec::new(), failed: Vec::new() };
+        let mut has_non_violating = false;
         for NodeStatus { node, .. } in potential_nodes {
             match cache.get_or_evaluate(&mut run, *node) {
                 Ok(candidate) => {

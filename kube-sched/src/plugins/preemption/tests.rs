@@ -109,7 +109,8 @@ fn preemption_cache_invalidates_on_pdb_or_nomination_change() {
     let mut snapshot = cluster(&["a", "b"], &[("x1", 1, "2", "a"), ("y1", 50, "2", "b")]);
     let mut reuse = EquivalenceCache::default();
     let mut check = |snapshot: &Snapshot, name: &str, expected: Option<&str>| {
-        let (pod, profile) = (pod(name, 100, "1", json!({"metadata": {"labels": {}}})), Profile::default());
+        let pod = pod(name, 100, "1", json!({"metadata": {"labels": {}}}));
+        let profile = Profile::default();
         let decision = reuse.schedule(snapshot, &pod, &profile, &mut Rng::with_seed(3));
         assert_eq!(decision, decide(snapshot, &pod), "{name}: nothing is remembered wrongly");
         let node = decision.preemption.map(|preemption| snapshot.view(preemption.node).name());

@@ -127,7 +127,8 @@ impl ReferenceCluster {
     #[expect(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "small numbers")]
     pub(super) fn affinity_scores(&self, pod: &PodInfo, nodes: &[Arc<NodeInfo>]) -> Vec<i64> {
         let raw: Vec<i64> = nodes.iter().map(|node| self.raw_affinity_score(pod, node)).collect();
-        let (min, max) = (raw.iter().min().unwrap(), raw.iter().max().unwrap());
+        let min = raw.iter().min().unwrap();
+        let max = raw.iter().max().unwrap();
         let scale = |score: &i64| match max - min {
             0 => 0,
             range => (100.0 * ((score - min) as f64 / range as f64)) as i64,

@@ -123,7 +123,8 @@ impl ReferenceCluster {
             sum.round() as i64
         };
         let costs: Vec<Option<i64>> = nodes.iter().map(|node| complete(node).then(|| cost(node))).collect();
-        let (min, max) = (costs.iter().flatten().min(), costs.iter().flatten().max());
+        let min = costs.iter().flatten().min();
+        let max = costs.iter().flatten().max();
         let scale = |cost: &Option<i64>| match (cost, min, max) {
             (Some(_), Some(_), Some(0)) => 100,
             (Some(cost), Some(min), Some(max)) => 100 * (max + min - cost) / max,

@@ -178,7 +178,8 @@ fn apply(change: &ClusterChange, reference: &mut ReferenceCluster, snapshot: &mu
             snapshot.remove_node(&format!("n{n}"));
         }
         ClusterChange::Pod(shape, node) => {
-            let (pod, node) = (pod(shape, "p"), format!("n{node}"));
+            let pod = pod(shape, "p");
+            let node = format!("n{node}");
             snapshot.assume(&pod, &node.as_str().into());
             reference.pods.insert(pod.key.to_string(), (pod, node));
         }

@@ -92,7 +92,8 @@ impl<'a> NodeInclusionPolicies<'a> {
         constraint: &SpreadConstraint,
     ) -> Option<DomainPodCounts> {
         if self.includes_all_nodes(constraint) {
-            let (key, counts) = (constraint.by_domain(), snapshot.counts(&constraint.by_domain())?);
+            let key = constraint.by_domain();
+            let counts = snapshot.counts(&constraint.by_domain())?;
             let by_domain = snapshot.domain_counts(&key);
             return Some(DomainPodCounts {
                 counts,

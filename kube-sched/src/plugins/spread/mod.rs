@@ -101,7 +101,8 @@ impl PodTopologySpread {
         if self.defaulting_type == Defaulting::System {
             return cycle.snapshot.default_constraints(cycle.pod);
         }
-        let (namespace, labels) = (cycle.pod.namespace(), cycle.pod.labels());
+        let namespace = cycle.pod.namespace();
+        let labels = cycle.pod.labels();
         let Some(query) = cycle.snapshot.default_query(cycle.pod) else { return Vec::new() };
         let parse = |constraint: &TopologySpreadConstraint| {
             let keys = constraint.match_label_keys.as_deref().unwrap_or_default();
@@ -117,8 +118,9 @@ impl PodTopologySpread {
 fn check_constraints(constraints: &[TopologySpreadConstraint], errors: &mut FieldErrors) {
     for (index, constraint) in constraints.iter().enumerate() {
         let path = format!("defaultConstraints[{index}]");
-        let (skew, key, action) =
-            (constraint.max_skew, &constraint.topology_key, constraint.when_unsatisfiable.as_str());
+        let skew = constraint.max_skew;
+        let key = &constraint.topology_key;
+        let action = constraint.when_unsatisfiable.as_str();
         errors.invalid_if(skew <= 0, format_args!("{path}.maxSkew"), skew, "not in valid range (0, inf)");
         match key.as_str() {
             "" => errors.required(format_args!("{path}.topologyKey"), "can not be empty"),

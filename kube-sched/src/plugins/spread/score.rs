@@ -127,7 +127,8 @@ impl NodeScore for TopologySpreadScorer {
         }
         let scored =
             || scores.iter().zip(&ignored).filter(|(_, ignored)| !**ignored).map(|(score, _)| *score);
-        let (min, max) = (scored().min().unwrap_or_default(), scored().max().unwrap_or_default());
+        let min = scored().min().unwrap_or_default();
+        let max = scored().max().unwrap_or_default();
         for (score, ignored) in scores.iter_mut().zip(&ignored) {
             *score = match (ignored, max) {
                 (true, _) => 0,

@@ -48,7 +48,9 @@ fn topology_spread_filter_enforces_max_skew() {
     const MISSING: &str = "node(s) didn't match pod topology spread constraints (missing required label)";
     const SKEW: &str = "node(s) didn't match pod topology spread constraints";
     let check = |placed: &[&str], spec: Value, expected: [&str; 4]| {
-        let (mut snapshot, plugin, pod) = (zones(), PodTopologySpread::default(), pod("p", spec.clone()));
+        let mut snapshot = zones();
+        let plugin = PodTopologySpread::default();
+        let pod = pod("p", spec.clone());
         assume_pods(&mut snapshot, placed);
         let mut filter = Filter::compile(&plugin, &Cycle { snapshot: &snapshot, pod: &pod }).unwrap();
         let found = ["a", "b", "c", "d"].map(|name| {
@@ -87,7 +89,8 @@ fn topology_spread_honors_taints_policy_and_match_label_keys() {
         snapshot.upsert_node(Arc::new(testing::node("c", tainted)));
         let placed = testing::pod("placed", json!({"metadata": {"labels": placed}}));
         snapshot.assume(&placed, &"a".into());
-        let (plugin, pod) = (PodTopologySpread::default(), pod("p", spec));
+        let plugin = PodTopologySpread::default();
+        let pod = pod("p", spec);
         let mut filter = Filter::compile(&plugin, &Cycle { snapshot: &snapshot, pod: &pod }).unwrap();
         filter.check(snapshot.node("b").unwrap()).is_ok()
     };
@@ -128,7 +131,8 @@ fn topology_spread_defaults_apply_to_service_pods() {
     let selector = from_value(json!({"matchLabels": {"app": "web"}})).unwrap();
     snapshot.upsert_selecting(SelectingKind::Service, "ns", "web", Some(&selector));
     assume_pods(&mut snapshot, &["a", "c"]);
-    let (plain, plugin) = (pod("p", json!({})), PodTopologySpread::default());
+    let plain = pod("p", json!({}));
+    let plugin = PodTopologySpread::default();
     let by_default = scores(&plugin, &snapshot, &plain).unwrap();
     // The node without a zone counts as a third domain in the zone constraint's weight.
     assert_eq!(by_default, [22, 33, 22, 100]);

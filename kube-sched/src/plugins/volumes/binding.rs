@@ -162,7 +162,8 @@ impl<'a> PodVolumeClaims<'a> {
 
     /// Returns the PV bindings and provisioning needed on a node, or the reasons why the node does not fit.
     pub(super) fn plan(&self, node: NodeView<'_>) -> Result<PodVolumeBindings, Status> {
-        let (bound_conflict, plan) = (self.check_bound_claims(node), self.match_unbound(node));
+        let bound_conflict = self.check_bound_claims(node);
+        let plan = self.match_unbound(node);
         let reasons = bound_conflict.into_iter().chain(plan.as_ref().err().copied()).map(Reason::from);
         match Reasons::new(reasons) {
             Some(reasons) => Err(Status { code: Code::Unresolvable, reasons }),

@@ -54,7 +54,8 @@ async fn bind_volumes(
 
 /// Sets a PV's `claimRef`, after which the PV controller completes the binding.
 async fn set_claim_ref(client: &Client, claim: &Claim, volume: &Volume) -> Result<(), Error> {
-    let (metadata, seen) = (&claim.object.metadata, &*volume.object);
+    let metadata = &claim.object.metadata;
+    let seen = &*volume.object;
     let patch = json!({
         "metadata": {"annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}},
         "spec": {"claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": metadata.namespace, "name": metadata.name,
@@ -106,7 +107,8 @@ async fn patch_while_needed<K: Metadata<Ty = ObjectMeta> + DeserializeOwned + Cl
     mut patch: Value,
     judge: impl Fn(&K) -> PatchNeed,
 ) -> Result<(), Error> {
-    let (name, mut latest) = (seen.metadata().name.as_deref().unwrap_or_default(), seen.clone());
+    let name = seen.metadata().name.as_deref().unwrap_or_default();
+    let mut latest = seen.clone();
     let failed = |error| Error::from_api(key, error);
     for _ in 0..MAX_ATTEMPTS {
         let metadata = latest.metadata();

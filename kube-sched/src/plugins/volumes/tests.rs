@@ -193,7 +193,8 @@ fn assumed_pv_is_unavailable_until_unreserve() {
         storage.upsert_claim(parse(claim(name, "later", "1Gi", json!({}))));
     }
     storage.upsert_volume(parse(volume("only", "later", "1Gi", "a", json!({}))));
-    let (first, second) = (pod("first", &["one"]), pod("second", &["two"]));
+    let first = pod("first", &["one"]);
+    let second = pod("second", &["two"]);
     assert_eq!(reserve_and_describe(&mut snapshot, &first, "a"), ["one on only"]);
     let fork = snapshot.fork();
     assert_eq!(
@@ -256,7 +257,8 @@ fn read_write_once_pod_pvc_rejects_second_pod() {
     let mut only = bound_claim("only", "v");
     merge(&mut only, exclusive);
     storage.upsert_claim(parse(only));
-    let (first, second) = (pod("first", &["only"]), pod("second", &["only"]));
+    let first = pod("first", &["only"]);
+    let second = pod("second", &["only"]);
     assert_eq!(outcome(&snapshot, &first), "a");
     snapshot.assume(&first, &"a".into());
     let message = outcome(&snapshot, &second);
@@ -365,7 +367,8 @@ fn storage_capacity_score_prefers_larger_capacity() {
         ))
     };
     for (large, small) in [("a", "b"), ("b", "a")] {
-        let (mut existing, mut made) = (cluster(), cluster());
+        let mut existing = cluster();
+        let mut made = cluster();
         existing.storage_mut().upsert_claim(parse(claim("c", "later", "1Gi", json!({}))));
         made.storage_mut().upsert_claim(parse(claim("c", "made", "1Gi", json!({}))));
         for (node, size) in [(large, "10Gi"), (small, "2Gi")] {

@@ -98,7 +98,8 @@ fn parse_attribute(attribute: &DeviceAttribute) -> DeviceAttributeValue {
 
 impl DeviceAttributeMap {
     fn new<'a>(driver: &Arc<str>, facts: impl Iterator<Item = (&'a str, DeviceAttributeValue)>) -> Self {
-        let (mut qualified, mut plain) = (Vec::new(), Vec::new());
+        let mut qualified = Vec::new();
+        let mut plain = Vec::new();
         // Intern the domains of the attribute names: there are few, and they repeat often.
         let mut domains: BTreeMap<&str, Arc<str>> = BTreeMap::new();
         for (name, fact) in facts {

@@ -31,7 +31,8 @@ fn parse(text: &QuantityText) -> Quantity {
 
 impl ConsumableCapacity {
     pub(super) fn parse(name: &str, capacity: &DeviceCapacity) -> Self {
-        let (total, policy) = (parse(&capacity.value), capacity.request_policy.clone().unwrap_or_default());
+        let total = parse(&capacity.value);
+        let policy = capacity.request_policy.clone().unwrap_or_default();
         let valid = match (policy.valid_range, policy.valid_values) {
             (Some(range), _) => ValidAmounts::Range {
                 min: parse(&range.min),
@@ -54,7 +55,8 @@ impl ConsumableCapacity {
             ValidAmounts::Any => Some(requested).filter(|amount| amount.nanos() >= 0),
             ValidAmounts::Values(values) => values.iter().copied().filter(|value| *value >= requested).min(),
             ValidAmounts::Range { min, max, step } => {
-                let (amount, step) = (requested.max(*min), step.map_or(1, Quantity::nanos));
+                let amount = requested.max(*min);
+                let step = step.map_or(1, Quantity::nanos);
                 let padding = (min.nanos() - amount.nanos()).rem_euclid(step);
                 Some(amount.with_nanos(amount.nanos() + padding))
                     .filter(|amount| max.is_none_or(|max| *amount <= max))

@@ -38,7 +38,8 @@ pub(super) struct PendingAllocation {
 
 impl PendingAllocation {
     pub(super) fn new(pod: &Arc<str>, planned: &PlannedClaim, allocation: AllocationResult) -> Self {
-        let (uid, written) = (planned.claim.metadata.uid.clone(), Arc::clone(&planned.written));
+        let uid = planned.claim.metadata.uid.clone();
+        let written = Arc::clone(&planned.written);
         Self { pod: Arc::clone(pod), uid, allocation, written }
     }
 

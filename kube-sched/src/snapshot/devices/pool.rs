@@ -232,6 +232,8 @@ impl Pool {
         let complete = self.slices().next().is_none_or(|slice| slice.count == found);
         let fault = self.find_duplicate_device().map(|name| format!("duplicate device name {name}"));
         let counters = self.slices().flat_map(|slice| slice.counters.clone()).collect();
-        (self.complete, self.fault, self.counters) = (complete, fault, counters);
+        self.complete = complete;
+        self.fault = fault;
+        self.counters = counters;
     }
 }

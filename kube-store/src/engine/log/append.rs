@@ -101,7 +101,8 @@ impl LogEngine {
     /// Creates a segment of the usual size with room for `space` bytes, falling back to the minimum size
     /// if the disk is full.
     fn create_segment(&self, segment: u32, space: usize) -> io::Result<(File, u32)> {
-        let (usual, least) = (self.next_segment_capacity(space), min_capacity(space).max(self.sizes.min));
+        let usual = self.next_segment_capacity(space);
+        let least = min_capacity(space).max(self.sizes.min);
         let create = |capacity| self.disk.create(segment, capacity, None).map(|file| (file, capacity));
         match create(usual) {
             Err(error) if error.kind() == io::ErrorKind::StorageFull && least < usual => create(least),
@@ -123,8 +124,10 @@ impl LogEngine {
     pub(super) fn preallocate_next(&mut self) -> io::Result<()> {
         let half = self.extents.get(&self.current).is_some_and(|extent| extent.end > extent.capacity / 2);
         if half && self.preallocation.is_none() {
-            let (next, capacity) = (self.next_segment_number()?, self.next_segment_capacity(0));
-            let (disk, retired) = (self.disk.clone(), self.retired.take_if(|_| self.shrinking.is_none()));
+            let next = self.next_segment_number()?;
+            let capacity = self.next_segment_capacity(0);
+            let disk = self.disk.clone();
+            let retired = self.retired.take_if(|_| self.shrinking.is_none());
             self.preallocation = Some(SegmentPreallocation::start(disk, next, capacity, retired)?);
         }
         Ok(())

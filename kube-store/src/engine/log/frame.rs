@@ -119,8 +119,11 @@ impl FrameHeader {
     /// Decodes a frame header in `segment`. Returns `None` if its fields are inconsistent.
     pub(super) fn read(segment: u32, bytes: &[u8; FRAME_HEADER_LEN]) -> Option<Self> {
         let mut rest = bytes.as_slice();
-        let (length, sum, sequence) = (read_u32(&mut rest)?, read_u32(&mut rest)?, read_u64(&mut rest)?);
-        let (unsynced, behind) = (read_u32(&mut rest)?, read_u32(&mut rest)?);
+        let length = read_u32(&mut rest)?;
+        let sum = read_u32(&mut rest)?;
+        let sequence = read_u64(&mut rest)?;
+        let unsynced = read_u32(&mut rest)?;
+        let behind = read_u32(&mut rest)?;
         let synced = sequence.checked_sub(unsynced.into()).filter(|_| unsynced > 0)?;
         let mark = FrameMeta { sequence, synced, oldest: segment.checked_sub(behind)? };
         Some(Self { mark, length: length as usize, checksum: sum })
@@ -160,7 +163,8 @@ pub(super) fn entries(payload: &[u8]) -> impl Iterator<Item = FrameEntry<'_>> {
 
 /// Decodes the key and value lengths at the start of an entry.
 pub(super) fn read_lengths(bytes: &mut &[u8]) -> Option<(usize, Option<usize>)> {
-    let (key, value) = (read_u32(bytes)?, read_u32(bytes)?);
+    let key = read_u32(bytes)?;
+    let value = read_u32(bytes)?;
     Some((key as usize, (value != TOMBSTONE).then_some(value as usize)))
 }
 

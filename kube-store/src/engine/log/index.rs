@@ -165,7 +165,8 @@ impl Borrow<[u8]> for IndexKey {
 
 impl Ord for IndexKey {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let (a, b): (&[u8], &[u8]) = (self.borrow(), other.borrow());
+        let a: &[u8] = self.borrow();
+        let b: &[u8] = other.borrow();
         a.cmp(b)
     }
 }
@@ -196,7 +197,8 @@ mod tests {
     #[test]
     fn key_index_bulk_build_matches_incremental_inserts() {
         let mut rng = fastrand::Rng::with_seed(3);
-        let (mut one, mut all) = (KeyIndex::default(), KeyIndexBuilder::new());
+        let mut one = KeyIndex::default();
+        let mut all = KeyIndexBuilder::new();
         for n in 0..2000u32 {
             // Keys mostly ascend, interleaved with updates and deletes of earlier keys.
             let number = if rng.u8(..) < 160 { n } else { rng.u32(..=n) };

@@ -221,7 +221,8 @@ fn create(disk: &SegmentDir, sizes: SegmentSizeLimits) -> io::Result<RecoveredLo
     disk.create(1, sizes.min, None)?;
     let extent = SegmentExtent { capacity: sizes.min, end: FIRST_FRAME_OFFSET as u32 };
     let mark = FrameMeta { sequence: 0, synced: 0, oldest: 1 };
-    let (index, value_cache) = (KeyIndex::default(), RecoveredValueCache::default());
+    let index = KeyIndex::default();
+    let value_cache = RecoveredValueCache::default();
     Ok(RecoveredLog { index, value_cache, extents: [(1, extent)].into(), mark })
 }
 

@@ -154,7 +154,8 @@ impl ParsedSegment {
             self.keys.extend_from_slice(entry.key);
             let value = entry.value.map(|value| {
                 // Offsets fit in a `u32`, because the segment's capacity does.
-                let (offset, length) = ((start + entry.value_offset) as u32, value.len() as u32);
+                let offset = (start + entry.value_offset) as u32;
+                let length = value.len() as u32;
                 (ValueLocation { segment: self.segment, offset, length }, self.copier.copy(value))
             });
             self.entries.push((entry.key.len() as u32, value));
@@ -271,7 +272,8 @@ fn check_tail(disk: &SegmentDir, segment: u32, from: usize, next: u64, wipe: boo
             continue;
         }
         if head.mark.synced >= next {
-            let (sequence, synced) = (head.mark.sequence, head.mark.synced);
+            let sequence = head.mark.sequence;
+            let synced = head.mark.synced;
             return Err(corrupt(format!(
                 "frame {next} is corrupt or missing: frame {sequence} in {segment:08x}.log at offset {found} records {synced} as synced"
             )));
@@ -286,7 +288,8 @@ fn check_tail(disk: &SegmentDir, segment: u32, from: usize, next: u64, wipe: boo
 
 /// Returns the next offset at which a frame with a sequence number of at least `next` may start.
 fn find_frame_candidate(window: &mut SegmentReader, from: usize, next: u64) -> io::Result<Option<usize>> {
-    let (mut at, capacity) = (from, window.capacity as usize);
+    let mut at = from;
+    let capacity = window.capacity as usize;
     while at + FRAME_HEADER_LEN <= capacity {
         let length = READ_CHUNK_BYTES.min(capacity - at);
         let Some(bytes) = window.bytes(at, length)? else { return Ok(None) };

@@ -95,7 +95,8 @@ impl SegmentReader {
     /// the frame's size.
     pub(super) fn verify_frame(&mut self, offset: usize, head: &FrameHeader) -> io::Result<bool> {
         let mut sum = head.header_hasher(self.segment);
-        let (mut at, end) = (offset + FRAME_HEADER_LEN, offset + FRAME_HEADER_LEN + head.length);
+        let mut at = offset + FRAME_HEADER_LEN;
+        let end = offset + FRAME_HEADER_LEN + head.length;
         while at < end {
             let length = (end - at).min(READ_CHUNK_BYTES);
             match self.bytes(at, length)? {

@@ -148,7 +148,8 @@ fn three_batches() -> Vec<Vec<PutOrDelete>> {
 fn log_never_serves_corrupted_byte() {
     let batches = three_batches();
     let dir = crash_image_after(&batches);
-    let (mut old, mut new) = (ModelKeyValues::new(), ModelKeyValues::new());
+    let mut old = ModelKeyValues::new();
+    let mut new = ModelKeyValues::new();
     batches.iter().take(2).for_each(|changes| apply(&mut old, changes));
     batches.iter().for_each(|changes| apply(&mut new, changes));
     let path = segment_path(dir.path(), 1);
@@ -156,7 +157,8 @@ fn log_never_serves_corrupted_byte() {
     let engine = open(dir.path()).unwrap();
     let end = engine.extents[&1].end as usize;
     drop(engine);
-    let (mut rejected, mut dropped) = (0, 0);
+    let mut rejected = 0;
+    let mut dropped = 0;
     for at in 0..end + 64 {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x41;
@@ -317,7 +319,9 @@ fn churn(n: usize) -> Vec<PutOrDelete> {
 fn garbage_collection_bounds_disk_usage_and_write_amplification() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
-    let (mut map, mut committed_bytes, mut peak_bytes) = (ModelKeyValues::new(), 0, 0);
+    let mut map = ModelKeyValues::new();
+    let mut committed_bytes = 0;
+    let mut peak_bytes = 0;
     for n in 0..2000 {
         let changes = churn(n);
         committed_bytes += changes
@@ -368,9 +372,11 @@ fn crash_at_any_io_operation_loses_no_acknowledged_write() {
     assert!(engine.index.oldest_live_segment() > Some(2), "segments were emptied");
     drop(engine);
     for stop in 0..faults.steps() {
-        let (dir, faults) = (tempfile::tempdir().unwrap(), faults::FaultInjector::default());
+        let dir = tempfile::tempdir().unwrap();
+        let faults = faults::FaultInjector::default();
         faults.crash_after(stop, stop % 11);
-        let (mut map, mut next) = (ModelKeyValues::new(), ModelKeyValues::new());
+        let mut map = ModelKeyValues::new();
+        let mut next = ModelKeyValues::new();
         if let Ok(mut engine) = open_faulty(dir.path(), &faults) {
             for n in 0..rounds {
                 apply(&mut next, &churn(n));
@@ -399,7 +405,8 @@ fn commit_retry_succeeds_after_disk_full() {
     drop(engine);
     let opening = 12;
     for stop in opening..faults.steps() {
-        let (dir, faults) = (tempfile::tempdir().unwrap(), faults::FaultInjector::default());
+        let dir = tempfile::tempdir().unwrap();
+        let faults = faults::FaultInjector::default();
         let mut engine = open_faulty(dir.path(), &faults).unwrap();
         faults.disk_full_after(stop - opening, stop % 11);
         let mut map = ModelKeyValues::new();
@@ -481,7 +488,8 @@ fn defragmentation_reclaims_space_and_survives_crashes() {
     }
     let before = engine.disk_bytes();
     assert!(before > engine.index.bytes() * 5 / 4, "there is something to give back");
-    let (mut parts, mut expected) = (0, ModelKeyValues::new());
+    let mut parts = 0;
+    let mut expected = ModelKeyValues::new();
     while engine.shrink().unwrap() {
         parts += 1;
         expected = commit(&mut engine, &[put(format!("new/{parts}"), 10)]);
@@ -489,7 +497,8 @@ fn defragmentation_reclaims_space_and_survives_crashes() {
         assert!(has_contents(&open(image.path()).unwrap(), &expected), "after {parts} parts");
     }
     assert!(parts > 1, "{parts}");
-    let (needed, used) = (engine.index.bytes(), engine.disk_bytes());
+    let needed = engine.index.bytes();
+    let used = engine.disk_bytes();
     assert!(used < before && used <= needed + needed / 2, "{used} of {before} for {needed}");
     let files: u64 =
         fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();

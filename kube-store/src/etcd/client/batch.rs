@@ -15,7 +15,8 @@ const BUFFER_SIZE: usize = 64 * 1024;
 
 /// Wraps `connection` with read buffering and write coalescing. A send error surfaces on the next write.
 pub(super) fn coalesce_writes(connection: Box<dyn AsyncByteStream>) -> Box<dyn AsyncByteStream> {
-    let ((reading, writing), (buffer_in, buffer_out)) = (split(connection), duplex(BUFFER_SIZE));
+    let (reading, writing) = split(connection);
+    let (buffer_in, buffer_out) = duplex(BUFFER_SIZE);
     tokio::spawn(forward_writes(buffer_out, writing));
     Box::new(join(BufReader::with_capacity(BUFFER_SIZE, reading), buffer_in))
 }

@@ -39,8 +39,8 @@ impl MemberChannel {
         path: &'static str,
         message: Bytes,
     ) -> Result<A, Status> {
-        let (mut head, (service, method)) =
-            (request_head(path), path[1..].split_once('/').unwrap_or_default());
+        let mut head = request_head(path);
+        let (service, method) = path[1..].split_once('/').unwrap_or_default();
         let span = Span::grpc_client(service, method);
         span.inject(head.headers_mut());
         let result = self.exchange(head, message).await;
@@ -54,7 +54,8 @@ impl MemberChannel {
     /// Sends one message and returns the chunks of the response.
     async fn exchange(self, head: Request<()>, message: Bytes) -> Result<Vec<Bytes>, Status> {
         let (head, mut body) = self.send(head, message).await?.into_parts();
-        let (mut data, mut trailers) = (Vec::new(), head.headers);
+        let mut data = Vec::new();
+        let mut trailers = head.headers;
         while !trailers.contains_key(&GRPC_STATUS)
             && let Some(frame) = body.frame().await
         {
@@ -100,7 +101,8 @@ pub(in crate::etcd) fn encode_grpc_message(message: &impl Message) -> Bytes {
 
 fn request_head(path: &'static str) -> Request<()> {
     let mut head = Request::new(());
-    (*head.method_mut(), *head.uri_mut()) = (Method::POST, Uri::from_static(path));
+    *head.method_mut() = Method::POST;
+    *head.uri_mut() = Uri::from_static(path);
     head.headers_mut().insert(CONTENT_TYPE, const { HeaderValue::from_static("application/grpc") });
     head.headers_mut().insert(TE, const { HeaderValue::from_static("trailers") });
     head

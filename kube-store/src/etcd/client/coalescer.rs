@@ -31,8 +31,8 @@ impl RequestCoalescer {
 
     /// Drives `connection`. Under load, it yields once after each wake-up, so that more requests can be queued.
     pub(super) async fn drive<T>(self, connection: impl Future<Output = T>) -> T {
-        let (coalescer, mut has_yielded) =
-            (YIELD_THRESHOLD * Handle::current().metrics().num_workers(), false);
+        let coalescer = YIELD_THRESHOLD * Handle::current().metrics().num_workers();
+        let mut has_yielded = false;
         let mut connection = pin!(connection);
         std::future::poll_fn(|context| {
             has_yielded = !has_yielded && self.0.load(Ordering::Relaxed) >= coalescer;

@@ -84,7 +84,8 @@ mod tests {
     #[tokio::test]
     async fn compactor_compacts_store_at_quota() {
         let config = crate::Config { quota_bytes: 4000, ..crate::Config::default() };
-        let (store, mut compactor) = (MemoryStore::with_config(config).unwrap(), EtcdCompactor::default());
+        let store = MemoryStore::with_config(config).unwrap();
+        let mut compactor = EtcdCompactor::default();
         for _ in 0..20 {
             let _ = store.put("a", "").await;
         }
@@ -97,7 +98,8 @@ mod tests {
     #[tokio::test]
     async fn only_one_compactor_runs_and_another_takes_over() {
         let store = MemoryStore::new();
-        let (mut first, mut second) = (EtcdCompactor::default(), EtcdCompactor::default());
+        let mut first = EtcdCompactor::default();
+        let mut second = EtcdCompactor::default();
         let put = async || store.put("a", "").await.unwrap();
         put().await;
         assert_eq!(first.run_round(&store).await.unwrap(), None, "it does not know how old anything is");

@@ -106,7 +106,8 @@ async fn connect(dialer: Dialer, coalescer: RequestCoalescer) -> Result<Establis
     // The stream limit until the server's SETTINGS frame arrives.
     settings.initial_max_send_streams(100);
     let (sender, mut connection) = settings.handshake(stream).await.map_err(h2_error_to_status)?;
-    let (in_flight, pings) = (InFlightToken::default(), connection.ping_pong());
+    let in_flight = InFlightToken::default();
+    let pings = connection.ping_pong();
     let connection = tokio::spawn(coalescer.drive(connection).map(drop));
     if let Some(pings) = pings {
         let ping_failed = keepalive(pings, Arc::clone(&in_flight));

@@ -60,7 +60,8 @@ impl Dialer {
     }
 
     pub(super) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
-        let (first, count) = (self.next.load(Ordering::Relaxed), self.targets.len());
+        let first = self.next.load(Ordering::Relaxed);
+        let count = self.targets.len();
         let mut reasons = Vec::new();
         for at in first..first + count {
             let Some((url, target)) = self.targets.get(at % count) else { break };

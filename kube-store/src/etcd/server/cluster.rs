@@ -42,7 +42,8 @@ impl pb::cluster_server::Cluster for EtcdServer {
         let request = self.authorize_admin(request).await?;
         let urls = sorted_urls(&request.peer_ur_ls)?;
         let member = Some(self.group.add(urls, request.is_learner).await?);
-        let (header, members) = (self.member_header(), self.group.members());
+        let header = self.member_header();
+        let members = self.group.members();
         Ok(Response::new(pb::MemberAddResponse { header, member, members }))
     }
 
@@ -52,7 +53,8 @@ impl pb::cluster_server::Cluster for EtcdServer {
     ) -> RpcResult<pb::MemberRemoveResponse> {
         let request = self.authorize_admin(request).await?;
         self.group.remove(request.id).await?;
-        let (header, members) = (self.member_header(), self.group.members());
+        let header = self.member_header();
+        let members = self.group.members();
         Ok(Response::new(pb::MemberRemoveResponse { header, members }))
     }
 
@@ -63,7 +65,8 @@ impl pb::cluster_server::Cluster for EtcdServer {
         let request = self.authorize_admin(request).await?;
         check_urls(&request.peer_ur_ls)?;
         self.group.update(request.id, request.peer_ur_ls).await?;
-        let (header, members) = (self.member_header(), self.group.members());
+        let header = self.member_header();
+        let members = self.group.members();
         Ok(Response::new(pb::MemberUpdateResponse { header, members }))
     }
 
@@ -86,7 +89,8 @@ impl pb::cluster_server::Cluster for EtcdServer {
         let request = self.authorize_admin(request).await?;
         self.group.promote(request.id).await?;
         self.metrics.promoted.add(1);
-        let (header, members) = (self.member_header(), self.group.members());
+        let header = self.member_header();
+        let members = self.group.members();
         Ok(Response::new(pb::MemberPromoteResponse { header, members }))
     }
 }

@@ -49,7 +49,8 @@ pub(super) fn event(event: Event) -> pb::Event {
 }
 
 pub(super) fn range_request(request: pb::RangeRequest) -> RangeRequest {
-    let (order, target) = (request.sort_order(), request.sort_target());
+    let order = request.sort_order();
+    let target = request.sort_target();
     RangeRequest {
         range: range(request.key, request.range_end),
         revision: Some(request.revision),
@@ -145,7 +146,8 @@ fn op(op: pb::RequestOp) -> Option<Op> {
 
 fn compare(compare: pb::Compare) -> Compare {
     use pb::compare::{CompareResult, CompareTarget as Target, TargetUnion as Given};
-    let (result, target) = (compare.result(), compare.target());
+    let result = compare.result();
+    let target = compare.target();
     // An operand that is missing, or does not match the compare target, defaults to 0 or empty.
     let target = match (target, compare.target_union) {
         (Target::Value, Some(Given::Value(value))) => CompareTarget::Value(value),

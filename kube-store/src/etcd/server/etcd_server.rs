@@ -320,7 +320,8 @@ impl EtcdServer {
         shutdown: CancellationToken,
     ) -> io::Result<()> {
         let connections = listen::connections(listener.into(), self.accept_config(tls), shutdown.clone());
-        let (router, stop) = (router::RequestRouter::health_and_metrics_only(self), shutdown.clone());
+        let router = router::RequestRouter::health_and_metrics_only(self);
+        let stop = shutdown.clone();
         listen::serve_each(connections, shutdown, |connection| {
             http1::serve(connection, router.clone(), stop.clone())
         })

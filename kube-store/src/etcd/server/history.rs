@@ -148,7 +148,8 @@ impl MvccHistorySnapshot {
             REQUIRED_BUCKETS.iter().map(|name| ((*name).to_owned(), BTreeMap::new())).collect();
         for (name, value) in records {
             if let Some(slash) = name.iter().position(|byte| *byte == b'/') {
-                let (bucket, key) = (name.slice(..slash), name.slice(slash + 1..));
+                let bucket = name.slice(..slash);
+                let key = name.slice(slash + 1..);
                 let bucket = String::from_utf8_lossy(&bucket).into_owned();
                 buckets.entry(bucket).or_default().insert(key.to_vec(), value.to_vec());
             }
@@ -181,7 +182,8 @@ async fn read_base(
     revision: Revision,
     packer: &mut ValueCompressor,
 ) -> Result<Vec<KeyVersion>> {
-    let (sub_revisions, mut base) = (store.places(revision).await?, Vec::<KeyVersion>::new());
+    let sub_revisions = store.places(revision).await?;
+    let mut base = Vec::<KeyVersion>::new();
     let mut request = RangeRequest::default().at_revision(revision).with_limit(PAGE_SIZE);
     loop {
         let RangeResponse { kvs, more, .. } = store.range(request.clone()).await?;

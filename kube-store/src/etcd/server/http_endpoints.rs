@@ -177,7 +177,8 @@ impl HealthCheck {
 }
 
 async fn probe(server: &EtcdServer, checks: &[HealthCheck], query: &HealthQueryParams) -> HttpResponse {
-    let (mut ok, mut text) = (true, String::new());
+    let mut ok = true;
+    let mut text = String::new();
     for check in checks.iter().filter(|check| query.includes(check.name())) {
         // Writing to a `String` cannot fail.
         let _ = match check.run(server).await {

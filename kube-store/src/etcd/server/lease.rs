@@ -74,7 +74,8 @@ impl pb::lease_server::Lease for EtcdServer {
             LeaseResponse::Granted { id, ttl } => {
                 self.metrics.leases_granted.add(1);
                 self.metrics.lease_ttls.observe(u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX));
-                let (header, ttl) = (self.header().await?, seconds(ttl));
+                let header = self.header().await?;
+                let ttl = seconds(ttl);
                 Ok(Response::new(pb::LeaseGrantResponse { header, id, ttl, error: String::new() }))
             }
             _ => Err(response_mismatch()),
@@ -106,9 +107,12 @@ impl pb::lease_server::Lease for EtcdServer {
         let guard = StreamCredentials::new(self, &request);
         let caller = Arc::new(guard.caller().await?);
         caller.require_user()?;
-        let (server, requires_leader) = (self.clone(), guard.requires_leader());
+        let server = self.clone();
+        let requires_leader = guard.requires_leader();
         let responses = request.into_inner().then(move |request| {
-            let (server, guard, caller) = (server.clone(), guard.clone(), caller.clone());
+            let server = server.clone();
+            let guard = guard.clone();
+            let caller = caller.clone();
             async move {
                 guard.refresh_caller(&caller).await?.require_user()?;
                 if requires_leader && !server.group.has_leader() {
@@ -139,7 +143,8 @@ impl pb::lease_server::Lease for EtcdServer {
             pb::LeaseTimeToLiveResponse { header, id: request.id, ttl: -1, ..Default::default() };
         match self.store.lease(LeaseRequest::TimeToLive { id: request.id }).await {
             Ok(LeaseResponse::TimeToLive { granted, remaining, keys, .. }) => {
-                (response.ttl, response.granted_ttl) = (seconds(remaining), seconds(granted));
+                response.ttl = seconds(remaining);
+                response.granted_ttl = seconds(granted);
                 response.keys = if request.keys { keys } else { Vec::new() };
             }
             // etcd reports a missing lease with a TTL of -1.

@@ -174,7 +174,8 @@ pub(super) async fn serve_each<F>(
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (tasks, ended) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let ended = CancellationToken::new();
     let _ended = ended.clone().drop_guard();
     let serving = async {
         while let Some(Ok(connection)) = connections.next().await {

@@ -130,7 +130,8 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
 
     async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> RpcResult<pb::DefragmentResponse> {
         self.authorize_admin(request).await?;
-        let (start, _in_progress) = (Instant::now(), GaugeGuard::new(&self.metrics.defragmenting));
+        let start = Instant::now();
+        let _in_progress = GaugeGuard::new(&self.metrics.defragmenting);
         self.store.defragment().await.map_err(convert::status)?;
         self.metrics.defragmentations.observe_duration(start.elapsed());
         // etcd's Defragment response has no header, and clients test for that.
@@ -173,7 +174,8 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         let leases = history::leases(store).await.map_err(convert::status)?;
         let records = store.records(Vec::new()).await.map_err(convert::status)?;
         let (sender, receiver) = mpsc::channel(SNAPSHOT_QUEUE_LEN);
-        let (header_fields, metrics) = (self.group.header_fields(), self.metrics.clone());
+        let header_fields = self.group.header_fields();
+        let metrics = self.metrics.clone();
         tokio::task::spawn_blocking(move || {
             let sent = send_snapshot(header_fields, &history, &leases, &records, &sender);
             metrics.snapshots.observe_duration(start.elapsed());

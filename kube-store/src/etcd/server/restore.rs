@@ -68,7 +68,8 @@ pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u6
         };
     }
     let length = length - sum_length;
-    let (mut hash, mut buffer) = (Sha256::new(), vec![0; 1 << 16]);
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; 1 << 16];
     let mut rest = file.by_ref().take(length);
     loop {
         match rest.read(&mut buffer).map_err(Error::storage)? {

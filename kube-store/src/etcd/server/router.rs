@@ -50,7 +50,8 @@ impl RequestRouter {
         request: http::Request<Body>,
     ) -> impl Future<Output = Result<HttpResponse, Infallible>> + use<> {
         let services = self.routes.clone().filter(|_| self.server.config.json_gateway);
-        let (server, client_identity) = (self.server.clone(), self.client_identity.clone());
+        let server = self.server.clone();
+        let client_identity = self.client_identity.clone();
         async move {
             Ok(match services {
                 Some(services) => gateway::respond(server, services, client_identity, request).await,
@@ -82,7 +83,8 @@ impl Service<http::Request<Body>> for RequestRouter {
             return self.gateway(request).boxed();
         }
         if request.method() == http::Method::GET {
-            let (server, uri) = (self.server.clone(), request.uri().clone());
+            let server = self.server.clone();
+            let uri = request.uri().clone();
             return async move { Ok(serve_endpoint(&server, &uri).await) }.boxed();
         }
         if let Err(status) = admit(&self.server, &request) {

@@ -36,8 +36,10 @@ pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
     };
     let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
     let store = MvccDriver::start(state, Config::default());
-    let (history, leases) = (MvccHistorySnapshot::read(&store, None).await?, history::leases(&store).await?);
-    let (records, revision) = (store.records(Vec::new()).await?, history.revision);
+    let history = MvccHistorySnapshot::read(&store, None).await?;
+    let leases = history::leases(&store).await?;
+    let records = store.records(Vec::new()).await?;
+    let revision = history.revision;
     let write =
         move || append_checksum(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
     tokio::task::spawn_blocking(write).await.map_err(|_| Error::closed())?.map_err(Error::storage)?;
@@ -47,7 +49,9 @@ pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
 /// Appends the file's SHA-256 to it and syncs it.
 fn append_checksum(mut file: File) -> io::Result<()> {
     file.rewind()?;
-    let (mut hash, mut reader, mut buffer) = (Sha256::new(), BufReader::new(&file), vec![0; 1 << 16]);
+    let mut hash = Sha256::new();
+    let mut reader = BufReader::new(&file);
+    let mut buffer = vec![0; 1 << 16];
     while let read @ 1.. = reader.read(&mut buffer)? {
         hash.update(buffer.get(..read).unwrap_or_default());
     }

@@ -24,7 +24,8 @@ fn pack(state: &mut MvccState) -> usize {
 fn compressed_state_behaves_like_uncompressed_state() {
     for seed in 0..20 {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let (mut packed, mut plain) = (MvccState::new(false), MvccState::new(false));
+        let mut packed = MvccState::new(false);
+        let mut plain = MvccState::new(false);
         for _ in 0..20 {
             for _ in 0..rng.usize(1..20) {
                 apply_random_txn(&mut packed, &mut rng.clone());
@@ -32,7 +33,8 @@ fn compressed_state_behaves_like_uncompressed_state() {
             }
             packed.pack_before(packed.visible - rng.i64(0..5), rng.usize(..40));
             if rng.bool() && plain.head > plain.compacted {
-                let (revision, budget) = (rng.i64(plain.compacted + 1..=plain.head), rng.usize(..10));
+                let revision = rng.i64(plain.compacted + 1..=plain.head);
+                let budget = rng.usize(..10);
                 for state in [&mut packed, &mut plain] {
                     state.compact(revision).unwrap();
                     state.sweep(budget);
@@ -91,7 +93,8 @@ fn events_at_compaction_revision_keep_their_previous_values() {
         state.publish(i64::MAX);
         state
     });
-    let (loaded, events) = (reloaded(&plain), plain.events(3).unwrap().into_owned());
+    let loaded = reloaded(&plain);
+    let events = plain.events(3).unwrap().into_owned();
     pack(&mut packed);
     for mut state in [plain, packed, loaded] {
         state.compact(3).unwrap();
@@ -132,7 +135,8 @@ fn value_compression_is_transparent_to_compares_puts_and_events() {
 
 #[test]
 fn incompressible_values_stay_uncompressed() {
-    let (mut state, mut rng) = (MvccState::new(false), fastrand::Rng::with_seed(3));
+    let mut state = MvccState::new(false);
+    let mut rng = fastrand::Rng::with_seed(3);
     for _ in 0..200 {
         let noise: Vec<u8> = (0..1000).map(|_| rng.u8(..)).collect();
         state.apply(TxnRequest::of([PutRequest::new("a", noise).into()])).unwrap();

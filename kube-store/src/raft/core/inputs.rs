@@ -189,7 +189,8 @@ impl RaftCore {
         if self.has_pending_snapshot() {
             return;
         }
-        let (from, id) = (chunk.from, chunk.id);
+        let from = chunk.from;
+        let id = chunk.id;
         let quota = self.config.store.quota_bytes.saturating_mul(4);
         let limits =
             SnapshotSizeLimits { bytes: quota, record: usize::try_from(quota).unwrap_or(usize::MAX) };
@@ -219,7 +220,8 @@ impl RaftCore {
             let is_in_log = message.commit <= self.node.raft.raft_log.last_index();
             message.commit = if is_in_log { message.commit } else { 0 };
         }
-        let (term, from_leader) = (message.term, is_leader_message(&message));
+        let term = message.term;
+        let from_leader = is_leader_message(&message);
         if let Err(error) = self.node.step(message) {
             tracing::debug!(from, %error, "failed to step Raft message");
         }
@@ -229,8 +231,10 @@ impl RaftCore {
     /// Appends a local proposal to the log if this member is the leader, or else forwards it to the leader.
     pub(super) fn dispatch_proposal(&mut self, number: u64, state: &mut MvccState, now: Instant) {
         let Some(proposal) = self.proposals.0.get(&number) else { return };
-        let (command, proposal_state) = (proposal.command.clone(), proposal.state);
-        let (term, leader) = (self.node.raft.term, self.node.raft.leader_id);
+        let command = proposal.command.clone();
+        let proposal_state = proposal.state;
+        let term = self.node.raft.term;
+        let leader = self.node.raft.leader_id;
         let request = RequestId { member: self.id, nonce: self.nonce, number };
         let next = match proposal_state {
             ProposalState::Queued if self.is_leader() => {

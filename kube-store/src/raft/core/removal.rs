@@ -38,8 +38,10 @@ impl RaftCore {
     }
 
     pub(super) fn tick_removal_reports(&mut self) {
-        let (grace, is_leader) = (GRACE_ELECTION_TIMEOUTS * self.config.election_ticks, self.is_leader());
-        let (reports, removed) = (&mut self.removal_reports, &self.node.store().applied.members.removed);
+        let grace = GRACE_ELECTION_TIMEOUTS * self.config.election_ticks;
+        let is_leader = self.is_leader();
+        let reports = &mut self.removal_reports;
+        let removed = &self.node.store().applied.members.removed;
         reports.age.retain(|peer, age| {
             *age += 1;
             // Keep a peer's removal report for three grace periods: a leader that has lost its quorum takes

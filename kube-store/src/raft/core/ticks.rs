@@ -42,7 +42,8 @@ impl RaftCore {
 
     /// Adjusts the election timer so that this member can vote for a candidate but never campaigns itself.
     fn suppress_campaign(&mut self) {
-        let (ticks, raft) = (self.config.election_ticks, &mut self.node.raft);
+        let ticks = self.config.election_ticks;
+        let raft = &mut self.node.raft;
         raft.set_randomized_election_timeout(2 * ticks - 1);
         raft.election_elapsed = raft.election_elapsed.min(ticks - 1);
     }

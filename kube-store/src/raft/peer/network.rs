@@ -102,7 +102,8 @@ impl PeerNetwork {
 
     fn link(&self, member: &MemberInfo) -> PeerLink {
         let queue = || Arc::new(SendQueue::new(self.0.config.queue_bytes));
-        let (messages, snapshots) = (queue(), queue());
+        let messages = queue();
+        let snapshots = queue();
         let send = |kind, queue: &Arc<SendQueue>| {
             let sender = PeerSender {
                 kind,
@@ -169,7 +170,8 @@ impl PeerSender {
     /// Connects whenever frames are queued, cycling through the peer's URLs, until the link is dropped.
     async fn run(self) {
         let [initial_backoff, max_backoff] = RECONNECT_BACKOFF;
-        let (mut backoff, mut outage) = (initial_backoff, Outage::default());
+        let mut backoff = initial_backoff;
+        let mut outage = Outage::default();
         for url in self.urls.iter().cycle() {
             self.queue.wait().await;
             let started = Instant::now();
@@ -218,8 +220,8 @@ impl PeerSender {
     }
 
     fn report_disconnect(&self, ended: &Status, outage: &mut Outage) {
-        let (reason, peer) =
-            (ended.message(), format!("the Raft peer {:x} at {}", self.to, self.urls.join(", ")));
+        let reason = ended.message();
+        let peer = format!("the Raft peer {:x} at {}", self.to, self.urls.join(", "));
         if ended.code() == Code::PermissionDenied && reason == MEMBER_REMOVED_MESSAGE {
             if let Some(inbox) = self.inbox.get() {
                 inbox.removed_by(self.to);

@@ -67,7 +67,8 @@ impl SendQueue {
 
 impl QueuedFrames {
     fn pop_batch(&mut self) -> Vec<Bytes> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while let Some(frame) = self.frames.front()
             && (batch.is_empty() || bytes + frame.len() <= MAX_BATCH_BYTES)
         {

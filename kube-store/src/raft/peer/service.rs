@@ -30,8 +30,10 @@ pub struct PeerServer {
 impl PeerServer {
     /// Creates the peer server of `store`.
     pub fn new(store: &RaftStore) -> Self {
-        let (inbox, status) = (store.inbox(), store.watch_status());
-        let (shutdown, metrics) = (CancellationToken::new(), Arc::default());
+        let inbox = store.inbox();
+        let status = store.watch_status();
+        let shutdown = CancellationToken::new();
+        let metrics = Arc::default();
         Self { cluster: store.cluster(), inbox, status, shutdown, metrics }
     }
 

@@ -44,7 +44,8 @@ impl TestMember {
         let transport = Arc::new(network.clone());
         let store = RaftStore::open(MemoryEngine::default(), config, transport).await.unwrap();
         network.attach(store.inbox());
-        let (store, shutdown) = (Arc::new(store), CancellationToken::new());
+        let store = Arc::new(store);
+        let shutdown = CancellationToken::new();
         let serving = tokio::spawn(PeerServer::new(&store).counting(&network).serve(
             listener.into(),
             server_tls,
@@ -134,7 +135,8 @@ fn new_ca() -> (Issuer<'static, KeyPair>, CertificateDer<'static>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_tls_rejects_certificate_from_untrusted_ca() {
-    let ((issuer, root), (untrusted_issuer, _)) = (new_ca(), new_ca());
+    let (issuer, root) = new_ca();
+    let (untrusted_issuer, _) = new_ca();
     let mut listeners = listeners(3).await;
     listeners.iter_mut().for_each(|(_, url)| *url = url.replace("http://", "https://"));
     // The third member trusts the cluster's CA, but its own certificate is signed by another CA.
@@ -240,7 +242,8 @@ async fn peer_metrics_count_sent_and_received_bytes() {
     let leader = members[0].store.wait_for(|status| status.leader.is_some()).await.unwrap().leader.unwrap();
     let (leaders, followers): (Vec<_>, Vec<_>) =
         members.iter().partition(|member| member.store.id() == leader);
-    let (sender, follower) = (leaders[0], followers[0]);
+    let sender = leaders[0];
+    let follower = followers[0];
     let sent = sender.network.metrics().for_peer(follower.store.id());
     let received = follower.network.metrics().for_peer(leader);
     let deadline = Deadline::start();

@@ -297,7 +297,8 @@ impl SimClients {
         let mut ended: Vec<(u64, Revision)> = self.stamps.iter().map(|s| (s.end, s.revision)).collect();
         ended.sort_unstable();
         self.stamps.sort_by_key(|stamp| stamp.start);
-        let (mut ended, mut newest) = (ended.into_iter().peekable(), 0);
+        let mut ended = ended.into_iter().peekable();
+        let mut newest = 0;
         for stamp in &self.stamps {
             while let Some((_, revision)) = ended.next_if(|(end, _)| *end < stamp.start) {
                 newest = newest.max(revision);

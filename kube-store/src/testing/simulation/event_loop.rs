@@ -298,7 +298,9 @@ impl Simulation {
 
     /// Starts a member's process from its existing disk.
     fn start(&mut self, id: u64) -> InvariantResult {
-        let (config, nonce, now) = (self.config(id), self.rng.u64(..), self.clock());
+        let config = self.config(id);
+        let nonce = self.rng.u64(..);
+        let now = self.clock();
         let node = self.nodes.entry(id).or_default();
         if node.process.is_some() || node.wiped || node.removed {
             return Ok(());
@@ -315,7 +317,8 @@ impl Simulation {
         node.incarnation += 1;
         node.paused = false;
         node.observed.restart();
-        let (incarnation, tick) = (node.incarnation, 8 + self.rng.u64(..5));
+        let incarnation = node.incarnation;
+        let tick = 8 + self.rng.u64(..5);
         let inbox = VecDeque::new();
         node.process =
             Some(MemberProcess { core, state, inbox, syncing: None, last_request_number: 0, tick });
@@ -593,7 +596,8 @@ pub(super) fn has_majorities(voters: &[u64], outgoing: &[u64], survives: impl Fn
 
 impl MemberProcess {
     fn take_inputs(&mut self, now: Instant) {
-        let (core, state) = (&mut self.core, &mut self.state);
+        let core = &mut self.core;
+        let state = &mut self.state;
         for input in self.inbox.drain(..) {
             match input {
                 SimInput::Tick => core.tick(state, now),

@@ -125,7 +125,8 @@ impl Store for FaultyStore {
         let mut response = self.inner.txn(request).await?;
         let mut state = self.state.lock();
         if response.revision > state.newest {
-            (state.before, state.newest) = (response.revision - 1, response.revision);
+            state.before = response.revision - 1;
+            state.newest = response.revision;
         }
         if self.fault == StoreFault::ReuseRevision && state.should_fire() {
             response.revision -= 1;
@@ -141,7 +142,8 @@ impl Store for FaultyStore {
         }
         let start = request.start_revision;
         let inner = self.inner.watch(request).await?;
-        let (revision, progress) = (inner.revision(), inner.progress());
+        let revision = inner.revision();
+        let progress = inner.progress();
         let compacted = self.state.lock().compacted;
         let mut stream = FaultyWatch {
             inner,

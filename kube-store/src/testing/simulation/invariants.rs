@@ -133,8 +133,9 @@ impl RaftInvariantChecker {
         core: &RaftCore,
         observed: &mut ObservedMemberProgress,
     ) -> InvariantResult {
-        let (term, applied, committed) =
-            (core.hard_state().term, core.position().index, core.committed_index());
+        let term = core.hard_state().term;
+        let applied = core.position().index;
+        let committed = core.committed_index();
         if term < observed.term || term < observed.durable_term {
             let before = observed.term.max(observed.durable_term);
             return Invariant::Monotonic.broken(format!("member {id}: term {term} after {before}"));
@@ -149,7 +150,8 @@ impl RaftInvariantChecker {
             return Invariant::Monotonic
                 .broken(format!("member {id}: applied {applied} of {committed} committed"));
         }
-        (observed.term, observed.applied) = (term, applied);
+        observed.term = term;
+        observed.applied = applied;
         Ok(())
     }
 
@@ -171,7 +173,8 @@ impl RaftInvariantChecker {
             if appended.contains(&entry.index) {
                 let recorded = *self.entries.entry((entry.index, entry.term)).or_insert(actual);
                 if recorded != actual {
-                    let (index, term) = (entry.index, entry.term);
+                    let index = entry.index;
+                    let term = entry.term;
                     return Invariant::LogMatching
                         .broken(format!("member {id}: another entry {index} of term {term}"));
                 }
@@ -193,7 +196,8 @@ impl RaftInvariantChecker {
         }
         let (_, entries) = core.log();
         for entry in entries.filter(|entry| entry.index > observed.committed && entry.index <= committed) {
-            let (term, hash) = (entry.term, digest(entry));
+            let term = entry.term;
+            let hash = digest(entry);
             let recorded = *self.committed.entry(entry.index).or_insert((term, hash, core.hard_state().term));
             if (recorded.0, recorded.1) != (term, hash) {
                 let index = entry.index;

@@ -248,7 +248,8 @@ impl ModelTest {
 
     async fn read(&mut self) -> InvariantResult {
         self.report.reads += 1;
-        let (store, key) = (self.store(), self.key());
+        let store = self.store();
+        let key = self.key();
         let is_old = self.rng.u8(..4) == 0;
         let at = if is_old { self.rng.i64(self.compacted.max(1)..=self.revision) } else { self.revision };
         let mut request = RangeRequest::key(key.clone());

@@ -11,7 +11,8 @@ const MAX_SEEDS: u64 = 1000;
 
 #[test]
 fn raft_simulation_upholds_invariants_across_seeds() {
-    let (mut sum, mut stuck) = (Report::default(), 0);
+    let mut sum = Report::default();
+    let mut stuck = 0;
     let seeds: usize = sweep_size(40, 200);
     for seed in 0..seeds as u64 {
         let report = run(seed, &Settings::default())

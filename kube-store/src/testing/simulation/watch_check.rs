@@ -201,7 +201,8 @@ impl RecordedWatch {
             let message = format!("told progress at {revision} before {missed}");
             return Invariant::WatchProgress.broken(message);
         }
-        (cursor.last, cursor.reported) = (revision, revision);
+        cursor.last = revision;
+        cursor.reported = revision;
         Ok(())
     }
 }

@@ -52,7 +52,8 @@ fn random_name(rng: &mut fastrand::Rng, names: [&'static str; 4]) -> &'static st
 impl AuthOp {
     /// Returns a random user or role management request. `set` is the key range to use for permissions.
     pub(super) fn random(rng: &mut fastrand::Rng, set: (bytes::Bytes, bytes::Bytes)) -> Self {
-        let (user, role) = (random_name(rng, USERS), random_name(rng, ROLES));
+        let user = random_name(rng, USERS);
+        let role = random_name(rng, ROLES);
         let (mut key, mut range_end) = set;
         // Newer etcd versions reject a permission with an empty key, while 3.4 grants it.
         if key.is_empty() {
@@ -165,7 +166,8 @@ impl NormalizingEtcdClient {
             AuthOp::ListUsers => ask!(user_list, pb::AuthUserListRequest {}),
             AuthOp::DeleteUser(name) => ask!(user_delete, pb::AuthUserDeleteRequest { name: name.into() }),
             AuthOp::ChangePassword(name) => {
-                let (name, password) = (name.into(), PASSWORD.into());
+                let name = name.into();
+                let password = PASSWORD.into();
                 ask!(
                     user_change_password,
                     pb::AuthUserChangePasswordRequest { name, password, ..Default::default() }

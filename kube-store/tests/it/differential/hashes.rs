@@ -92,7 +92,8 @@ async fn hash_kv_matches_etcd_across_compactions_and_restarts() {
         assert_eq!(ours.call(call.clone()).await, expected, "{call:?}");
         assert!(expected.result.is_ok(), "{call:?}: {expected:?}");
         for revision in 0..=store.status().await.unwrap().revision {
-            let (actual, expected) = (ours.hash(revision).await, etcd_side.hash(revision).await);
+            let actual = ours.hash(revision).await;
+            let expected = etcd_side.hash(revision).await;
             // Newer etcd versions cache the hash that a revision had when it was compacted.
             let is_compacted =
                 caches_hashes && actual.result.as_ref().is_err_and(|error| error.contains("compacted"));

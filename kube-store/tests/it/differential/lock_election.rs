@@ -84,7 +84,8 @@ impl NormalizingEtcdClient {
             value: value.into(),
         };
         let mut steps = vec![self.leader().await];
-        let (mut one, mut two) = (None, None);
+        let mut one = None;
+        let mut two = None;
         let elected = self.election.campaign(request(first, "one")).await;
         steps.push(answer(elected, |m| {
             one = m.leader.clone();
@@ -134,7 +135,8 @@ impl NormalizingEtcdClient {
 
     /// Waits until both contenders' keys exist, or the second request has finished without blocking.
     async fn wait_for_contenders<T>(&mut self, waiting: &JoinHandle<T>) {
-        let (key, range_end) = (PREFIX.0.into(), PREFIX.1.into());
+        let key = PREFIX.0.into();
+        let range_end = PREFIX.1.into();
         let range = pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
         let deadline = Deadline::start();
         while !waiting.is_finished() {

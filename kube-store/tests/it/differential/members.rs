@@ -79,7 +79,8 @@ fn random_target(rng: &mut fastrand::Rng, kind: BackingStoreKind) -> TargetMembe
 /// time in seconds.
 fn random_urls(rng: &mut fastrand::Rng) -> Vec<String> {
     let url = |rng: &mut fastrand::Rng| {
-        let (scheme, host) = (["http", "https"][rng.usize(0..2)], ["127.0.0.1", "[::1]"][rng.usize(0..2)]);
+        let scheme = ["http", "https"][rng.usize(0..2)];
+        let host = ["127.0.0.1", "[::1]"][rng.usize(0..2)];
         format!("{scheme}://{host}:{}", rng.u16(1..1024))
     };
     (0..rng.usize(1..3)).map(|_| url(rng)).collect()
@@ -167,7 +168,8 @@ impl NormalizingEtcdClient {
                 ask!(self, member_update, pb::MemberUpdateRequest { id, peer_ur_ls: urls })
             }
             MembershipOp::UpdateToDuplicateUrls => {
-                let (id, peer_ur_ls) = (self.names.own, self.names.learner_urls.clone());
+                let id = self.names.own;
+                let peer_ur_ls = self.names.learner_urls.clone();
                 if peer_ur_ls.is_empty() {
                     return NormalizedResponse { revision: None, result: Ok(String::new()) };
                 }

@@ -41,7 +41,8 @@ async fn serve(kind: BackingStoreKind) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let store = Config { auto_compaction: AutoCompaction::Off, ..Config::default() };
-    let (name, peer_urls) = ("default".to_owned(), vec![PEER_URL.to_owned()]);
+    let name = "default".to_owned();
+    let peer_urls = vec![PEER_URL.to_owned()];
     let member = Member { name: name.clone(), peer_urls: peer_urls.clone(), ..Member::default() };
     let config = ServerConfig { member, bcrypt_cost: 4, ..ServerConfig::default() };
     let server = match kind {
@@ -114,7 +115,8 @@ async fn compare_watches(
     assert_eq!(revision, at, "the revisions differ before call {n}: {differences:?}");
     let ids: std::collections::BTreeSet<_> = actual.keys().chain(expected.keys()).collect();
     for id in ids.into_iter().filter(|id| actual.get(id) != expected.get(id)) {
-        let (actual, expected) = (actual.get(id), expected.get(id));
+        let actual = actual.get(id);
+        let expected = expected.get(id);
         differences.push(format!("watch {id} before call {n}:\nours: {actual:?}\netcd: {expected:?}"));
     }
     revision

@@ -175,7 +175,8 @@ impl TrafficGenerator {
             let mut txn = self.txn(0);
             for op in txn.success.iter_mut().chain(&mut txn.failure) {
                 if let Some(Request::RequestPut(put)) = &mut op.request {
-                    (put.prev_kv, put.lease) = (false, 0);
+                    put.prev_kv = false;
+                    put.lease = 0;
                 }
             }
             if !(txn.compare.is_empty() && txn.success.is_empty() && txn.failure.is_empty()) {
@@ -368,7 +369,8 @@ impl TrafficGenerator {
     }
 
     fn compare(&mut self) -> pb::Compare {
-        let (key, number) = (self.key(), self.rng.i64(0..=self.revision));
+        let key = self.key();
+        let number = self.rng.i64(0..=self.revision);
         let targets = [
             (CompareTarget::Version, TargetUnion::Version(self.rng.i64(0..4))),
             (CompareTarget::Create, TargetUnion::CreateRevision(number)),

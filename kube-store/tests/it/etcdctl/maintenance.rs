@@ -95,7 +95,8 @@ async fn write_history(store: &dyn Store) {
 async fn assert_same(ours: &dyn Store, theirs: &dyn Store) {
     for revision in [0, 200] {
         let request = RangeRequest::default().at_revision(revision);
-        let (a, b) = (ours.range(request.clone()).await.unwrap(), theirs.range(request).await.unwrap());
+        let a = ours.range(request.clone()).await.unwrap();
+        let b = theirs.range(request).await.unwrap();
         assert_eq!((a.revision, a.kvs), (b.revision, b.kvs));
     }
     let gone = theirs.range(RangeRequest::default().at_revision(99)).await.unwrap_err();
@@ -119,7 +120,8 @@ async fn upstream_etcd_restores_our_snapshot() {
     let status = server.ok(&["snapshot", "status", file, "-w", "json"]).await;
     let revision = server.store.revision().await.unwrap();
     assert!(status.contains(&format!("\"revision\":{revision},")), "{status}");
-    let (urls, data) = (free_urls(), dir.path().join("data"));
+    let urls = free_urls();
+    let data = dir.path().join("data");
     let restored = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")
         .args(["snapshot", "restore", file, "--data-dir", data.to_str().unwrap()])

@@ -36,7 +36,8 @@ impl EtcdctlFixture {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let shutdown = CancellationToken::new();
-        let (name, client_urls) = ("one".into(), vec![endpoint.clone()]);
+        let name = "one".into();
+        let client_urls = vec![endpoint.clone()];
         let member = Member { name, client_urls, peer_urls: vec!["http://127.0.0.1:2380".into()] };
         // Use the lowest bcrypt cost, since test passwords need no protection.
         let config = ServerConfig { member, quota_bytes, bcrypt_cost: 4, ..ServerConfig::default() };

@@ -133,17 +133,20 @@ fn blank_field(text: &str, name: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn json_gateway_matches_etcd() {
     let Some(etcd) = RealEtcdProcess::start().await else { return };
-    let (theirs, ours) = (etcd.endpoint.trim_start_matches("http://"), &serve_empty().await);
+    let theirs = etcd.endpoint.trim_start_matches("http://");
+    let ours = &serve_empty().await;
     let mut differences = Vec::new();
     let mut compare = |label: &str, actual: (u16, String), expected: (u16, String)| {
-        let (actual, expected) = (normalize(actual), normalize(expected));
+        let actual = normalize(actual);
+        let expected = normalize(expected);
         if actual != expected {
             differences.push(format!("{label}\nours: {actual:?}\netcd: {expected:?}"));
         }
     };
     for (path, body) in REQUESTS {
         let path = format!("/v3/{path}");
-        let (actual, expected) = (post(ours, &path, "", body).await, post(theirs, &path, "", body).await);
+        let actual = post(ours, &path, "", body).await;
+        let expected = post(theirs, &path, "", body).await;
         compare(&format!("{path} {body}"), actual, expected);
     }
     for (path, body, count) in [
@@ -151,23 +154,25 @@ async fn json_gateway_matches_etcd() {
         ("/v3/watch", r#"{"create_request":{"key":"YQ==","startRevision":1}}"#, 2),
         ("/v3/watch", r#"{"create_request":{"watch_id":4}}{"cancel_request":{"watch_id":4}}"#, 2),
     ] {
-        let (actual, expected) =
-            (post_lines(ours, path, "", body, count), post_lines(theirs, path, "", body, count));
-        let ((actual, ours), (expected, theirs)) = (actual.await, expected.await);
+        let actual = post_lines(ours, path, "", body, count);
+        let expected = post_lines(theirs, path, "", body, count);
+        let (actual, ours) = actual.await;
+        let (expected, theirs) = expected.await;
         // Our watch responses carry the last delivered revision, while etcd's carry the store's current revision.
         let [ours, theirs] = [ours, theirs].map(|lines| blank_field(&lines.concat(), "revision"));
         compare(&format!("{path} {body}"), (actual, ours), (expected, theirs));
     }
     for (path, body) in MALFORMED_REQUESTS {
         let path = format!("/v3/{path}");
-        let ((actual, _), (expected, _)) =
-            (post(ours, &path, "", body).await, post(theirs, &path, "", body).await);
+        let (actual, _) = post(ours, &path, "", body).await;
+        let (expected, _) = post(theirs, &path, "", body).await;
         compare(&format!("{path} {body}"), (actual, String::new()), (expected, String::new()));
     }
     for address in [ours, theirs] {
         enable_auth(address).await;
     }
-    let (token, their_token) = (log_in(ours).await, log_in(theirs).await);
+    let token = log_in(ours).await;
+    let their_token = log_in(theirs).await;
     for (path, body) in [
         ("/v3/auth/authenticate", r#"{"name":"root","password":"no"}"#),
         ("/v3/kv/range", r#"{"key":"YQ=="}"#),

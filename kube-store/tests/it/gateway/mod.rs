@@ -228,7 +228,8 @@ async fn gateway_supports_http2() {
         sender.send_data(Bytes::from_static(body.as_bytes()), true).unwrap();
         let response = response.await.unwrap();
         assert_eq!(response.status(), status, "{path}");
-        let (mut body, mut received) = (response.into_body(), Vec::new());
+        let mut body = response.into_body();
+        let mut received = Vec::new();
         while let Some(data) = body.data().await {
             received.extend_from_slice(&data.unwrap());
         }
@@ -294,8 +295,10 @@ async fn gateway_rejects_client_cert_common_name_when_auth_enabled() {
     if !require_programs(&["curl"]) {
         return;
     }
-    let (ours, theirs, unnamed, dir) =
-        (identity(), identity_with_name("root"), identity_with_name(""), scratch());
+    let ours = identity();
+    let theirs = identity_with_name("root");
+    let unnamed = identity_with_name("");
+    let dir = scratch();
     let file = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
     file("ca", &ours.ca_pem);
     let store = Arc::new(MemoryStore::new());

@@ -54,7 +54,8 @@ fn spdy_header_compression_interoperates_with_zlib() {
     let frames = vec![open(1, "error"), open(3, "data"), Frame::SynReply { id: 1, is_last: true }];
     let read = decode_all(&mut FrameDecoder::new(), &mut from_hex(SYN_STREAMS_HEX));
     assert_eq!(read.as_deref(), Ok(&frames[..2]));
-    let (mut encoder, mut encoded) = (FrameEncoder::new(), BytesMut::new());
+    let mut encoder = FrameEncoder::new();
+    let mut encoded = BytesMut::new();
     frames.iter().for_each(|frame| encoder.encode(frame, &mut encoded));
     assert_eq!(decode_all(&mut FrameDecoder::new(), &mut encoded), Ok(frames));
 }
@@ -64,11 +65,13 @@ fn spdy_decoder_handles_input_split_at_any_offset() {
     let whole =
         [from_hex(SYN_STREAMS_HEX), from_hex("00000001 01000003 616263 80030006 00000004 00000007")].concat();
     for cut in 0..whole.len() {
-        let (mut decoder, mut input) = (FrameDecoder::new(), BytesMut::from(&whole[..cut]));
+        let mut decoder = FrameDecoder::new();
+        let mut input = BytesMut::from(&whole[..cut]);
         let mut frames = decode_all(&mut decoder, &mut input).unwrap();
         input.extend_from_slice(&whole[cut..]);
         frames.extend(decode_all(&mut decoder, &mut input).unwrap());
-        let (mut text, mut ends) = (Vec::new(), 0);
+        let mut text = Vec::new();
+        let mut ends = 0;
         for frame in &frames {
             if let Frame::Data { data, is_last, .. } = frame {
                 text.extend_from_slice(data);

@@ -35,7 +35,8 @@ async fn spdy_stream_directions_close_independently() {
     let (client, mut server) = connected();
     let (near, far) = open_stream(&client, &mut server, "a").await;
     assert_eq!((far.headers().get("name"), far.id()), (Some("a"), 1));
-    let ((near_reads, near_writes), (far_reads, far_writes)) = (near.split(), far.split());
+    let (near_reads, near_writes) = near.split();
+    let (far_reads, far_writes) = far.split();
     near_writes.write(vec![b'x'; 100_000]).await.unwrap();
     near_writes.finish().await.unwrap();
     assert_eq!(read_to_end(far_reads).await.unwrap().len(), 100_000);
@@ -83,7 +84,8 @@ fn raw_connection() -> (Session, DuplexStream) {
 }
 
 async fn send_frames(connection: &mut DuplexStream, frames: &[Frame]) {
-    let (mut encoder, mut bytes) = (FrameEncoder::new(), BytesMut::new());
+    let mut encoder = FrameEncoder::new();
+    let mut bytes = BytesMut::new();
     frames.iter().for_each(|frame| encoder.encode(frame, &mut bytes));
     connection.write_all(&bytes).await.unwrap();
 }

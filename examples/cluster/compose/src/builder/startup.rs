@@ -33,18 +33,18 @@ pub struct StartingCluster {
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
         let store = builder.store.clone().unwrap_or_else(|| Arc::new(MemoryStore::new()));
-        let (clock, seed) = (builder.clock.unwrap_or(builder.api.clock), builder.seed.or(builder.api.seed));
-        (builder.api.clock, builder.api.seed) = (clock, seed);
-        let (kubelets, roles) = (
-            Arc::new(KubeletConnector::new(RemoteKubeletConnector(builder.connector.take()))),
-            ComponentStatuses::default(),
-        );
+        let clock = builder.clock.unwrap_or(builder.api.clock);
+        let seed = builder.seed.or(builder.api.seed);
+        builder.api.clock = clock;
+        builder.api.seed = seed;
+        let kubelets = Arc::new(KubeletConnector::new(RemoteKubeletConnector(builder.connector.take())));
+        let roles = ComponentStatuses::default();
         let api =
             roles.register(api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone()));
         let api = api.build().await.map_err(Error::for_component("kube-apiserver"))?;
 
-        let (supervisor, dropped) =
-            (builder.supervisor.clone().unwrap_or_default(), CancellationToken::new());
+        let supervisor = builder.supervisor.clone().unwrap_or_default();
+        let dropped = CancellationToken::new();
         let tokens = builder.supervisor.is_none().then(|| [dropped.clone(), supervisor.shutdown()]);
         let _stop = tokens.map(|tokens| Arc::new(tokens.map(CancellationToken::drop_guard)));
         let mut transport = clients::direct_transport(api.clone());
@@ -57,8 +57,8 @@ impl StartingCluster {
         let has_roles = api.kinds().find_any_version("rbac.authorization.k8s.io", "clusterroles").is_some();
         let privileged = builder.privileged || !has_roles;
         let clients = ClientFactory::InProcess { transport: transport.clone(), privileged };
-        let (assembly, node_defaults) =
-            (ComponentAssembler { clients, supervisor, clock }, node_defaults(&mut builder));
+        let assembly = ComponentAssembler { clients, supervisor, clock };
+        let node_defaults = node_defaults(&mut builder);
         let cluster = Cluster {
             api,
             store,
@@ -185,7 +185,8 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
     }
     // A customizer may have replaced the whole configuration.
     let config = api.config_mut();
-    (config.clock, config.seed) = (builder.clock.unwrap_or(config.clock), config.seed.or(builder.seed));
+    config.clock = builder.clock.unwrap_or(config.clock);
+    config.seed = config.seed.or(builder.seed);
     for (host, webhook) in take(&mut builder.webhooks) {
         config.webhooks.insert(host, webhook);
     }

@@ -52,8 +52,8 @@ impl DnsEndpointsReconciler {
 
     /// Creates or updates the EndpointSlice, unless it already matches the known servers.
     async fn sync(&self, client: &Client, servers: &DnsServersByNode) -> Result<(), Failure> {
-        let (slices, slice) =
-            (objects::namespaced::<EndpointSlice>(client, "kube-system"), self.desired_slice(servers));
+        let slices = objects::namespaced::<EndpointSlice>(client, "kube-system");
+        let slice = self.desired_slice(servers);
         let is_current = |stored: &DynamicObject| {
             ["endpoints", "ports"].iter().all(|field| stored.data[field] == slice[field])
         };
@@ -92,7 +92,8 @@ impl DnsEndpointsReconciler {
     pub(super) async fn run(self, client: Client) {
         let source =
             Source::all::<Node>(client.clone(), seed_for(&self.local_server.0)).labels(DNS_PORT_LABEL);
-        let (mut nodes, mut next_sync) = (WatchedMap::of(source, dns_server_of_node), None);
+        let mut nodes = WatchedMap::of(source, dns_server_of_node);
+        let mut next_sync = None;
         let mut outage = Outage::default();
         loop {
             let written = self.sync(&client, nodes.changed(next_sync).await).await;

@@ -114,7 +114,8 @@ impl ClusterDnsServer {
         let server = server.with_custom_config_map("kube-system", rbac::CUSTOM_CONFIG_MAP);
         // Every node finds the same problems in the ConfigMaps, so workers only log them.
         let server = if assembly.is_control_plane() { server.with_events() } else { server };
-        let (ready, endpoints) = (server.ready(), DnsEndpointsReconciler::new(node.to_owned(), address));
+        let ready = server.ready();
+        let endpoints = DnsEndpointsReconciler::new(node.to_owned(), address);
         let service = service_ip
             .filter(|_| is_valid_endpoint_address(address.ip()))
             .map(|ip| dns_service(ip, address.port()));

@@ -18,7 +18,8 @@ pub(super) const CUSTOM_CONFIG_MAP: &str = "coredns-custom";
 
 /// Allows the DNS servers of all nodes to list and watch the DNS ConfigMaps, and to report their problems.
 pub(super) async fn grant_config_map_access(admin: &Client) -> Result<(), Failure> {
-    let (version, name) = ("rbac.authorization.k8s.io/v1", "cluster:dns-settings");
+    let version = "rbac.authorization.k8s.io/v1";
+    let name = "cluster:dns-settings";
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": {"name": name},
         "rules": [{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP, CUSTOM_CONFIG_MAP]},
             {"verbs": ["create", "patch"], "apiGroups": [""], "resources": ["events"]}]});
@@ -31,10 +32,8 @@ pub(super) async fn grant_config_map_access(admin: &Client) -> Result<(), Failur
 /// Waits until the authorizer has picked up the RoleBinding, usually a few milliseconds. A forbidden watch
 /// would log an error and back off.
 pub(super) async fn wait_until_granted(client: &Client) {
-    let (maps, by_name) = (
-        namespaced::<ConfigMap>(client, "kube-system"),
-        ListParams::default().fields(&format!("metadata.name={CUSTOM_CONFIG_MAP}")),
-    );
+    let maps = namespaced::<ConfigMap>(client, "kube-system");
+    let by_name = ListParams::default().fields(&format!("metadata.name={CUSTOM_CONFIG_MAP}"));
     for _ in 0..500 {
         if maps.list(&by_name).await.is_ok() {
             return;

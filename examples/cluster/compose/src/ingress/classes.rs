@@ -22,7 +22,8 @@ pub(super) async fn reconcile(assembly: &ComponentAssembler, extra_classes: Vec<
 }
 
 async fn create_classes(admin: Client, extra_classes: Vec<String>) -> Result<(), Failure> {
-    let (classes, controller) = (objects::all::<IngressClass>(&admin), Config::default().controller);
+    let classes = objects::all::<IngressClass>(&admin);
+    let controller = Config::default().controller;
     let existing = classes.list(&ListParams::default()).await?.items;
     let class = |name: &str, annotations| {
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": controller},

@@ -37,8 +37,8 @@ pub(super) async fn reconcile(assembly: &ComponentAssembler, install: bool) {
 
 /// Creates the missing CRDs and the GatewayClass. A rejected object does not block the others.
 async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
-    let (crds, (missing, mut result)) =
-        (objects::all::<CustomResourceDefinition>(&admin), upgrade_crds(&admin).await);
+    let crds = objects::all::<CustomResourceDefinition>(&admin);
+    let (missing, mut result) = upgrade_crds(&admin).await;
     for definition in missing {
         result = result.and(create_crd(&crds, definition).await);
     }
@@ -62,7 +62,9 @@ async fn create_crd(crds: &Api<DynamicObject>, definition: Value) -> Result<(), 
 /// channel lacks, which could then no longer be applied.
 async fn upgrade_crds(admin: &Client) -> (Vec<Value>, Result<(), Failure>) {
     let crds = objects::all::<CustomResourceDefinition>(admin);
-    let (mut missing, mut has_upstream_gateways, mut result) = (Vec::new(), false, Ok(()));
+    let mut missing = Vec::new();
+    let mut has_upstream_gateways = false;
+    let mut result = Ok(());
     for definition in gateway_definitions() {
         let name = definition["metadata"]["name"].as_str().unwrap_or_default();
         let stored = match crds.get_opt(name).await {
@@ -156,7 +158,8 @@ mod tests {
     fn only_bundled_gateway_crds_of_lower_revision_are_outdated() {
         let bundled = gateway_definitions().remove(0);
         let current = &bundled["metadata"]["annotations"];
-        let (ours, theirs) = (&current[API_APPROVED_ANNOTATION], "https://example.test/1");
+        let ours = &current[API_APPROVED_ANNOTATION];
+        let theirs = "https://example.test/1";
         for (annotations, expected) in [
             (current.clone(), Origin::Current),
             (json!({API_APPROVED_ANNOTATION: ours}), Origin::Outdated),

@@ -54,7 +54,8 @@ impl IngressController {
     /// Creates an ingress controller that serves on the given listeners.
     pub fn new(http: Option<TcpListener>, https: Option<TcpListener>) -> Self {
         let config = Config { classless: true, gateways: true, announce: true, ..Config::default() };
-        let (classes, changes) = (Vec::new(), Vec::new());
+        let classes = Vec::new();
+        let changes = Vec::new();
         Self {
             http,
             https,
@@ -94,7 +95,8 @@ impl IngressController {
     ) -> IngressProxy {
         let (peers, peers_receiver) = watch::channel(Peers::default());
         if assembly.is_control_plane() {
-            let (supervisor, (has_workers, workers)) = (&assembly.supervisor, watch::channel(None));
+            let supervisor = &assembly.supervisor;
+            let (has_workers, workers) = watch::channel(None);
             let tracker = IngressNodeTracker {
                 node: node.to_owned(),
                 addresses,
@@ -130,8 +132,8 @@ impl ComponentAssembler {
         node: &str,
         addresses: Vec<IpAddr>,
     ) -> Result<Option<watch::Receiver<bool>>> {
-        let (is_worker, has_listener) =
-            (!self.is_control_plane(), ingress.http.is_some() || ingress.https.is_some());
+        let is_worker = !self.is_control_plane();
+        let has_listener = ingress.http.is_some() || ingress.https.is_some();
         if !is_worker {
             self.reconcile("the role by which nodes serve Ingresses", async |admin| {
                 rbac::grant_route_access(&admin).await

@@ -25,10 +25,8 @@ const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 
 /// Keeps the node's `cluster.local/ingress` label set, even if the node registers again. Never returns.
 pub async fn label_node(client: Client, node: String, serves: bool) {
-    let (nodes, patch) = (
-        objects::all::<Node>(&client),
-        Patch::Merge(json!({"metadata": {"labels": {INGRESS_LABEL: serves.to_string()}}})),
-    );
+    let nodes = objects::all::<Node>(&client);
+    let patch = Patch::Merge(json!({"metadata": {"labels": {INGRESS_LABEL: serves.to_string()}}}));
     loop {
         let patched = nodes.patch(&node, &PatchParams::default(), &patch).await;
         let failed = patched
@@ -48,7 +46,8 @@ struct IngressNode {
 }
 
 fn ingress_node(node: &Node) -> Option<IngressNode> {
-    let (status, mut peer) = (node.status.as_ref()?, Peer::default());
+    let status = node.status.as_ref()?;
+    let mut peer = Peer::default();
     let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
     peer.addresses = internal
         .filter_map(|address| address.address.parse().ok())
@@ -82,10 +81,9 @@ impl IngressNodeTracker {
     pub(super) async fn run(self, admin: Client, shutdown: CancellationToken) -> Result<(), Failure> {
         let (elected, mut is_elected) = watch::channel(!self.is_ha);
         let source = Source::all::<Node>(admin.clone(), seed_for(&self.node));
-        let (mut node_cache, mut members) = (
-            WatchedMap::of(if self.is_ha { source } else { source.labels(INGRESS_LABEL) }, ingress_node),
-            None,
-        );
+        let mut node_cache =
+            WatchedMap::of(if self.is_ha { source } else { source.labels(INGRESS_LABEL) }, ingress_node);
+        let mut members = None;
         let watch_nodes = async {
             loop {
                 tokio::select! {
@@ -119,14 +117,16 @@ impl IngressNodeTracker {
     fn publish(&self, members: &BTreeMap<String, IngressNode>, is_elected: bool) {
         let others = || members.iter().filter(|(node, _)| **node != self.node);
         let serving = || others().filter(|(_, member)| member.serves_ingress == Some(true));
-        let (mut peers, mut local) = (Peers::default(), Peer::default());
+        let mut peers = Peers::default();
+        let mut local = Peer::default();
         // During an upgrade, a control plane node with an older release may still write statuses without
         // leader election.
         let has_older_release = others().any(|(_, member)| {
             member.is_control_plane && member.serves_ingress.is_none() && member.peer.ready
         });
-        (local.addresses, local.ready, peers.leads) =
-            (self.addresses.clone(), true, is_elected && !has_older_release);
+        local.addresses = self.addresses.clone();
+        local.ready = true;
+        peers.leads = is_elected && !has_older_release;
         peers.nodes = serving()
             .map(|(node, member)| (node.clone(), member.peer.clone()))
             .chain([(self.node.clone(), local)])

@@ -137,8 +137,8 @@ async fn put_or_delete_role(
     name: &str,
     rules: Option<Value>,
 ) -> Result<(), Failure> {
-    let (roles, bindings) =
-        (objects::namespaced::<Role>(admin, namespace), objects::namespaced::<RoleBinding>(admin, namespace));
+    let roles = objects::namespaced::<Role>(admin, namespace);
+    let bindings = objects::namespaced::<RoleBinding>(admin, namespace);
     let Some([role, binding]) = rules.map(|rules| role_and_binding(name, &rules)) else {
         objects::delete_if(&bindings, name, |_| true).await?;
         return objects::delete_if(&roles, name, |_| true).await;

@@ -63,7 +63,8 @@ impl Node {
     /// Creates a real node whose kubelet keeps volumes and logs under `dir`, which must be an absolute path.
     pub fn new(name: impl Into<String>, dir: impl Into<PathBuf>, runtime: Arc<dyn Runtime>) -> Self {
         let dir = dir.into();
-        let (root_dir, log_dir) = (dir.join("kubelet"), dir.join("logs"));
+        let root_dir = dir.join("kubelet");
+        let log_dir = dir.join("logs");
         Self::with_config(runtime, Config { node_name: name.into(), root_dir, log_dir, ..Config::default() })
     }
 

@@ -23,7 +23,9 @@ pub(crate) async fn check(client: &Client, config: &Config) -> Result<()> {
 }
 
 async fn dry_run(client: &Client, config: &Config) -> kube::Result<()> {
-    let (nodes, name, mut labels) = (objects::all::<Node>(client), &config.node_name, config.labels.clone());
+    let nodes = objects::all::<Node>(client);
+    let name = &config.node_name;
+    let mut labels = config.labels.clone();
     labels.entry("kubernetes.io/hostname".to_owned()).or_insert_with(|| name.clone());
     let Ok(Some(stored)) = nodes.get_opt(name).await else {
         let node = json!({"apiVersion": "v1", "kind": "Node",

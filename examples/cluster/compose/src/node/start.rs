@@ -47,7 +47,8 @@ impl ComponentAssembler {
         let stop = self.supervisor.shutdown().child_token();
         let components = node.network_components(self, &stop)?;
         let Node { runtime, config, storage, listener, hooks, .. } = node;
-        let (client, hooks) = (self.clients.kubelet(&config.node_name), hooks.into_inner());
+        let client = self.clients.kubelet(&config.node_name);
+        let hooks = hooks.into_inner();
         let kubelet = Kubelet::new(client, runtime, storage, self.clock, config)
             .map_err(Error::for_component("kubelet"))?
             .with_pods_api(kube_api_schema::protobuf::encode);
@@ -94,7 +95,8 @@ impl Node {
         assembly: &ComponentAssembler,
         stop: &CancellationToken,
     ) -> Result<Vec<NetworkComponent>> {
-        let (name, mut components) = (self.config.node_name.clone(), Vec::new());
+        let name = self.config.node_name.clone();
+        let mut components = Vec::new();
         if let Some((dataplane, config)) = self.proxy.take() {
             let config = kube_netproxy::Config {
                 node_name: name.clone(),
@@ -109,7 +111,8 @@ impl Node {
             .extend(self.policies.take().map(|policies| policies.component(assembly, &name, stop.clone())));
         #[cfg(feature = "embedded")]
         components.extend(self.routes.take().map(|mesh| {
-            let (ready, run) = (mesh.ready(), mesh.run(stop.clone()));
+            let ready = mesh.ready();
+            let run = mesh.run(stop.clone());
             NetworkComponent { name: "pod network", ready, run: async { Ok(run.await?) }.boxed() }
         }));
         if let Some(dns) = self.dns.take() {
@@ -121,7 +124,8 @@ impl Node {
 }
 
 fn proxy_component(proxy: Proxy, stop: CancellationToken) -> NetworkComponent {
-    let (mut status, (sender, ready)) = (proxy.status(), watch::channel(false));
+    let mut status = proxy.status();
+    let (sender, ready) = watch::channel(false);
     let run = async move {
         let mut running = proxy.run(stop);
         tokio::select! {

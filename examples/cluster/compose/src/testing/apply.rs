@@ -31,7 +31,8 @@ impl TestCluster {
     /// Returns an error that names the file, or an error if there is no manifest. Nothing is applied if a file
     /// does not parse.
     pub async fn apply_dir(&self, dir: impl AsRef<Path>) -> Result<()> {
-        let (dir, mut objects) = (dir.as_ref(), Vec::new());
+        let dir = dir.as_ref();
+        let mut objects = Vec::new();
         for path in manifest_files(dir).map_err(|error| in_file(dir, &error))? {
             let text = kube_api_compat::text::read(&path).map_err(|error| in_file(&path, &error))?;
             let parsed = parse(&text).map_err(|error| in_file(&path, &error))?;
@@ -61,8 +62,9 @@ impl TestCluster {
             };
             text(pointer).ok_or_else(missing)
         };
-        let (version, kind, name) =
-            (required("/apiVersion")?, required("/kind")?, required("/metadata/name")?);
+        let version = required("/apiVersion")?;
+        let kind = required("/kind")?;
+        let name = required("/metadata/name")?;
         let unknown = || {
             let hint = later_version_hint(self.api(), |kinds| kinds.of_object(version, kind).is_some());
             let hint = hint.as_deref().unwrap_or("ensure CRDs are installed first");

@@ -124,7 +124,8 @@ impl TestBuilder {
     }
 
     async fn start_all(self) -> Result<TestCluster> {
-        let (mut builder, is_paused) = (self.cluster, Clock::is_paused());
+        let mut builder = self.cluster;
+        let is_paused = Clock::is_paused();
         let seed = builder.seed.map_or_else(|| parse_seed(std::env::var(SEED_VARIABLE)), Ok)?;
         let has_default_node = self.numbered_nodes.is_none() && self.nodes.is_empty();
         let numbered = (1..=self.numbered_nodes.unwrap_or(has_default_node.into())).map(numbered_name);
@@ -171,7 +172,8 @@ async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -
     let supervisor = starting.cluster().assembly().supervisor().clone();
     // A controller manager survives the panic of a worker, but a test should not.
     let fail_on_panic = move |manager: kube_ctrl::ControllerManager| {
-        let (mut panics, shutdown) = (manager.panics(), supervisor.shutdown());
+        let mut panics = manager.panics();
+        let shutdown = supervisor.shutdown();
         supervisor.spawn("kube-controller-manager", async move {
             match shutdown.run_until_cancelled(panics.changed()).await {
                 Some(Ok(())) => Err(panics.borrow().clone()),

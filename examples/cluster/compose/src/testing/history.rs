@@ -75,7 +75,8 @@ impl TestCluster {
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
-        let ((namespace, name), mut changes) = (split_object_name(name), self.history().await?);
+        let (namespace, name) = split_object_name(name);
+        let mut changes = self.history().await?;
         changes.retain(|change| {
             (change.kind.as_str(), change.group()) == (&*K::kind(&()), &*K::group(&()))
                 && (change.name == name && ["", namespace].contains(&change.namespace.as_str()))
@@ -93,10 +94,11 @@ impl Change {
             EventKind::Put if event.prev.is_none() => (ChangeAction::Created, &event.kv),
             EventKind::Put => (ChangeAction::Updated, &event.kv),
         };
-        let (mut object, revision) =
-            (serde_json::from_slice::<Value>(&stored.value).ok()?, event.kv.mod_revision);
+        let mut object = serde_json::from_slice::<Value>(&stored.value).ok()?;
+        let revision = event.kv.mod_revision;
         let text = |pointer| object.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
-        let (kind, name) = (text("/kind")?, text("/metadata/name")?);
+        let kind = text("/kind")?;
+        let name = text("/metadata/name")?;
         let namespace = text("/metadata/namespace").unwrap_or_default();
         object["metadata"]["resourceVersion"] = revision.to_string().into();
         Some(Self { revision, time, action, kind, namespace, name, object })
@@ -130,7 +132,8 @@ impl HistoryRecorder {
     pub(super) async fn start(cluster: &Cluster, limit: usize) -> Result<Self> {
         let request = WatchRequest::new(KeyRange::All).with_prev();
         let stream = cluster.store().watch(request).await.map_err(Error::for_component("store"))?;
-        let (events, progress) = (Arc::new(BoundedLog::new(limit)), stream.progress());
+        let events = Arc::new(BoundedLog::new(limit));
+        let progress = stream.progress();
         let (sender, revision) = watch::channel(stream.revision());
         let recording = record(stream, events.clone(), sender, cluster.clock());
         cluster.assembly().supervisor().spawn_until_shutdown("history", recording);

@@ -49,7 +49,8 @@ impl NodeLink {
 
     pub(super) fn wrap_transport(self, next: InProcessTransport) -> InProcessTransport {
         Arc::new(move |user, request| {
-            let (link, next) = (self.clone(), next.clone());
+            let link = self.clone();
+            let next = next.clone();
             Box::pin(async move {
                 let response = async {
                     let connections = link.connect().await?;

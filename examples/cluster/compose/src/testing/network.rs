@@ -79,7 +79,9 @@ impl TestNetwork {
 
     pub(super) fn wrap_transport(self: Arc<Self>, next: InProcessTransport) -> InProcessTransport {
         Arc::new(move |user, request| {
-            let (network, next, (parts, body)) = (self.clone(), next.clone(), request.into_parts());
+            let network = self.clone();
+            let next = next.clone();
+            let (parts, body) = request.into_parts();
             Box::pin(async move {
                 // Collecting the body does not block, because a client's request body is already in memory.
                 let body = body.collect_bytes().await.unwrap_or_default();

@@ -83,7 +83,8 @@ impl TestNode {
             let created = objects::create(&objects::all::<NodeObject>(&self.cluster.admin()), object).await;
             created.map_err(|error| Error::Invalid(explained(&*error)))?;
         }
-        let (mut cluster, link) = (self.cluster.clone(), self.boot.lock().link.clone());
+        let mut cluster = self.cluster.clone();
+        let link = self.boot.lock().link.clone();
         if let ClientFactory::InProcess { transport, .. } = &mut cluster.assembly.clients {
             *transport = link.wrap_transport(transport.clone());
         }
@@ -113,7 +114,8 @@ impl TestNode {
     }
 
     async fn find_running_container(&self, pod: &str, container: &str) -> Option<(FakeRuntime, ContainerId)> {
-        let (runtime, (namespace, pod)) = (self.runtime(), split_object_name(pod));
+        let runtime = self.runtime();
+        let (namespace, pod) = split_object_name(pod);
         let mut sandboxes = runtime.sandboxes(&SandboxFilter::default()).await.ok()?;
         sandboxes.retain(|sandbox| sandbox.pod.namespace == namespace && sandbox.pod.name == pod);
         let containers = runtime.containers(&ContainerFilter::default()).await.ok()?;

@@ -9,7 +9,8 @@ use super::report::{items, reason_and_message};
 const READY_CONDITIONS: [&str; 4] = ["Ready", "Available", "Established", "Complete"];
 
 pub(super) fn is_ready(object: &Value) -> bool {
-    let (metadata, status) = (&object["metadata"], &object["status"]);
+    let metadata = &object["metadata"];
+    let status = &object["status"];
     // Operators record the generation that they have seen in the status, or in each condition.
     let is_current = |part: &Value| {
         part["observedGeneration"].is_null() || part["observedGeneration"] == metadata["generation"]
@@ -36,7 +37,8 @@ pub(super) fn is_ready(object: &Value) -> bool {
 /// Returns why an object can never become ready. An object that is being deleted, and a pod that has an
 /// owner, may be replaced under the same name.
 pub(super) fn terminal_failure(object: &Value) -> Option<String> {
-    let (metadata, status) = (&object["metadata"], &object["status"]);
+    let metadata = &object["metadata"];
+    let status = &object["status"];
     let is_failed = |condition: &&Value| condition["type"] == "Failed" && condition["status"] == "True";
     match built_in_kind(object) {
         _ if !metadata["deletionTimestamp"].is_null() => None,

@@ -69,7 +69,8 @@ async fn list(api: Api<DynamicObject>) -> Vec<Value> {
 }
 
 fn describe(object: &Value, events: &[Value]) -> Vec<String> {
-    let (metadata, status) = (&object["metadata"], &object["status"]);
+    let metadata = &object["metadata"];
+    let status = &object["status"];
     let mut lines =
         vec![format!("{} {} {}", text(&object["kind"]), text(&metadata["name"]), text(&status["phase"]))];
     if !metadata["deletionTimestamp"].is_null() {

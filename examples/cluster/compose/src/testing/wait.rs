@@ -30,7 +30,8 @@ impl TestCluster {
     /// # Errors
     /// Returns an error if the object does not exist or cannot be deserialized as `K`.
     pub async fn get<K: Resource<DynamicType = ()> + DeserializeOwned>(&self, name: &str) -> Result<K> {
-        let ((namespace, name), resource) = (split_object_name(name), ApiResource::erase::<K>(&()));
+        let (namespace, name) = split_object_name(name);
+        let resource = ApiResource::erase::<K>(&());
         self.check_version(&resource)?;
         deserialize_object(&json!(self.dynamic_api(&resource, namespace).get(name).await?))
     }
@@ -89,9 +90,11 @@ impl TestCluster {
         predicate: &(dyn Fn(&Value) -> Result<bool> + Sync),
     ) -> Result<Value> {
         self.check_version(&resource)?;
-        let ((namespace, name), start, mut interval) =
-            (split_object_name(name), Instant::now(), POLL_INTERVALS.0);
-        let (kind, mut object) = (&resource.kind, Value::Null);
+        let (namespace, name) = split_object_name(name);
+        let start = Instant::now();
+        let mut interval = POLL_INTERVALS.0;
+        let kind = &resource.kind;
+        let mut object = Value::Null;
         loop {
             if let Some(failure) = self.assembly().supervisor().failure() {
                 return Err(failure);

@@ -54,8 +54,9 @@ impl<'a> AddonApplier<'a> {
         let required = |pointer: &str| {
             text(pointer).ok_or_else(|| format!("{} is not set", pointer[1..].replace('/', ".")))
         };
-        let (version, kind, name) =
-            (required("/apiVersion")?, required("/kind")?, required("/metadata/name")?);
+        let version = required("/apiVersion")?;
+        let kind = required("/kind")?;
+        let name = required("/metadata/name")?;
         let root = format!("/{}/{version}", if version.contains('/') { "apis" } else { "api" });
         let resource = self
             .discover_resource(version, kind)

@@ -27,7 +27,8 @@ pub(super) struct ManifestListing {
 }
 
 pub(super) fn list(dir: &Path) -> io::Result<ManifestListing> {
-    let (metadata, mut files) = (fs::metadata(dir)?, FileSizesAndMtimes::new());
+    let metadata = fs::metadata(dir)?;
+    let mut files = FileSizesAndMtimes::new();
     // The directory's identity includes its creation time, because inode numbers are reused and device
     // numbers change on reboot.
     let created = metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());

@@ -16,7 +16,8 @@ use crate::maintenance::{backups, store};
 /// # Errors
 /// Returns an error if the machine has no local store, or the backup cannot be written or uploaded.
 pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
-    let (config, terminal) = (target.or_stored(dir)?, Progress::new());
+    let config = target.or_stored(dir)?;
+    let terminal = Progress::new();
     store::refuse_external(dir)?;
     let (name, file) = backups::take(dir, &config, BackupReason::Manual, file).await?;
     terminal.say(&format!("{} is written and verified", file.display()));
@@ -32,7 +33,8 @@ pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> 
 /// # Errors
 /// Returns an error if the S3 bucket cannot be listed.
 pub async fn list_backups(dir: &Path, target: BackupTarget) -> Result<(), Failure> {
-    let (config, terminal) = (target.or_stored(dir)?, Progress::new());
+    let config = target.or_stored(dir)?;
+    let terminal = Progress::new();
     let backup_dir = config.backup_dir(dir);
     BackupFileName::in_folder(&backup_dir)
         .iter()

@@ -14,15 +14,16 @@ use super::status::format_table;
 /// # Errors
 /// Returns an error if a certificate is invalid or expires within 30 days.
 pub fn check_certificates(dir: &Path) -> Result<(), Failure> {
-    let (files, now) = (CertificateFile::all(dir), Timestamp::now());
+    let files = CertificateFile::all(dir);
+    let now = Timestamp::now();
     if files.is_empty() {
         return Err(format!("{} has no certificates", dir.display()).into());
     }
     let rows = files.iter().filter_map(|file| {
-        let (certificate, renewed_by) =
-            (file.certificate.as_ref()?, if file.is_renewed() { "cluster" } else { "operator" });
-        let (expires, days) =
-            (certificate.not_after.strftime("%F"), certificate.not_after.duration_since(now).as_hours() / 24);
+        let certificate = file.certificate.as_ref()?;
+        let renewed_by = if file.is_renewed() { "cluster" } else { "operator" };
+        let expires = certificate.not_after.strftime("%F");
+        let days = certificate.not_after.duration_since(now).as_hours() / 24;
         Some([
             file.path.display().to_string(),
             expires.to_string(),

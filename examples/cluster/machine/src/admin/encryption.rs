@@ -116,7 +116,8 @@ impl EncryptionKeyUpdater {
 
     /// Publishes the keyring, and waits until all API servers have loaded it.
     async fn publish(&mut self, timeout: Duration) -> Result<(), Failure> {
-        let (before, deadline) = (PublishedKeyring::get(&self.admin).await?, Instant::now() + timeout);
+        let before = PublishedKeyring::get(&self.admin).await?;
+        let deadline = Instant::now() + timeout;
         if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
             return Err("another `cluster encryption` is changing the keys".into());
         }
@@ -159,13 +160,15 @@ impl EncryptionKeyUpdater {
     /// Rewrites all Secrets unchanged so that they use the active key, and returns the count. Skips Secrets
     /// that were concurrently updated or deleted, which need no rewrite.
     async fn rewrite_secrets(&self) -> Result<usize, Failure> {
-        let (mut page, mut count) = (ListParams::default().limit(100), 0);
+        let mut page = ListParams::default().limit(100);
+        let mut count = 0;
         let activity = Activity::start("rewriting Secrets");
         loop {
             let secrets = objects::all::<Secret>(&self.admin).list(&page).await?;
             for secret in &secrets.items {
                 activity.set_detail(format!("{count} done"));
-                let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
+                let namespace = secret.namespace().unwrap_or_default();
+                let name = secret.name_any();
                 match objects::namespaced::<Secret>(&self.admin, &namespace)
                     .replace(&name, &PostParams::default(), secret)
                     .await

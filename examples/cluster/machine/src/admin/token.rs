@@ -146,8 +146,8 @@ async fn create_signed_token(
     let token = BootstrapToken::generate()?;
     let tokens = objects::namespaced::<Secret>(client, "kube-system");
     objects::create(&tokens, token_secret(&token, ttl, description, Timestamp::now())).await?;
-    let (maps, signature) =
-        (objects::namespaced::<ConfigMap>(client, "kube-public"), format!("jws-kubeconfig-{}", token.id()));
+    let maps = objects::namespaced::<ConfigMap>(client, "kube-public");
+    let signature = format!("jws-kubeconfig-{}", token.id());
     for _ in 0..MAX_POLLS {
         let map = maps.get_opt("cluster-info").await?;
         if let Some(map) = map.filter(|map| map.data["data"][&signature].is_string()) {
@@ -162,7 +162,8 @@ async fn create_signed_token(
 /// Returns the `cluster join` command to run on a new worker node.
 fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
     let info = ClusterInfo::read(&serde_json::from_value(data.clone())?)?;
-    let (server, hash) = (info.server.trim_start_matches("https://"), KeyHash::of_certificate(&info.ca_pem)?);
+    let server = info.server.trim_start_matches("https://");
+    let hash = KeyHash::of_certificate(&info.ca_pem)?;
     let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
     if host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         return Err(format!(
@@ -183,7 +184,8 @@ async fn control_plane_join_command(
     if DataDirState::read(&administrator.data_dir)?.external_store {
         return Err("a control plane on several machines needs the embedded store".into());
     }
-    let (client, keys) = (administrator.client().await?, SharedKeys::read(&administrator.data_dir)?);
+    let client = administrator.client().await?;
+    let keys = SharedKeys::read(&administrator.data_dir)?;
     let membership = ha::request_promotion(&administrator.data_dir, &client).await?;
     let (token, data) = create_signed_token(&client, ttl, description).await?;
     let key = keys.upload(&client, &membership, &format!("{SECRET_NAME_PREFIX}{}", token.id())).await?;

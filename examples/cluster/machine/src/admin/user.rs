@@ -65,7 +65,8 @@ impl UserKubeconfig {
         let admin = administrator.client().await?;
         let info = objects::namespaced::<ConfigMap>(&admin, "kube-public").get("cluster-info").await?;
         let info = ClusterInfo::read(&serde_json::from_value(info.data["data"].clone())?)?;
-        let (server, roles) = (self.server.as_ref().unwrap_or(&info.server), self.bound_roles(&admin).await?);
+        let server = self.server.as_ref().unwrap_or(&info.server);
+        let roles = self.bound_roles(&admin).await?;
         let identity = self.issue(&admin).await?;
         let expiry =
             Certificate::parse(&identity.cert_pem).ok_or("the signer returned no certificate")?.not_after;
@@ -76,7 +77,8 @@ impl UserKubeconfig {
         }
         write_new(&file, &serde_saphyr::to_string(&config)?)
             .map_err(|error| format!("{}: {error}", file.display()))?;
-        let (file, expiry) = (file.display(), expiry.strftime("%F %R UTC"));
+        let file = file.display();
+        let expiry = expiry.strftime("%F %R UTC");
         Progress::new()
             .say(&format!("{file} is for {server}, is valid until {expiry}, and cannot be revoked"));
         Progress::new().say(&self.describe_permissions(&roles));
@@ -166,7 +168,8 @@ impl UserKubeconfig {
     }
 
     fn describe_permissions(&self, roles: &[String]) -> String {
-        let (user, namespace) = (&self.user, self.namespace.as_deref().unwrap_or("default"));
+        let user = &self.user;
+        let namespace = self.namespace.as_deref().unwrap_or("default");
         let has = match roles.is_empty() {
             true => format!("{user} has only the permissions of every authenticated user"),
             false => format!("{user} has these roles:\n  {}", roles.join("\n  ")),

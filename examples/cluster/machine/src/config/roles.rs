@@ -144,8 +144,8 @@ impl ComponentOptions {
     }
 
     pub(crate) fn proxy(&self) -> Result<kube_netproxy::Config, Failure> {
-        let (options, defaults): (ProxyOptions, _) =
-            (PROXY.read(&self.kube_proxy_arg)?, kube_netproxy::Config::default());
+        let options: ProxyOptions = PROXY.read(&self.kube_proxy_arg)?;
+        let defaults = kube_netproxy::Config::default();
         Ok(kube_netproxy::Config {
             ignores_external_ips: options.ignores_external_ips(),
             node_port_addresses: options.nodeport_addresses,

@@ -18,8 +18,8 @@ fn kubelet_config(change: MachineConfigMutator) -> Result<kube_node::Config, Str
 #[test]
 fn components_use_defaults_without_extra_arguments() {
     let machine = MachineConfig::new("/data");
-    let (config, defaults) =
-        (machine.api_server_options().unwrap().config().unwrap(), kube_api::Config::default());
+    let config = machine.api_server_options().unwrap().config().unwrap();
+    let defaults = kube_api::Config::default();
     let summary = |c: kube_api::Config| {
         format!(
             "{:?}",
@@ -46,8 +46,8 @@ fn components_use_defaults_without_extra_arguments() {
 fn kubelet_config_gets_labels_taints_and_arguments() {
     let config = kubelet_config(|machine| {
         machine.roles.node_label = vec!["a=b".into(), "node.kubernetes.io/c".into()];
-        (machine.roles.node_taint, machine.roles.kubelet_arg) =
-            (vec!["d=e:NoSchedule".into()], vec!["--max-pods=7".into()]);
+        machine.roles.node_taint = vec!["d=e:NoSchedule".into()];
+        machine.roles.kubelet_arg = vec!["--max-pods=7".into()];
         machine.cluster.system_reserved.insert("cpu".into(), "1".into());
     })
     .unwrap();
@@ -99,7 +99,8 @@ fn invalid_or_unsupported_component_settings_are_rejected() {
 
 #[test]
 fn maintenance_settings_match_snapshot_and_persist() {
-    let (dir, snapshot) = (tempfile::tempdir().unwrap(), include_str!("../../snapshots/maintenance.json"));
+    let dir = tempfile::tempdir().unwrap();
+    let snapshot = include_str!("../../snapshots/maintenance.json");
     std::fs::write(dir.path().join("maintenance.json"), snapshot).unwrap();
     assert_eq!(
         json!(MaintenanceConfig::stored(dir.path()).unwrap()),

@@ -85,7 +85,8 @@ mod tests {
 
     #[tokio::test]
     async fn dns_query_sent_during_handover_reaches_next_process() {
-        let (dir, (sender, receiver)) = (tempfile::tempdir().unwrap(), UnixStream::pair().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let (sender, receiver) = UnixStream::pair().unwrap();
         let control = UnixListener::bind(dir.path().join("control")).unwrap();
         let sockets = DnsSockets::bind(([127, 0, 0, 1], 0).into(), control).unwrap();
         let address = sockets.udp.local_addr().unwrap();

@@ -42,7 +42,8 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
     IS_AVAILABLE.store(true, Ordering::Relaxed);
     let mut arguments = std::env::args_os();
     arguments.next().filter(|name| name == PROGRAM)?;
-    let (stage, data_dir) = (arguments.next()?, arguments.next()?);
+    let stage = arguments.next()?;
+    let data_dir = arguments.next()?;
     let result = if stage == DETACH { detach(&data_dir) } else { run(data_dir.as_ref()) };
     Some(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -88,7 +89,8 @@ async fn serve(
     sockets: &DnsSockets,
     data_dir: &Path,
 ) -> Result<Option<UnixStream>, Failure> {
-    let ((udp, tcp), started) = (sockets.register()?, Instant::now());
+    let (udp, tcp) = sockets.register()?;
+    let started = Instant::now();
     let abandoned = async {
         while is_needed(data_dir, started.elapsed()) {
             sleep(STATE_POLL_INTERVAL).await;
@@ -122,7 +124,8 @@ fn has_pods(data_dir: &Path) -> bool {
 /// Reads snapshots, each preceded by its length, and returns the last complete one.
 fn last_snapshot(mut feed: impl Read) -> Option<Vec<u8>> {
     let next = || {
-        let (mut length, mut snapshot) = ([0; 4], Vec::new());
+        let mut length = [0; 4];
+        let mut snapshot = Vec::new();
         feed.read_exact(&mut length).ok()?;
         let length = u32::from_be_bytes(length);
         feed.by_ref().take(length.into()).read_to_end(&mut snapshot).ok()?;

@@ -37,7 +37,8 @@ type BundleFile = (String, String);
 
 /// Writes the bundle to `file`, which must not exist. `doctor` is the output of the checks.
 pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) -> Result<(), Failure> {
-    let (dir, mut redactor) = (&machine.data_dir, Redactor::new()?);
+    let dir = &machine.data_dir;
+    let mut redactor = Redactor::new()?;
     let status = StatusReport::gather(dir).await.and_then(|it| Ok(serde_json::to_string_pretty(&it)?));
     let status = status.unwrap_or_else(|error| serde_json::json!({"error": error.to_string()}).to_string());
     let mut files = vec![
@@ -57,7 +58,9 @@ pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) 
 
 fn host() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let (build, architecture, now) = (crate::health::build(), std::env::consts::ARCH, Timestamp::now());
+    let build = crate::health::build();
+    let architecture = std::env::consts::ARCH;
+    let now = Timestamp::now();
     format!(
         "build {build} for {architecture}, at {now}\n{}{}",
         read("/proc/version"),
@@ -117,7 +120,8 @@ fn component_logs(machine: &MachineConfig) -> Vec<BundleFile> {
 
 /// Returns the last whole lines. A partial line could hold the unrecognizable end of a secret.
 fn tail(mut log: impl Read + Seek) -> io::Result<String> {
-    let (start, mut bytes) = (log.seek(SeekFrom::End(0))?.saturating_sub(MAX_LOG_BYTES), Vec::new());
+    let start = log.seek(SeekFrom::End(0))?.saturating_sub(MAX_LOG_BYTES);
+    let mut bytes = Vec::new();
     log.seek(SeekFrom::Start(start))?;
     log.take(MAX_LOG_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip(usize::from(start > 0)).collect())

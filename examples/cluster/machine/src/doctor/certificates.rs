@@ -34,7 +34,8 @@ fn check_expiry(files: &[CertificateFile], now: Timestamp) -> Vec<PreflightCheck
 }
 
 pub(super) async fn clock(dir: &Path) -> Vec<PreflightCheckResult> {
-    let (now, remedy) = (Timestamp::now(), "timedatectl set-ntp true, or install chrony");
+    let now = Timestamp::now();
+    let remedy = "timedatectl set-ntp true, or install chrony";
     let now_text = now.strftime("%F %T UTC");
     let issued_at =
         CertificateFile::all(dir).into_iter().filter_map(|file| Some(file.certificate?.not_before)).max();
@@ -62,7 +63,8 @@ mod tests {
 
     #[test]
     fn doctor_warns_before_certificate_expires() {
-        let (dir, now) = (tempfile::tempdir().unwrap(), Timestamp::now());
+        let dir = tempfile::tempdir().unwrap();
+        let now = Timestamp::now();
         let pki = kube_api::pki::Pki::open(dir.path().join("pki"), now).unwrap();
         pki.server("apiserver", "kube-apiserver", &["localhost"], &[]).unwrap();
         for (days, expected) in [(0, None), (350, Some(Severity::Warning)), (370, Some(Severity::Error))] {

@@ -24,8 +24,8 @@ pub(super) fn unsupported_file_system(dir: &Path) -> Option<&'static str> {
 }
 
 pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let (dir, remedy) =
-        (nearest_existing_dir(machine), "set --data-dir to a directory on another file system");
+    let dir = nearest_existing_dir(machine);
+    let remedy = "set --data-dir to a directory on another file system";
     let space = match statvfs(dir) {
         Ok(space) => space,
         Err(error) => {
@@ -51,7 +51,8 @@ pub(crate) fn pressure(machine: &MachineConfig) -> Option<String> {
 }
 
 fn check_eviction_threshold(machine: &MachineConfig) -> Option<PreflightCheckResult> {
-    let (space, mut config) = (statvfs(nearest_existing_dir(machine)).ok()?, kube_node::Config::default());
+    let space = statvfs(nearest_existing_dir(machine)).ok()?;
+    let mut config = kube_node::Config::default();
     machine.cluster.apply_to_kubelet(&serde_json::json!({}), &mut config).ok()?;
     let [free, size] = [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
     let threshold = config.eviction_hard.disk_shortage(free, size)?;

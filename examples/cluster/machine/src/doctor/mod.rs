@@ -99,10 +99,8 @@ impl PreflightCheckContext {
         let is_member = matches!(crate::ha::ControlPlaneMembership::read(&machine.data_dir), Ok(Some(_)));
         let is_worker = joined.is_some() && !is_member && !machine.data_dir.join("pki/ca.key").exists();
         let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
-        let (is_new, is_running) = (
-            !machine.data_dir.join("pki").exists() && stored.is_none(),
-            state_dir::holder(&machine.data_dir).is_some(),
-        );
+        let is_new = !machine.data_dir.join("pki").exists() && stored.is_none();
+        let is_running = state_dir::holder(&machine.data_dir).is_some();
         let mut machine = stored.unwrap_or(machine);
         crate::node_name::load_into(&mut machine);
         crate::data_dir::runtime::load_into(&mut machine);

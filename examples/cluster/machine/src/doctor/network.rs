@@ -69,10 +69,8 @@ pub(super) fn ports(
     };
     let taken = ports.clone().filter(|(port, ..)| is_in_use(*port)).map(|(port, user, flag, is_required)| {
         let other = flag.map(|flag| format!(", or name another with --{flag}")).unwrap_or_default();
-        let (message, remedy) = (
-            format!("{port}, for {user}, is in use"),
-            format!("stop what `ss -ltnp sport = {port}` shows{other}"),
-        );
+        let message = format!("{port}, for {user}, is in use");
+        let remedy = format!("stop what `ss -ltnp sport = {port}` shows{other}");
         if *is_required {
             PreflightCheckResult::failure(message, remedy)
         } else {

@@ -83,7 +83,8 @@ fn missing_capabilities(effective: CapabilitySet) -> Option<PreflightCheckResult
 
 /// Only errors that prove the host unfit count. A node with a full disk must start, so that it can evict pods.
 fn overlay_failure(error: &io::Error, dir: &Path, file_system: Option<&str>) -> Option<PreflightCheckResult> {
-    let (dir, remedy) = (dir.display(), "set --data-dir to a directory on another file system");
+    let dir = dir.display();
+    let remedy = "set --data-dir to a directory on another file system";
     Some(match (Errno::from_io_error(error)?, file_system) {
         (Errno::NODEV, _) => PreflightCheckResult::failure("the kernel has no overlayfs", MODULES_REMEDY),
         (Errno::INVAL, Some(name)) => PreflightCheckResult::failure(format!("{dir} is on {name}"), remedy),

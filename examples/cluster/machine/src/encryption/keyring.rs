@@ -127,7 +127,8 @@ mod tests {
 
     #[tokio::test]
     async fn keyring_encrypts_only_with_active_key() {
-        let (pki, mut keyring) = (tempfile::tempdir().unwrap(), Keyring::default());
+        let pki = tempfile::tempdir().unwrap();
+        let mut keyring = Keyring::default();
         let first = async |keyring: &Keyring| {
             keyring.write(pki.path()).unwrap();
             kube_api::encrypt::Encryption::open(pki.path().join(CONFIGURATION)).await.unwrap();
@@ -137,7 +138,8 @@ mod tests {
         for _ in 0..2 {
             let name = keyring.add().unwrap();
             assert_eq!(first(&keyring).await, keyring.active);
-            (keyring.active, keyring.generation) = (Some(name), keyring.generation + 1);
+            keyring.active = Some(name);
+            keyring.generation = keyring.generation + 1;
             assert_eq!(first(&keyring).await, keyring.active);
         }
     }

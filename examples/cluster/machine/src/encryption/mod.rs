@@ -60,7 +60,8 @@ pub(super) async fn fetch(machine: &MachineConfig, admin: &Client) -> Result<(),
     if !is_managed(machine) {
         return Ok(());
     }
-    let (pki, published) = (machine.data_dir.join("pki"), PublishedKeyring::get(admin).await?);
+    let pki = machine.data_dir.join("pki");
+    let published = PublishedKeyring::get(admin).await?;
     published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
 }
 
@@ -69,7 +70,8 @@ pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &TaskSup
     if !is_managed(machine) {
         return;
     }
-    let (pki, node) = (machine.data_dir.join("pki"), machine.node_name());
+    let pki = machine.data_dir.join("pki");
+    let node = machine.node_name();
     let mut embedded_store = (!machine.has_external_store())
         .then(|| EmbeddedStore { data_dir: machine.data_dir.clone(), erased_for: None });
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
@@ -78,7 +80,8 @@ pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &TaskSup
         PublishedKeyring::from_config_map,
     );
     supervisor.spawn_until_shutdown("encryption", async move {
-        let (mut is_settled, mut outage) = (true, Outage::default());
+        let mut is_settled = true;
+        let mut outage = Outage::default();
         loop {
             let published = cache.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();
             let result = sync_keyring(published, &pki, embedded_store.as_mut(), &node, &admin).await;

@@ -63,7 +63,8 @@ impl PublishedKeyring {
         keyring: &Keyring,
         pki: &Path,
     ) -> Result<(), Failure> {
-        let (nonce, mut text) = (random::<NONCE_LEN>()?, serde_json::to_vec(keyring)?);
+        let nonce = random::<NONCE_LEN>()?;
+        let mut text = serde_json::to_vec(keyring)?;
         let ciphers = ciphers(pki)?;
         let sealed = ciphers
             .first()

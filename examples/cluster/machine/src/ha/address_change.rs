@@ -33,7 +33,9 @@ const FORWARDING_TIMEOUT: Duration = Duration::from_secs(30);
 /// start. Returns `Ok` if the address is current, and a [`RestartRequest`] error after a change.
 pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
     let Some(mut membership) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(()) };
-    let (old, started, mut has_waited) = (membership.address, Instant::now(), false);
+    let old = membership.address;
+    let started = Instant::now();
+    let mut has_waited = false;
     loop {
         match decide(&observe(machine, &membership, started.elapsed())?)? {
             AddressChangeDecision::Wait if has_waited => {}
@@ -92,10 +94,8 @@ async fn update_peer_url_on_peers(dir: &Path, moved: &ControlPlaneMembership) ->
     if view.other_voters().next().is_none() {
         return Ok(());
     }
-    let (etcd, peers) = (
-        EtcdMembershipClient::new(dir, moved)?,
-        Vec::from_iter(view.other_voters().filter_map(EtcdMember::address)),
-    );
+    let etcd = EtcdMembershipClient::new(dir, moved)?;
+    let peers = Vec::from_iter(view.other_voters().filter_map(EtcdMember::address));
     match retry_for(QUORUM_TIMEOUT, || etcd.update_peer_url(&view.own_id, &peers)).await {
         Ok(true) => Ok(()),
         Ok(false) => Err("its etcd member was removed from the cluster: run `cluster leave --force`, then join again".into()),
@@ -125,7 +125,8 @@ pub(crate) async fn publish_peer_url(dir: PathBuf, membership: ControlPlaneMembe
 /// Resolves with an error if etcd is running locally but the member's address is on no interface and is not
 /// forwarded here. Otherwise startup would hang forever.
 pub(crate) async fn wait_until_unreachable(membership: &ControlPlaneMembership) -> Failure {
-    let (address, mut since) = (membership.address, Instant::now());
+    let address = membership.address;
+    let mut since = Instant::now();
     while since.elapsed() < FORWARDING_TIMEOUT {
         sleep(POLL).await;
         if !HostNetwork::read().is_ok_and(|host| !host.has(address))

@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn certificate_key_rejects_wrong_key_and_tampered_data() {
-        let (key, other) = (CertificateKey::generate().unwrap(), CertificateKey::generate().unwrap());
+        let key = CertificateKey::generate().unwrap();
+        let other = CertificateKey::generate().unwrap();
         let mut sealed = key.seal(b"secret".into()).unwrap();
         let typed: CertificateKey = key.to_string().parse().unwrap();
         assert_eq!(typed.open(sealed.clone()).unwrap(), b"secret");

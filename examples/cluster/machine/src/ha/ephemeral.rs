@@ -26,8 +26,8 @@ impl CaPair {
 
     /// Issues a client certificate in the group `system:masters`.
     pub(super) fn issue_admin(&self, user: &str) -> Result<Identity, Failure> {
-        let (key, mut params) =
-            (KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, CertificateParams::default());
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, user);
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];

@@ -53,7 +53,8 @@ impl EtcdMembershipClient {
             None => retry(|| self.call(sponsor, "add", learner.clone())).await.map(drop),
             Some(own) if own.name.is_empty() => Ok(()),
             Some(EtcdMember { name, id, .. }) => {
-                let (address, id) = (self.membership.address, id.parse::<u64>()?);
+                let address = self.membership.address;
+                let id = id.parse::<u64>()?;
                 Err(format!("etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that machine is gone").into())
             }
         }
@@ -61,8 +62,8 @@ impl EtcdMembershipClient {
 
     /// Waits until this machine's learner has caught up, then promotes it to a voter.
     pub(crate) async fn promote(&self) -> Result<(), Failure> {
-        let (endpoint, own_url) =
-            (self.membership.sponsor.unwrap_or(self.membership.address), self.membership.peer_url());
+        let endpoint = self.membership.sponsor.unwrap_or(self.membership.address);
+        let own_url = self.membership.peer_url();
         retry(|| async {
             match self.find_own_member(endpoint).await?.filter(|own| !own.name.is_empty()) {
                 None => Err(format!("the etcd member at {own_url} has not started").into()),
@@ -154,7 +155,8 @@ impl EtcdMembershipClient {
     }
 
     async fn call(&self, endpoint: IpAddr, verb: &str, request: Value) -> Result<Value, Failure> {
-        let (url, method) = (url(endpoint, CLIENT_PORT), format!("cluster/member/{verb}"));
+        let url = url(endpoint, CLIENT_PORT);
+        let method = format!("cluster/member/{verb}");
         let server = EndpointClient::new(&url, Some(&self.tls))?;
         let response = tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await;
         let response = response.unwrap_or_else(|_| Err("request timed out".into()));

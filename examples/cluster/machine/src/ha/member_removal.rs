@@ -48,7 +48,8 @@ pub(crate) async fn run(dir: &Path, admin: &Client) {
 async fn reconcile(dir: &Path, admin: &Client, grace: &mut RemovalGraceTimer) -> Result<(), Failure> {
     let facts = observe(dir, admin).await?;
     if let Some(member) = grace.expired(plan::member_to_remove(&facts), Instant::now()) {
-        let (name, id) = (&member.name, member.id.parse::<u64>()?);
+        let name = &member.name;
+        let id = member.id.parse::<u64>()?;
         let removed = store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await;
         removed.inspect_err(
             |error| tracing::warn!(%error, "failed to remove the etcd member {name}, retrying"),
@@ -91,7 +92,8 @@ async fn node_uid(admin: &Client, name: &str) -> Result<Option<String>, Failure>
 }
 
 async fn write_records(admin: &Client, facts: &MemberRemovalInput) -> Result<(), Failure> {
-    let (changes, maps) = (plan::record_changes(facts), config_maps(admin));
+    let changes = plan::record_changes(facts);
+    let maps = config_maps(admin);
     if !changes.is_empty() {
         objects::ensure(&maps, json!({"metadata": {"name": CONFIG_MAP}})).await?;
         maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(json!({"data": changes}))).await?;

@@ -49,9 +49,11 @@ impl ControlPlaneMembership {
     pub(crate) fn first(node: String, machine: &MachineConfig) -> Self {
         let authorization_mode =
             machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
-        let (address, secure_port) = (machine.advertise_address(), machine.control_plane.secure_port);
+        let address = machine.advertise_address();
+        let secure_port = machine.control_plane.secure_port;
         let token = Some(uuid::Uuid::new_v4().to_string());
-        let (sponsor, departure) = (None, None);
+        let sponsor = None;
+        let departure = None;
         Self {
             node,
             address,
@@ -88,7 +90,8 @@ impl ControlPlaneMembership {
         let config = &mut machine.control_plane;
         config.authorization_modes =
             self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
-        (config.static_pods, config.secure_port) = (true, self.secure_port);
+        config.static_pods = true;
+        config.secure_port = self.secure_port;
         machine.explicit.extend(config.advertise_address.map(|_| ADVERTISE_ADDRESS.to_owned()));
         config.advertise_address.get_or_insert(self.address);
         machine.node.name = Some(self.node.clone());

@@ -110,7 +110,8 @@ mod tests {
     async fn promote_with(change: MachineConfigMutator) -> Result<ControlPlaneMembership, Failure> {
         let dir = tempfile::tempdir().unwrap();
         let mut machine = MachineConfig::new(dir.path());
-        (machine.node.runtime, machine.node.ip) = (Some(Runtime::Embedded), Some([192, 0, 2, 1].into()));
+        machine.node.runtime = Some(Runtime::Embedded);
+        machine.node.ip = Some([192, 0, 2, 1].into());
         change(&mut machine);
         tokio::spawn(async move { await_promotion(&machine).await });
         let response = send_request(dir.path()).await;

@@ -53,8 +53,8 @@ impl SharedKeys {
         membership: &ControlPlaneMembership,
         token: &str,
     ) -> Result<CertificateKey, Failure> {
-        let (key, secrets) =
-            (CertificateKey::generate()?, objects::namespaced::<Secret>(admin, "kube-system"));
+        let key = CertificateKey::generate()?;
+        let secrets = objects::namespaced::<Secret>(admin, "kube-system");
         let sealed = STANDARD.encode(key.seal(serde_json::to_vec(&(self, membership))?)?);
         let uid = secrets.get(token).await?.metadata.uid;
         let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": token, "uid": uid});

@@ -23,7 +23,8 @@ struct BoardState {
 impl HealthBoard {
     /// Reports a part's latest outcome. The condition lasts until the part reports no `causes`.
     pub(crate) fn report(&self, reason: Reason, causes: impl IntoIterator<Item = String>) {
-        let (condition, mut reported) = (reason.because_of_any(causes), self.0.reported.lock());
+        let condition = reason.because_of_any(causes);
+        let mut reported = self.0.reported.lock();
         let has_changed = match condition {
             Some(condition) => reported.insert(reason, condition).is_none(),
             None => reported.remove(&reason).is_some(),

@@ -26,7 +26,8 @@ const LONG_RUN: SignedDuration = SignedDuration::from_mins(10);
 
 /// Returns all conditions that follow from `facts`, causes before their consequences.
 pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
-    let (files, now) = (&facts.files, facts.files.now);
+    let files = &facts.files;
+    let now = facts.files.now;
     let mut conditions = Vec::from_iter(files.disk.as_ref().and_then(disk));
     conditions.extend(certificates(&files.certificates, now));
     match &facts.store {
@@ -88,7 +89,8 @@ fn store(facts: &StoreFacts) -> Vec<Condition> {
 }
 
 fn store_size(facts: &StoreFacts, has_alarm: bool) -> Option<Condition> {
-    let (used, quota) = (facts.size_bytes, facts.quota_bytes);
+    let used = facts.size_bytes;
+    let quota = facts.quota_bytes;
     let usage = format!("the store uses {} of its {}", format_bytes(used), format_bytes(quota));
     if has_alarm {
         Some(Reason::StoreQuotaExceeded.because(format!("{usage}, and has raised the alarm NOSPACE")))
@@ -137,7 +139,8 @@ fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
 fn crash(container: &Value, now: Timestamp) -> Option<String> {
     let exit = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
     let exit = exit.into_iter().find(|exit| exit.is_object())?;
-    let (code, restarts) = (exit["exitCode"].as_i64()?, container["restartCount"].as_u64()?);
+    let code = exit["exitCode"].as_i64()?;
+    let restarts = container["restartCount"].as_u64()?;
     // A container that could not be started has the epoch as its start time.
     let time =
         |field: &str| exit[field].as_str()?.parse::<Timestamp>().ok().filter(|time| time.as_second() > 0);

@@ -51,8 +51,8 @@ impl HealthMetrics {
         let mut family =
             encoder.encode_descriptor("cluster_health_condition", help, None, MetricType::Gauge)?;
         for reason in Reason::ALL {
-            let (row, holds) =
-                (reason.row(), health.conditions.iter().any(|condition| condition.is(*reason)));
+            let row = reason.row();
+            let holds = health.conditions.iter().any(|condition| condition.is(*reason));
             let labels = [("part", row.part), ("reason", row.name), ("severity", row.severity.name())];
             ConstGauge::new(i64::from(holds)).encode(family.encode_family(&labels)?)?;
         }
@@ -82,7 +82,8 @@ impl Collector for HealthMetrics {
 }
 
 fn encode_files(encoder: &mut DescriptorEncoder<'_>, files: FileFacts) -> fmt::Result {
-    let (name, help) = ("cluster_certificate_expiration_timestamp_seconds", "When a certificate expires");
+    let name = "cluster_certificate_expiration_timestamp_seconds";
+    let help = "When a certificate expires";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for file in files.certificates {
         let labels = [("file", file.path.display().to_string())];
@@ -90,8 +91,8 @@ fn encode_files(encoder: &mut DescriptorEncoder<'_>, files: FileFacts) -> fmt::R
         ConstGauge::new(end).encode(family.encode_family(&labels)?)?;
     }
     let Some(backups) = files.backups else { return Ok(()) };
-    let (last, help) =
-        (backups.last.map(|last| last.created.as_second()), "When the newest backup was taken, or 0");
+    let last = backups.last.map(|last| last.created.as_second());
+    let help = "When the newest backup was taken, or 0";
     encode_gauge(encoder, "cluster_backup_last_success_timestamp_seconds", help, last.unwrap_or(0))?;
     let help = "The interval of scheduled backups, or 0 if they are disabled";
     encode_gauge(encoder, "cluster_backup_interval_seconds", help, backups.interval.as_secs())

@@ -38,7 +38,8 @@ mod tests {
     async fn status_of_empty_directory_fails_in_spawned_task() {
         fn require_send(_: impl Send) {}
         let dir = tempfile::tempdir().unwrap();
-        let (path, machine) = (dir.path().to_owned(), MachineConfig::new(dir.path()));
+        let path = dir.path().to_owned();
+        let machine = MachineConfig::new(dir.path());
         require_send(crate::doctor(machine));
         let status = tokio::spawn(async move { crate::admin::status(&path).await });
         assert!(status.await.unwrap().unwrap_err().to_string().contains("(ProcessStopped)"));

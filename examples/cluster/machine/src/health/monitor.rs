@@ -26,7 +26,8 @@ pub(crate) async fn monitor(machine: &MachineConfig, client: Client) -> Infallib
 }
 
 async fn follow(machine: &MachineConfig, client: Client, metrics: &HealthMetrics) -> Infallible {
-    let (board, mut tracker) = (&machine.health, ConditionTracker::default());
+    let board = &machine.health;
+    let mut tracker = ConditionTracker::default();
     let mut publisher = HealthPublisher::new(client.clone(), machine.node_name());
     loop {
         let facts = observe::machine(machine, Some(&client)).await;
@@ -36,7 +37,8 @@ async fn follow(machine: &MachineConfig, client: Client, metrics: &HealthMetrics
         board.announce(tracker.announced());
         transitions.iter().for_each(log);
         publisher.enqueue(transitions);
-        let (health, published) = (board.announced(), facts.api.and_then(|api| api.ok()?.published));
+        let health = board.announced();
+        let published = facts.api.and_then(|api| api.ok()?.published);
         if let Err(error) =
             observe::within(POLL_INTERVAL, publisher.publish(&health, published.as_ref())).await
         {

@@ -36,7 +36,8 @@ const MAX_RESPONSE_BYTES: usize = 256 << 10;
 
 /// Gathers all facts. `client` has the machine's own credentials, and is `None` if it belongs to no cluster.
 pub(crate) async fn machine(machine: &MachineConfig, client: Option<&Client>) -> MachineFacts {
-    let (config, dir) = (machine.clone(), &machine.data_dir);
+    let config = machine.clone();
+    let dir = &machine.data_dir;
     let files = tokio::task::spawn_blocking(move || files(&config)).await.unwrap_or_default();
     let has_store = is_control_plane(dir) && !DataDirState::read(dir).unwrap_or_default().external_store;
     let store = match has_store {
@@ -74,7 +75,8 @@ pub(crate) async fn get(client: &Client, path: &str) -> Result<Vec<u8>, Failure>
 /// Reads the facts that files give. Performs blocking I/O.
 pub(super) fn files(machine: &MachineConfig) -> FileFacts {
     let dir = &machine.data_dir;
-    let (disk, certificates) = (disk(dir), CertificateFile::all(dir));
+    let disk = disk(dir);
+    let certificates = CertificateFile::all(dir);
     FileFacts { now: Timestamp::now(), disk, certificates, backups: backups(machine) }
 }
 
@@ -89,14 +91,16 @@ pub(crate) fn disk(dir: &Path) -> Option<DiskFacts> {
 }
 
 fn backups(machine: &MachineConfig) -> Option<BackupFacts> {
-    let (data_dir, schedule) = (&machine.data_dir, machine.maintenance.schedule());
+    let data_dir = &machine.data_dir;
+    let schedule = machine.maintenance.schedule();
     let state = DataDirState::read(data_dir).ok()?;
     if !state.has_store || state.external_store || !machine.has_store_on_disk() {
         return None;
     }
     // The state file is last written when the process becomes ready.
     let written = data_dir.join(state::FILE).metadata().and_then(|file| file.modified()).ok();
-    let (dir, node) = (machine.maintenance.backup_dir(data_dir), machine.node_name());
+    let dir = machine.maintenance.backup_dir(data_dir);
+    let node = machine.node_name();
     Some(BackupFacts {
         last: BackupFileName::in_folder(&dir).into_iter().rfind(|backup| backup.node == node),
         dir,
@@ -149,7 +153,8 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
 }
 
 async fn api(machine: &MachineConfig, client: &Client, members: &[MemberFacts]) -> Result<ApiFacts, Failure> {
-    let (dir, name) = (&machine.data_dir, machine.node_name());
+    let dir = &machine.data_dir;
+    let name = machine.node_name();
     let node = objects::all::<Node>(client).get_opt(&name).await?;
     let published = node.as_ref().and_then(|node| MachineHealth::of_node(&node.metadata));
     let mut facts =

@@ -63,7 +63,8 @@ impl HealthPublisher {
         };
         // A fixed name makes it harmless to repeat a request whose answer was lost.
         let name = format!("{EVENT_PREFIX}{}.{:x}", reason.to_lowercase(), at.as_nanosecond());
-        let (node, time) = (&self.node, at.strftime("%FT%TZ").to_string());
+        let node = &self.node;
+        let time = at.strftime("%FT%TZ").to_string();
         json!({"metadata": {"name": name}, "type": kind, "reason": reason, "message": message, "count": 1,
             "involvedObject": {"kind": "Node", "name": node, "uid": node},
             "source": {"component": "cluster", "host": node}, "firstTimestamp": time, "lastTimestamp": time})

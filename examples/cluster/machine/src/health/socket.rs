@@ -45,7 +45,8 @@ pub(super) async fn serve(dir: &Path, board: &HealthBoard) -> Infallible {
 
 async fn listen(dir: &Path, board: &HealthBoard) -> io::Result<Infallible> {
     drop(SocketFile(dir.join(FILE)));
-    let (handle, _file) = (File::open(dir)?, SocketFile(dir.join(FILE)));
+    let handle = File::open(dir)?;
+    let _file = SocketFile(dir.join(FILE));
     let listener = UnixListener::bind(short_path(&handle))?;
     loop {
         let (mut client, _) = listener.accept().await?;
@@ -60,7 +61,8 @@ async fn listen(dir: &Path, board: &HealthBoard) -> io::Result<Infallible> {
 /// Fails if the process hangs.
 pub(crate) async fn read(dir: &Path) -> Result<Option<MachineHealth>, Failure> {
     let request = async {
-        let (handle, mut json) = (File::open(dir)?, Vec::new());
+        let handle = File::open(dir)?;
+        let mut json = Vec::new();
         let Ok(stream) = UnixStream::connect(short_path(&handle)).await else { return Ok(None) };
         stream.take(MAX_BYTES).read_to_end(&mut json).await?;
         Ok::<_, Failure>(MachineHealth::parse(&json))

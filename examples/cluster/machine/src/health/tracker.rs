@@ -57,7 +57,8 @@ impl ConditionTracker {
             tracked.condition.cause = condition.cause;
             if now >= tracked.next_announcement {
                 let change = if tracked.is_announced { Change::Persists } else { Change::Began };
-                (tracked.is_announced, tracked.next_announcement) = (true, now + REMINDER_INTERVAL);
+                tracked.is_announced = true;
+                tracked.next_announcement = now + REMINDER_INTERVAL;
                 changes.push((change, tracked.condition.clone()));
             }
         }
@@ -96,7 +97,8 @@ mod tests {
 
     /// Each step is a time in seconds, the faults at that time, and the expected transitions.
     fn check(steps: &[(u64, &[Reason], &[Change])]) {
-        let (mut tracker, start) = (ConditionTracker::default(), Instant::now());
+        let mut tracker = ConditionTracker::default();
+        let start = Instant::now();
         for (second, faults, expected) in steps {
             let observed = faults.iter().map(|reason| reason.because(second.to_string())).collect();
             let found = tracker.update(observed, start + Duration::from_secs(*second), Timestamp::UNIX_EPOCH);

@@ -48,7 +48,9 @@ pub(super) fn start(
             LoopbackFallbacks::ADDRESS
         ));
     }
-    let (machine, shutdown, mut reported) = (machine.clone(), supervisor.shutdown(), Vec::new());
+    let machine = machine.clone();
+    let shutdown = supervisor.shutdown();
+    let mut reported = Vec::new();
     reconcile(&machine, &mut reported)?;
     supervisor.spawn("host network", async move {
         while shutdown.run_until_cancelled(sleep(POLL)).await.is_some() {
@@ -66,7 +68,8 @@ fn check_families(machine: &MachineConfig, progress: &Progress) -> Result<(), Fa
         return Ok(());
     }
     if !machine.node_ip_is_primary() {
-        let (ip, range) = (machine.node_ip(), machine.ranges.services);
+        let ip = machine.node_ip();
+        let range = machine.ranges.services;
         return Err(format!("the node IP {ip} is not of the primary IP family, that of {range}: give this machine such an address, first in --node-ip").into());
     }
     if let (Some(range), [_]) = (machine.ranges.second_pods, &machine.node_ips()[..]) {
@@ -91,7 +94,8 @@ fn reconcile(machine: &MachineConfig, reported: &mut Vec<String>) -> Result<(), 
 }
 
 fn fallbacks(machine: &MachineConfig, host: &HostNetwork) -> LoopbackFallbacks {
-    let (mut desired, node_ip) = (LoopbackFallbacks::default(), machine.node_ip());
+    let mut desired = LoopbackFallbacks::default();
+    let node_ip = machine.node_ip();
     desired.address = node_ip == LoopbackFallbacks::ADDRESS;
     // Always add routes for IPv6, because its default route comes and goes with router advertisements.
     let needs_routes = |ip: &IpAddr| {
@@ -112,7 +116,8 @@ pub(crate) fn watch_overlapping_networks(machine: &MachineConfig) -> watch::Rece
 /// restart is needed because certificates, listeners and endpoints all contain the IP. A host that only gains
 /// an address, as from a VPN, keeps its node IP.
 pub(crate) async fn wait_for_address_change(machine: &MachineConfig) -> String {
-    let (node_ip, mut lost_at) = (machine.node_ip(), None);
+    let node_ip = machine.node_ip();
+    let mut lost_at = None;
     loop {
         sleep(POLL).await;
         let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));

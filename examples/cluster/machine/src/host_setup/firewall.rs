@@ -26,7 +26,8 @@ pub(super) fn built_in() -> Firewall {
 }
 
 pub(super) async fn start(machine: &MachineConfig, supervisor: &TaskSupervisor, progress: &mut Progress) {
-    let (firewall, is_managed) = (for_machine(machine), machine.manages_firewall());
+    let firewall = for_machine(machine);
+    let is_managed = machine.manages_firewall();
     let findings = match is_managed {
         true => firewall.open().await,
         false => async { built_in().cleanup().await.and(firewall.inspect().await) }.await,

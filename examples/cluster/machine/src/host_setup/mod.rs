@@ -77,7 +77,8 @@ pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
     }
     machine.roles.apply_labels_and_taints(config);
     config.node_ips = machine.node_ips();
-    (config.kubelet_port, config.webhook_auth) = (machine.kubelet_port(), true);
+    config.kubelet_port = machine.kubelet_port();
+    config.webhook_auth = true;
     Ok(())
 }
 

@@ -52,7 +52,8 @@ fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
 /// Points the kubelet at the standard log paths that DaemonSets expect.
 pub(super) fn configure(config: &mut kube_node::Config) {
     if is_same_inode(&config.log_dir, Path::new(POD_LOGS)) {
-        (config.log_dir, config.container_log_links) = (POD_LOGS.into(), Some(CONTAINER_LOGS.into()));
+        config.log_dir = POD_LOGS.into();
+        config.container_log_links = Some(CONTAINER_LOGS.into());
     }
 }
 

@@ -139,7 +139,8 @@ impl RuntimeWrapper for InProcessRuntime {
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
         if let Some(container) = self.state.lock().containers.get_mut(id) {
             // The container has been running since the process started.
-            (container.state, container.started_at) = (ContainerState::Running, Some(self.started_at));
+            container.state = ContainerState::Running;
+            container.started_at = Some(self.started_at);
             return Ok(());
         }
         self.inner.start_container(id).await

@@ -31,7 +31,8 @@ pub(crate) async fn serve(
     let (identity, ca) = etcd_member::identity(&machine.data_dir.join("pki"), &node, machine.node_ip())?;
     let tls = pki::mutual_tls(&identity, &ca, &machine.data_dir.join("pki/etcd"), "server")?;
     make_private(&machine.data_dir.join("etcd"))?;
-    let (socket, mut listeners) = (StoreSocket::open(&machine.data_dir)?, Vec::new());
+    let socket = StoreSocket::open(&machine.data_dir)?;
+    let mut listeners = Vec::new();
     for (url, client) in [(URL.to_owned(), "etcdctl"), (socket.url(), "`cluster backup`")] {
         match etcd_member::listen(&url, Some(&tls)).await {
             Ok(listener) => listeners.push(listener),

@@ -52,10 +52,12 @@ pub(crate) async fn discover(
     invitation: &DiscoveryParams<'_>,
     node: &str,
 ) -> Result<DiscoveredCluster, Failure> {
-    let (server, DiscoveryParams { token, ca_hash, .. }) = (url(invitation.address)?, invitation);
+    let server = url(invitation.address)?;
+    let DiscoveryParams { token, ca_hash, .. } = invitation;
     // The server is not verified yet, so send no credentials and validate the response.
     let mut anonymous = Config::new(server.parse()?);
-    (anonymous.accept_invalid_certs, anonymous.root_cert) = (true, Some(Vec::new()));
+    anonymous.accept_invalid_certs = true;
+    anonymous.root_cert = Some(Vec::new());
     let published = fetch_cluster_info(&server, anonymous).await?;
     let info = ClusterInfo::verified(&published, token, ca_hash)
         .map_err(|reason| verification_error(&server, &reason))?;
@@ -97,7 +99,8 @@ pub(crate) async fn request_certificate(
     token: &BootstrapToken,
 ) -> Result<(), Failure> {
     let credentials = client::config(bootstrap(&joined.server, &joined.ca, token)?).await?;
-    let (client, config) = (joined.servers().await?.client(credentials), config(joined, dir));
+    let client = joined.servers().await?.client(credentials);
+    let config = config(joined, dir);
     let unused = client.clone();
     let requested = ClientIdentity::request(&config, &client, move |_| Ok(unused.clone())).await;
     requested.map_err(|error| certificate_request_error(joined, &error.into()))?;
@@ -105,7 +108,9 @@ pub(crate) async fn request_certificate(
 }
 
 fn certificate_request_error(joined: &JoinRecord, error: &Failure) -> Failure {
-    let (node, server, reason) = (&joined.node_name, &joined.server, reach::explained(&**error));
+    let node = &joined.node_name;
+    let server = &joined.server;
+    let reason = reach::explained(&**error);
     format!("node {node} failed to get a client certificate from {server}: {reason}. {ADVICE}").into()
 }
 
@@ -122,8 +127,8 @@ pub(super) async fn identity(
     request: &JoinRequest,
     servers: &ApiServerFailover,
 ) -> Result<ClientIdentity, Failure> {
-    let (config, kubeconfig_path) =
-        (config(joined, &machine.data_dir), machine.data_dir.join("kubelet.kubeconfig"));
+    let config = config(joined, &machine.data_dir);
+    let kubeconfig_path = machine.data_dir.join("kubelet.kubeconfig");
     let kubeconfig = serde_json::to_string_pretty(&joined.node_kubeconfig(&machine.data_dir)?)?;
     kubeconfig::replace(&kubeconfig_path, &kubeconfig)
         .map_err(|error| format!("{}: {error}", kubeconfig_path.display()))?;

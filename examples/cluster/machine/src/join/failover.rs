@@ -79,7 +79,8 @@ impl ApiServerFailover {
     /// Returns a client with these credentials that follows failovers. On failover, in-flight requests are
     /// cancelled and not retried.
     pub(crate) fn client(&self, config: Config) -> Client {
-        let (servers, mut cached) = (self.clone(), None::<((Uri, Option<RecoveryEpoch>), Client)>);
+        let servers = self.clone();
+        let mut cached = None::<((Uri, Option<RecoveryEpoch>), Client)>;
         let send = move |request: Request<Body>| {
             let (url, cancel) = servers.current.lock().clone();
             let target = (url.clone(), servers.epoch());
@@ -152,7 +153,8 @@ impl ApiServerFailover {
             (!self.ca_pem.is_empty()).then(|| fence::fetch_epochs(&address, &self.ca_pem)),
         );
         let Some(Ok(mut offered)) = handshake.await else { return self.epoch() };
-        let (offered, seen) = (offered.pop(), self.epoch());
+        let offered = offered.pop();
+        let seen = self.epoch();
         if offered < seen && self.fenced.lock().insert(url.clone()) {
             tracing::warn!(
                 "the API server at {url} is from before the cluster's last recovery or restore, and is not used; if \
@@ -189,7 +191,8 @@ mod tests {
     /// Starts a server that responds with `status` and never ends the response body.
     async fn server(status: Arc<AtomicU16>) -> String {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (url, mut open) = (format!("http://{}", listener.local_addr().unwrap()), Vec::new());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let mut open = Vec::new();
         tokio::spawn(async move {
             while let Ok((mut connection, _)) = listener.accept().await {
                 connection.read_u8().await.unwrap();

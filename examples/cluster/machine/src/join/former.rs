@@ -34,8 +34,9 @@ pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure
     if !has_joined(&stored.data_dir) && json_file::read::<FormerJoinSettings>(&file).is_ok() {
         return Ok(());
     }
-    let (node, roles, secure_port) =
-        (stored.node.clone(), stored.roles.clone(), stored.control_plane.secure_port);
+    let node = stored.node.clone();
+    let roles = stored.roles.clone();
+    let secure_port = stored.control_plane.secure_port;
     let authorization_modes =
         stored.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
     json_file::write(&file, &FormerJoinSettings { node, roles, secure_port, authorization_modes })
@@ -47,9 +48,11 @@ pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<Machine
     else {
         return Ok(machine);
     };
-    (machine.node, machine.roles) = (machine.node.or(former.node), machine.roles.or(former.roles));
+    machine.node = machine.node.or(former.node);
+    machine.roles = machine.roles.or(former.roles);
     machine.maintenance = machine.maintenance.or_stored(&machine.data_dir)?;
-    let (config, defaults) = (&mut machine.control_plane, ControlPlaneConfig::default());
+    let config = &mut machine.control_plane;
+    let defaults = ControlPlaneConfig::default();
     if config.secure_port == defaults.secure_port {
         config.secure_port = former.secure_port;
     }

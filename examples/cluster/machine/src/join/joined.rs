@@ -56,8 +56,11 @@ pub fn saved_log_flags(data_dir: &Path) -> LogFlags {
 
 impl JoinRecord {
     pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
-        let (server, ca, node_name) = (info.server, info.ca_pem, machine.node_name());
-        let (node, roles) = (NodeConfig::default(), ComponentOptions::default());
+        let server = info.server;
+        let ca = info.ca_pem;
+        let node_name = machine.node_name();
+        let node = NodeConfig::default();
+        let roles = ComponentOptions::default();
         Self {
             server,
             others: Vec::new(),
@@ -86,7 +89,9 @@ impl JoinRecord {
     /// Merges in the settings of a later start. Fails if they specify a different node name.
     pub(crate) fn updated_from(self, machine: &MachineConfig) -> Result<Self, Failure> {
         if machine.node.name.as_ref().is_some_and(|other| *other != self.node_name) {
-            let (dir, name, server) = (machine.data_dir.display(), &self.node_name, &self.server);
+            let dir = machine.data_dir.display();
+            let name = &self.node_name;
+            let server = &self.server;
             return Err(
                 format!("{dir} belongs to the node {name} of {server}: `cluster leave` ends that").into()
             );
@@ -193,7 +198,8 @@ mod tests {
 
     #[test]
     fn join_log_flags_persist_across_start_without_them() {
-        let (dir, mut record) = (tempfile::tempdir().unwrap(), json!(JoinRecord::example()));
+        let dir = tempfile::tempdir().unwrap();
+        let mut record = json!(JoinRecord::example());
         assert_eq!(saved_log_flags(dir.path()), LogFlags::default());
         record["log"] = json!({"logFormat": "json"});
         let joined: JoinRecord = serde_json::from_value(record).unwrap();

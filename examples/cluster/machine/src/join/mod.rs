@@ -112,7 +112,8 @@ async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
-    let (name, server) = (joined.node_name.clone(), joined.server.clone());
+    let name = joined.node_name.clone();
+    let server = joined.server.clone();
     let (machine, assembly) = match ControlPlaneMembership::read(&requested.data_dir)? {
         Some(membership) => {
             request.hide_token()?;

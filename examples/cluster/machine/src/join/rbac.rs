@@ -128,7 +128,8 @@ async fn grant_get(
     (resource, object): (&str, &str),
     readers: &[(&str, &str)],
 ) -> Result<(), Failure> {
-    let (version, metadata) = (format!("{RBAC}/v1"), json!({"name": name, "namespace": namespace}));
+    let version = format!("{RBAC}/v1");
+    let metadata = json!({"name": name, "namespace": namespace});
     let rule =
         json!({"verbs": ["get"], "apiGroups": [""], "resources": [resource], "resourceNames": [object]});
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [rule]});

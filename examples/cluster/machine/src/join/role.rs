@@ -50,7 +50,8 @@ pub(crate) struct PersistedJoinState {
 
 impl PersistedJoinState {
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let (joined, membership) = (JoinRecord::read(dir)?, ControlPlaneMembership::read(dir)?);
+        let joined = JoinRecord::read(dir)?;
+        let membership = ControlPlaneMembership::read(dir)?;
         let mut records =
             Self { role: MachineRole::New, joined, membership, was_restored: former::was_restored(dir) };
         let is_learner =

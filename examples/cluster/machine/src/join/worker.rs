@@ -31,10 +31,11 @@ pub(super) async fn start(
     if requested.backends.changes_control_plane() {
         tracing::info!("this program's store and control plane changes do not apply to a worker");
     }
-    let (dir, servers) = (requested.data_dir.clone(), joined.servers().await?);
+    let dir = requested.data_dir.clone();
+    let servers = joined.servers().await?;
     let identity = discover::identity(&joined, &requested, request, &servers).await?;
-    (joined.settings, joined.recovery) =
-        (discover::settings(&joined, &identity.client()).await, servers.epoch());
+    joined.settings = discover::settings(&joined, &identity.client()).await;
+    joined.recovery = servers.epoch();
     match joined.write(&dir) {
         // The saved settings are only a cache, and the kubelet must run to free the disk.
         Err(error)
@@ -48,8 +49,8 @@ pub(super) async fn start(
     if let Err(refusal) = settings::check_worker(&requested, &joined.settings) {
         tracing::warn!("{refusal}");
     }
-    let (machine, assembly) =
-        (joined.apply(requested), ComponentAssembler::as_node(identity.client(), supervisor.clone()));
+    let machine = joined.apply(requested);
+    let assembly = ComponentAssembler::as_node(identity.client(), supervisor.clone());
     host_setup::start(&machine, supervisor, progress).await?;
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));

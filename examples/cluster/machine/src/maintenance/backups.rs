@@ -32,8 +32,8 @@ pub(crate) async fn take(
     reason: BackupReason,
     file: Option<PathBuf>,
 ) -> Result<(BackupFileName, PathBuf), Failure> {
-    let (backup_dir, mut backup) =
-        (config.backup_dir(dir), Backup::new(dir, node_name::stored(dir)?, Timestamp::now()));
+    let backup_dir = config.backup_dir(dir);
+    let mut backup = Backup::new(dir, node_name::stored(dir)?, Timestamp::now());
     backup.recipients.clone_from(&config.target.backup_recipient);
     backup.addons = config.addons_dir.as_deref().and_then(addons::files_for_backup);
     [backup_dir.as_path()]
@@ -90,7 +90,8 @@ fn list_local(dir: &Path) -> Vec<BackupFileName> {
 }
 
 pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
-    let (interval, mut pending_upload) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
+    let interval = machine.maintenance.schedule().interval.unsigned_abs();
+    let mut pending_upload = None;
     loop {
         sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
         let mut has_upload = false;
@@ -119,7 +120,8 @@ pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
 }
 
 async fn take_if_due(machine: &MachineConfig) -> Result<Option<(BackupFileName, PathBuf)>, Failure> {
-    let (dir, config) = (&machine.data_dir, &machine.maintenance);
+    let dir = &machine.data_dir;
+    let config = &machine.maintenance;
     let existing = list_local(&config.backup_dir(dir));
     if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
         return Ok(None);
@@ -193,7 +195,8 @@ mod tests {
     #[tokio::test]
     async fn s3_upload_is_repeated_after_failed_upload_but_not_after_failed_expiry() {
         let name = "scheduled-n-20260101T000000Z.tar.gz".parse().unwrap();
-        let (bucket, mut pending) = (FaultyBucket::default(), Some((name, PathBuf::new())));
+        let bucket = FaultyBucket::default();
+        let mut pending = Some((name, PathBuf::new()));
         assert!(matches!(upload_pending(&bucket, &mut pending).await, Err(ScheduledBackupError::Backup(_))));
         assert!(matches!(upload_pending(&bucket, &mut pending).await, Err(ScheduledBackupError::Expiry(_))));
         upload_pending(&bucket, &mut pending).await.unwrap();

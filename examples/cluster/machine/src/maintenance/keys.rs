@@ -74,8 +74,8 @@ impl TrustedKeys {
     /// Writes the fingerprints to the Node's annotations unless they are already there. A re-registered or
     /// restored Node lacks them.
     pub(crate) async fn annotate(&self, client: &Client, node: &str) -> Result<(), Failure> {
-        let (annotations, stored) =
-            (self.annotations(), objects::all::<Node>(client).get_metadata(node).await?);
+        let annotations = self.annotations();
+        let stored = objects::all::<Node>(client).get_metadata(node).await?;
         if annotations.iter().all(|(key, value)| stored.annotations().get(key) == Some(value)) {
             return Ok(());
         }
@@ -120,9 +120,11 @@ pub(super) async fn publish(machine: &MachineConfig) -> Infallible {
 }
 
 async fn try_publish(machine: &MachineConfig) -> Result<(), Failure> {
-    let (trusted, pki) = (TrustedKeys::read(&machine.data_dir)?, pki::open(machine)?);
+    let trusted = TrustedKeys::read(&machine.data_dir)?;
+    let pki = pki::open(machine)?;
     let admin = pki::admin_client(machine, &machine.kubeconfigs_server()).await?;
-    let (metadata, rbac) = (json!({"name": CONFIG_MAP}), "rbac.authorization.k8s.io");
+    let metadata = json!({"name": CONFIG_MAP});
+    let rbac = "rbac.authorization.k8s.io";
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
     let binding = json!({"metadata": metadata, "roleRef": {"apiGroup": rbac, "kind": "Role", "name": CONFIG_MAP},
         "subjects": [{"apiGroup": rbac, "kind": "Group", "name": "system:nodes"}]});

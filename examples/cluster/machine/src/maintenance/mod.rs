@@ -31,8 +31,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Runs before a control plane node starts. Refuses a data directory whose data is lost, has a newer format
 /// or belongs to a removed etcd member. Takes a backup if a different build ran last.
 pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
-    let (dir, on_disk) = (&machine.data_dir, machine.has_store_on_disk());
-    let (mut state, program) = (DataDirState::read(dir)?, state::binary_fingerprint());
+    let dir = &machine.data_dir;
+    let on_disk = machine.has_store_on_disk();
+    let mut state = DataDirState::read(dir)?;
+    let program = state::binary_fingerprint();
     super::store::check(machine)?;
     if let Err(error) = Restore::remove_abandoned(dir) {
         tracing::warn!(%error, "failed to remove the files of a killed restore");
@@ -57,7 +59,9 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
         Pki::open(dir.join("pki"), Timestamp::now())?;
     }
     state.had_external_store = state.has_external_objects();
-    (state.program, state.keys, state.is_ready) = (program, keys::digest(dir), false);
+    state.program = program;
+    state.keys = keys::digest(dir);
+    state.is_ready = false;
     state.server = machine.kubeconfigs_server();
     state.api_features = machine.roles.api_features();
     state.external_store = machine.has_external_store();
@@ -86,7 +90,8 @@ pub(super) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
     let mut state = DataDirState::read(dir)?;
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && machine.has_store_on_disk();
-    (state.is_ready, state.has_store) = (true, state.has_store || on_disk);
+    state.is_ready = true;
+    state.has_store = state.has_store || on_disk;
     if state.keys.is_some() {
         // A start on a full disk has not recorded it.
         state.program = state::binary_fingerprint();

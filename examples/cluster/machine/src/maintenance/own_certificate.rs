@@ -14,7 +14,8 @@ const FILE: &str = "pki/apiserver.crt";
 /// Returns each possible fault with its cause, which is `None` if the certificate does not have that fault.
 pub(crate) fn faults(machine: &MachineConfig) -> [(Reason, Option<String>); 2] {
     let read = |file: &str| std::fs::read_to_string(machine.data_dir.join(file)).unwrap_or_default();
-    let (pem, ca) = (read(FILE), read("pki/ca.crt"));
+    let pem = read(FILE);
+    let ca = read("pki/ca.crt");
     let is_own = Certificate::parse(&pem).is_some_and(|certificate| !certificate.is_managed());
     let missing = if is_own { missing_names(&pem, required_names(machine)) } else { Vec::new() };
     let is_trusted =

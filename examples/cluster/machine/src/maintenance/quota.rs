@@ -48,7 +48,8 @@ pub(crate) async fn run(dir: PathBuf) {
         tokio::time::sleep(POLL_INTERVAL).await;
         // Skip this round: an unresponsive store is reported by its other clients.
         let Ok(status) = store::call(&dir, "maintenance/status", json!({})).await else { continue };
-        let (used, quota) = (number(&status["dbSizeInUse"]), number(&status["dbSizeQuota"]));
+        let used = number(&status["dbSizeInUse"]);
+        let quota = number(&status["dbSizeQuota"]);
         let is_near_quota = is_near_quota(used, quota);
         if let Err(error) = compact_and_disarm(&dir, &status, &previous, is_near_quota).await {
             tracing::debug!(%error, "failed to free space in the store");

@@ -20,7 +20,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Renews certificates until the keys on disk differ from those `loaded`, then returns the reason for a restart.
 pub(super) async fn run(machine: &MachineConfig, loaded: Option<&str>) -> String {
-    let (dir, mut last_inputs) = (&machine.data_dir, None);
+    let dir = &machine.data_dir;
+    let mut last_inputs = None;
     loop {
         let inputs = Some(renewal_inputs(dir));
         if std::mem::replace(&mut last_inputs, inputs.clone()) != inputs {

@@ -65,7 +65,8 @@ pub(crate) async fn start(
         policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
     let (node, other_nodes) = mesh::add(node, machine, assembly)?;
     let node = dns::add(node, machine, other_nodes, progress).await?;
-    let (config, board) = (machine.clone(), machine.health.clone());
+    let config = machine.clone();
+    let board = machine.health.clone();
     let health = Arc::new(move || serde_json::json!(board.announced()));
     let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
     let node =
@@ -172,7 +173,8 @@ async fn listen(
             pki.ca_pem(),
         )?,
         ControlPlaneHosting::Worker { identity, ca_pem } => {
-            let (serving, supervisor) = (ServingIdentity::open(identity)?, assembly.supervisor());
+            let serving = ServingIdentity::open(identity)?;
+            let supervisor = assembly.supervisor();
             let tls = limits.config_with(serving.resolver(), ca_pem)?;
             supervisor.spawn_infallible(
                 "serving certificate",

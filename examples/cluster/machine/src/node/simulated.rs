@@ -18,17 +18,19 @@ pub(crate) async fn start(
     cluster: Cluster,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let (count, supervisor) =
-        (machine.control_plane.simulated_nodes, cluster.assembly().supervisor().clone());
+    let count = machine.control_plane.simulated_nodes;
+    let supervisor = cluster.assembly().supervisor().clone();
     if count == 0 {
         return Ok(());
     }
-    let (machine, (all_ready, ready)) = (machine.clone(), watch::channel(false));
+    let machine = machine.clone();
+    let (all_ready, ready) = watch::channel(false);
     let adding = supervisor.shutdown().run_until_cancelled_owned(async move {
         for n in 0..count {
             let mut config = base_config(&machine, format!("fake-{n}"), vec![IpAddr::from([192, 0, 2, 1])]);
-            (config.files, config.seed, config.labels) =
-                (PodFilesMode::Skip, n as u64 + 1, [volume_label()].into());
+            config.files = PodFilesMode::Skip;
+            config.seed = n as u64 + 1;
+            config.labels = [volume_label()].into();
             cluster
                 .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
                 .await?;

@@ -20,7 +20,8 @@ pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Res
         Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
         cordoned => cordoned.map(drop)?,
     }
-    let (pods, started) = (Api::<Pod>::all(client.clone()), Instant::now());
+    let pods = Api::<Pod>::all(client.clone());
+    let started = Instant::now();
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
     let activity = Activity::start("evicting pods");
     loop {

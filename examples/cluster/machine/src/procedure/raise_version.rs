@@ -165,7 +165,8 @@ impl VersionUpgradeProcedure {
     }
 
     async fn observe(&self) -> Result<VersionUpgradePlanInput, Failure> {
-        let (dir, state) = (&self.data_dir, DataDirState::read(&self.data_dir)?);
+        let dir = &self.data_dir;
+        let state = DataDirState::read(&self.data_dir)?;
         if !dir.join("pki/ca.crt").exists() {
             return Ok(VersionUpgradePlanInput::Worker);
         } else if state_dir::holder(dir).is_none() {
@@ -179,8 +180,8 @@ impl VersionUpgradeProcedure {
             Ok(()) => check_features(state.api_features, self.version).await,
             Err(error) => Err(error.into()),
         };
-        let (obstacle, servers) =
-            (checked.err().map(|error| explained(&*error)), list_api_servers(dir, state.server).await?);
+        let obstacle = checked.err().map(|error| explained(&*error));
+        let servers = list_api_servers(dir, state.server).await?;
         Ok(VersionUpgradePlanInput::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
     }
 }
@@ -189,14 +190,16 @@ impl VersionUpgradeProcedure {
 /// API server with them.
 async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Failure> {
     let mut machine = MachineConfig::new("/nonexistent");
-    (machine.control_plane.store, machine.roles.kube_apiserver_arg) = (crate::Store::Memory, arguments);
+    machine.control_plane.store = crate::Store::Memory;
+    machine.roles.kube_apiserver_arg = arguments;
     let options = machine.api_server_options()?;
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);
     Ok(options.apply(builder).await?.builder.level(version).build().await.map(drop)?)
 }
 
 async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {
-    let (admin, machine) = (admin_client(dir).await?, MachineConfig::stored(dir)?);
+    let admin = admin_client(dir).await?;
+    let machine = MachineConfig::stored(dir)?;
     let mut urls = vec![(machine.node_name(), own_url)];
     if let Some(membership) = ControlPlaneMembership::read(dir)? {
         let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;

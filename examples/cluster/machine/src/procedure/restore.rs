@@ -90,7 +90,8 @@ impl Restore {
     async fn restore(&self, dir: &DataDir) -> Result<(), Failure> {
         data_dir::refuse_copy_of_running(&self.data_dir)?;
         let staged = self.stage(&self.data_dir).await?;
-        let (description, _lock) = (describe_backup(&staged), StateDir::lock(&self.data_dir)?);
+        let description = describe_backup(&staged);
+        let _lock = StateDir::lock(&self.data_dir)?;
         let PreparedRestore { mut executor, facts, inventory } = self.prepare(staged).await?;
         let steps = plan(&facts)?;
 
@@ -106,7 +107,8 @@ impl Restore {
     }
 
     async fn run_dry(&self) -> Result<(), Failure> {
-        let (staged, terminal) = (self.stage(&self.data_dir).await?, Progress::new());
+        let staged = self.stage(&self.data_dir).await?;
+        let terminal = Progress::new();
         let description = describe_backup(&staged);
         let PreparedRestore { facts, inventory, .. } = self.prepare(staged).await?;
         terminal.say(&format!("{description} can be restored"));
@@ -157,8 +159,8 @@ impl Restore {
         store: &EmbeddedStore,
     ) -> Result<MachineConfig, Failure> {
         let mut ranges = ClusterCidrs::default();
-        (ranges.services, ranges.pods) =
-            (self.service_cidr.unwrap_or(ranges.services), self.cluster_cidr.unwrap_or(ranges.pods));
+        ranges.services = self.service_cidr.unwrap_or(ranges.services);
+        ranges.pods = self.cluster_cidr.unwrap_or(ranges.pods);
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
         let settled = ranges::resolve_and_save(&restored, Some(store), &Progress::new()).await;
         Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)

@@ -93,7 +93,8 @@ impl CaRotationProcedure {
     }
 
     async fn observe(&self, phase: &RotationPhase) -> Result<RotationPlanInput, Failure> {
-        let (dir, pki) = (&self.data_dir, self.data_dir.join("pki"));
+        let dir = &self.data_dir;
+        let pki = self.data_dir.join("pki");
         let own = TrustedKeys::read(dir)?;
         let mut facts = RotationPlanInput {
             reached_step: Rotation::step(&pki)?,

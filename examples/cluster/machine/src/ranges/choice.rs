@@ -65,8 +65,8 @@ pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
 /// Chooses a new cluster's CIDRs: the explicit value, else the default, else the first free fallback.
 pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, String> {
     validate_explicit(explicit, host)?;
-    let (mut taken, mut ranges): (Vec<_>, _) =
-        (explicit.into_iter().flatten().collect(), KINDS.map(|kind| kind.default));
+    let mut taken: Vec<_> = explicit.into_iter().flatten().collect();
+    let mut ranges = KINDS.map(|kind| kind.default);
     for ((kind, explicit), range) in KINDS.iter().zip(explicit).zip(&mut ranges) {
         let is_free = |range: &IpNet| {
             host.overlap(*range).is_none() && !taken.iter().any(|other| overlap(*range, *other))

@@ -82,7 +82,8 @@ fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<Machine
 /// Refuses to join if a CIDR of the secondary IP family overlaps a host network. Routes into those CIDRs do
 /// not count.
 pub(super) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failure> {
-    let (mut host, second) = (host_networks(machine)?, second::secondary_cidrs(machine));
+    let mut host = host_networks(machine)?;
+    let second = second::secondary_cidrs(machine);
     host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
     Ok(second::refuse_overlap(second, machine.ranges.load_balancers, &host)?)
 }
@@ -93,7 +94,8 @@ pub(super) fn choose_initial(
     mut report: impl FnMut(String),
 ) -> Result<PrimaryCidrs, Failure> {
     second::check_families(machine)?;
-    let (host, mut explicit) = (host_networks(machine)?, explicit_cidrs(machine));
+    let host = host_networks(machine)?;
+    let mut explicit = explicit_cidrs(machine);
     explicit[2] = explicit[2].or(machine
         .ranges
         .services

@@ -4,9 +4,11 @@ use super::*;
 
 /// Builds a machine configuration from `--NAME CIDR[,CIDR]` flags.
 fn machine(line: &str) -> MachineConfig {
-    let (mut machine, words) = (MachineConfig::new("/nonexistent"), Vec::from_iter(line.split_whitespace()));
+    let mut machine = MachineConfig::new("/nonexistent");
+    let words = Vec::from_iter(line.split_whitespace());
     for pair in words.chunks(2) {
-        let (name, ranges) = (&pair[0][2..], &mut machine.ranges);
+        let name = &pair[0][2..];
+        let ranges = &mut machine.ranges;
         let mut values = pair[1].split(',').map(|range| range.parse().unwrap());
         match (name, (values.next().unwrap(), values.next())) {
             ("service-cidr", both) => (ranges.services, ranges.second_services) = both,
@@ -103,7 +105,8 @@ async fn cidrs_of_earlier_releases_are_read_from_store() {
 
 #[test]
 fn routes_into_cluster_are_not_cidr_overlaps() {
-    let (ranges, server) = (primary_cidrs(&machine("")), "192.0.2.10".parse().ok());
+    let ranges = primary_cidrs(&machine(""));
+    let server = "192.0.2.10".parse().ok();
     let routed = HostNetwork::new([route("10.112.0.0/24")]);
     assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
     let inside = HostNetwork::new([lan("10.99.0.1/24")]);
@@ -118,7 +121,8 @@ fn ip_families_are_fixed_at_first_start() {
     for line in ["--cluster-cidr fd00:1::/56", "--service-cidr 10.2.0.0/16,fd00:2::/112"] {
         assert!(second::check_families(&machine(line)).is_err(), "{line}");
     }
-    let (ranges, host) = (second::secondary_cidrs(&dual), HostNetwork::new([lan("fd00:1::7/64")]));
+    let ranges = second::secondary_cidrs(&dual);
+    let host = HostNetwork::new([lan("fd00:1::7/64")]);
     let refusal = second::refuse_overlap(ranges, dual.ranges.load_balancers, &host).unwrap_err();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
     assert_eq!(second::resolve_existing([None; 2], ranges), Ok(ranges));

@@ -63,7 +63,8 @@ mod tests {
     #[test]
     fn rootless_clean_keeps_unrelated_files() {
         let dir = tempfile::tempdir().unwrap();
-        let (data_dir, notes) = (dir.path(), state_dir(dir.path()).join("notes"));
+        let data_dir = dir.path();
+        let notes = state_dir(dir.path()).join("notes");
         fs::create_dir(state_dir(data_dir)).unwrap();
         for file in [&notes, &holder::record(data_dir), &resolv_conf(data_dir)] {
             fs::write(file, "").unwrap();

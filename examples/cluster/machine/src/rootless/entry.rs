@@ -31,7 +31,8 @@ static HOST_NETWORKS: OnceLock<Vec<Network>> = OnceLock::new();
 pub(crate) fn maybe_run() -> Option<ExitCode> {
     HAS_ENTRY_POINT.store(true, Ordering::Relaxed);
     let argument = |index| std::env::args_os().nth(index).unwrap_or_default();
-    let (role, data_dir) = (argument(1), PathBuf::from(argument(2)));
+    let role = argument(1);
+    let data_dir = PathBuf::from(argument(2));
     if role == hold::ARGUMENT {
         return Some(hold::run(&data_dir));
     }
@@ -46,7 +47,8 @@ fn enter(holder: &str) -> Result<(), Failure> {
     let holder: Process = serde_json::from_str(holder)?;
     let pidfd = holder.open().ok_or(EXITED)?;
     if fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))? {
-        let (program, dir) = (program()?, std::env::current_dir());
+        let program = program()?;
+        let dir = std::env::current_dir();
         let namespaces = Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION;
         move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
         let _inaccessible = dir.and_then(std::env::set_current_dir);

@@ -102,8 +102,8 @@ impl StartingHolder {
     }
 
     fn receive(&mut self) -> Result<(), Failure> {
-        let (output, mut line) =
-            (self.child.stdout.as_mut().ok_or("no pipe from the holder")?, String::new());
+        let output = self.child.stdout.as_mut().ok_or("no pipe from the holder")?;
+        let mut line = String::new();
         match (BufReader::new(output).read_line(&mut line)?, line.trim()) {
             (0, _) => Err(EXITED.into()),
             (_, "") => Ok(()),

@@ -16,7 +16,9 @@ struct SubordinateRange {
 
 /// Writes both ID maps. Without the setuid helpers or subordinate IDs, a map has only the user's own ID.
 pub(super) fn write(holder: &Process) -> Result<(), Failure> {
-    let (uid, gid, dir) = (geteuid().as_raw(), getegid().as_raw(), holder.proc_dir());
+    let uid = geteuid().as_raw();
+    let gid = getegid().as_raw();
+    let dir = holder.proc_dir();
     if !map_range("newuidmap", "/etc/subuid", holder, uid) {
         fs::write(dir.join("uid_map"), format!("0 {uid} 1"))?;
     }
@@ -45,8 +47,8 @@ pub(super) fn has_helpers() -> bool {
 }
 
 fn subordinate_range(file: &str) -> Option<SubordinateRange> {
-    let (uid, passwd) =
-        (geteuid().as_raw().to_string(), fs::read_to_string("/etc/passwd").unwrap_or_default());
+    let uid = geteuid().as_raw().to_string();
+    let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let entry = passwd.lines().find(|line| line.split(':').nth(2) == Some(uid.as_str()));
     // A user from a directory service is not in `/etc/passwd`.
     let name = entry

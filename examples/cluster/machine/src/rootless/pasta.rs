@@ -31,7 +31,8 @@ const MESSAGE: &str = "pods cannot connect to anything outside the cluster";
 
 /// Starts pasta unless it runs, and keeps trying: it may crash, be installed later, or wait for the host's network.
 pub(super) async fn start(data_dir: &Path, supervisor: &TaskSupervisor) -> Result<(), Limitation> {
-    let (started, data_dir) = (ensure_running(data_dir).await, data_dir.to_owned());
+    let started = ensure_running(data_dir).await;
+    let data_dir = data_dir.to_owned();
     supervisor.spawn_until_shutdown("pasta", async move {
         loop {
             tokio::time::sleep(CHECK_PERIOD).await;

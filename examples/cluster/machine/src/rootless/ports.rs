@@ -95,12 +95,14 @@ mod tests {
 
     #[tokio::test]
     async fn forwarded_port_answers_after_half_close() {
-        let (outer, inner) = (bind(0).await.unwrap(), bind(0).await.unwrap());
+        let outer = bind(0).await.unwrap();
+        let inner = bind(0).await.unwrap();
         let mut client = TcpStream::connect(outer.local_addr().unwrap()).await.unwrap();
         tokio::spawn(forward(outer, inner.local_addr().unwrap().port()));
         client.write_all(b"ping").await.unwrap();
         client.shutdown().await.unwrap();
-        let (mut server, mut text) = (inner.accept().await.unwrap().0, String::new());
+        let mut server = inner.accept().await.unwrap().0;
+        let mut text = String::new();
         server.read_to_string(&mut text).await.unwrap();
         server.write_all(b" pong").await.unwrap();
         drop(server);

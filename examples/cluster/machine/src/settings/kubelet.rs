@@ -34,7 +34,8 @@ const RESERVED_FIELDS: [(&str, &str); 12] = [
 
 impl ClusterSettings {
     pub(super) fn kubelet_fields(&self) -> Map<String, Value> {
-        let (high, grace) = (self.image_gc_high_threshold, self.shutdown_grace_period.as_secs());
+        let high = self.image_gc_high_threshold;
+        let grace = self.shutdown_grace_period.as_secs();
         let values = [
             json!(self.eviction_hard),
             json!(high),
@@ -67,8 +68,8 @@ impl ClusterSettings {
 
     fn kubelet_settings(&self, overrides: &Value) -> Result<Settings, Failure> {
         let mut document = Value::Object(self.kubelet_fields());
-        (document["apiVersion"], document["kind"]) =
-            (json!("kubelet.config.k8s.io/v1beta1"), json!("KubeletConfiguration"));
+        document["apiVersion"] = json!("kubelet.config.k8s.io/v1beta1");
+        document["kind"] = json!("KubeletConfiguration");
         overrides
             .as_object()
             .into_iter()
@@ -92,7 +93,8 @@ impl ClusterSettings {
         read.ignored()
             .iter()
             .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
-        let (read, previous) = (read.agent, config.clone());
+        let read = read.agent;
+        let previous = config.clone();
         *config = kube_node::Config {
             cluster_dns: if read.cluster_dns.is_empty() {
                 previous.cluster_dns

@@ -58,7 +58,8 @@ impl ClusterSettings {
 
     /// Returns the settings that are `explicit` or differ from their defaults.
     pub(super) fn statement(&self, explicit: &BTreeSet<String>) -> DeclaredSettings {
-        let (mut values, defaults) = (self.values(), Self::default().values());
+        let mut values = self.values();
+        let defaults = Self::default().values();
         values.retain(|name, value| explicit.contains(name) || defaults.get(name) != Some(value));
         values
     }
@@ -70,7 +71,9 @@ pub(super) fn merge(
     node: &str,
     declared: &DeclaredSettings,
 ) -> SettingsMergeResult {
-    let (mut values, mut owners, mut notes) = (stored.values(), owners.clone(), Vec::new());
+    let mut values = stored.values();
+    let mut owners = owners.clone();
+    let mut notes = Vec::new();
     let earlier = owners.remove(node).unwrap_or_default();
     for ((setting, value), default) in
         values.iter_mut().zip(ClusterSettings::default().values().into_values())
@@ -78,7 +81,8 @@ pub(super) fn merge(
         let other_owner = owners.iter().find(|(owner, theirs)| {
             !owner.starts_with(LEGACY_OWNER_PREFIX) && theirs.get(setting) == Some(value)
         });
-        let (previously_declared, setting) = (earlier.get(setting), setting.clone());
+        let previously_declared = earlier.get(setting);
+        let setting = setting.clone();
         match (declared.get(&setting), other_owner) {
             (Some(own), _) if own == value => {}
             (Some(own), Some((by, _))) if previously_declared == Some(own) => {
@@ -109,7 +113,8 @@ mod tests {
     /// Starts machines in sequence, each with or without an HTTP port setting. Returns the effective port
     /// after each start.
     fn ports(starts: &[(&str, Option<u16>)]) -> Vec<u16> {
-        let (mut settings, mut owners) = (ClusterSettings::default(), SettingOwners::new());
+        let mut settings = ClusterSettings::default();
+        let mut owners = SettingOwners::new();
         let start = |(node, port): &(&str, Option<u16>)| {
             let declared =
                 DeclaredSettings::from_iter(port.map(|port| ("ingress-http-port".to_owned(), json!(port))));
@@ -120,7 +125,8 @@ mod tests {
                 (&merged.settings, &merged.owners),
                 "not idempotent"
             );
-            (settings, owners) = (merged.settings, merged.owners);
+            settings = merged.settings;
+            owners = merged.owners;
             settings.ingress_http_port
         };
         starts.iter().map(start).collect()

@@ -68,7 +68,8 @@ struct BuiltInComponentSettings {
 impl PublishedSettings {
     /// Combines a machine's CIDRs and DNS configuration with `settings`.
     pub(crate) fn new(machine: &MachineConfig, settings: ClusterSettings, owners: SettingOwners) -> Self {
-        let (kubelet, inherited) = (settings.kubelet_fields(), machine.inherited.as_ref());
+        let kubelet = settings.kubelet_fields();
+        let inherited = machine.inherited.as_ref();
         let ClusterSettings {
             disable,
             ingress_class,
@@ -197,7 +198,8 @@ impl PublishedSettings {
             kube_api_compat::yaml::from_str::<Value>(text)
                 .map_err(|error| format!("kube-system/{name}: {error}"))
         };
-        let (cluster_config, kubelet_config) = (content(cluster, CLUSTER)?, content(kubelet, KUBELET)?);
+        let cluster_config = content(cluster, CLUSTER)?;
+        let kubelet_config = content(kubelet, KUBELET)?;
         // A dual-stack cluster lists two comma-separated CIDRs.
         let nth = |name: &str, n| {
             cluster_config["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()

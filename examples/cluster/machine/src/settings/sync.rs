@@ -52,7 +52,8 @@ pub(crate) async fn resolve(
         .iter()
         .filter(|note| matches!(note, SettingChangeNotice::Overridden { .. }))
         .for_each(|note| tracing::warn!("{note}"));
-    (machine.cluster, machine.ranges) = (desired.settings(), desired.ranges());
+    machine.cluster = desired.settings();
+    machine.ranges = desired.ranges();
     Ok(())
 }
 
@@ -88,7 +89,8 @@ fn desired(
     machine: &MachineConfig,
     stored: Option<PublishedSettings>,
 ) -> (PublishedSettings, Vec<SettingChangeNotice>) {
-    let (node, mut machine) = (machine.node_name(), machine.clone());
+    let node = machine.node_name();
+    let mut machine = machine.clone();
     let settings = stored.as_ref().map(PublishedSettings::settings).unwrap_or_default();
     let mut owners = stored.as_ref().map(|stored| stored.owners.clone()).unwrap_or_default();
     if machine.inherited.is_some() {
@@ -116,7 +118,8 @@ pub(crate) async fn publish(machine: &MachineConfig, assembly: &ComponentAssembl
 
 async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
-    let (cluster, kubelet) = (maps.get_opt(CLUSTER.0).await?, maps.get_opt(KUBELET.0).await?);
+    let cluster = maps.get_opt(CLUSTER.0).await?;
+    let kubelet = maps.get_opt(KUBELET.0).await?;
     let stored = cluster
         .as_ref()
         .zip(kubelet.as_ref())
@@ -208,7 +211,8 @@ fn restart(
     current: &PublishedSettings,
     outage: &mut Outage,
 ) -> Option<Failure> {
-    let (before, after) = (machine.cluster.values(), current.settings().values());
+    let before = machine.cluster.values();
+    let after = current.settings().values();
     let names =
         after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
     let names =
@@ -282,8 +286,8 @@ mod tests {
     fn settings_from_earlier_release_are_owned_by_first_control_plane_node() {
         let machine = |host: u8, has_joined: bool| {
             MachineConfig::example(|machine| {
-                (machine.node.name, machine.node.ip) =
-                    (Some(format!("node-{host}")), Some([192, 0, 2, host].into()));
+                machine.node.name = Some(format!("node-{host}"));
+                machine.node.ip = Some([192, 0, 2, host].into());
                 machine.inherited = has_joined.then(legacy);
             })
         };
@@ -327,7 +331,8 @@ mod tests {
         let start = async |stated: &str, is_explicit: bool| {
             let mut machine =
                 MachineConfig::example(|machine| machine.cluster.cluster_domain = stated.into());
-            (machine.data_dir, machine.inherited) = ("/nonexistent".into(), Some(desired(&first, None).0));
+            machine.data_dir = "/nonexistent".into();
+            machine.inherited = Some(desired(&first, None).0);
             machine.explicit.extend(is_explicit.then(|| domain::SETTING.to_owned()));
             resolve(&mut machine, None)
                 .await

@@ -14,9 +14,11 @@ use crate::{MachineConfig, pki};
 /// Returns a client that reloads the admin certificate on renewal. It does not read the kubeconfig, because
 /// the user may change its current context.
 pub(super) fn client(machine: &MachineConfig) -> Client {
-    let (machine, cached) = (Arc::new(machine.clone()), Arc::new(Mutex::new(None)));
+    let machine = Arc::new(machine.clone());
+    let cached = Arc::new(Mutex::new(None));
     let send = move |request: Request<Body>| {
-        let (machine, cached) = (Arc::clone(&machine), Arc::clone(&cached));
+        let machine = Arc::clone(&machine);
+        let cached = Arc::clone(&cached);
         async move { Ok::<_, Failure>(current_client(&machine, &cached).await?.send(request).await?) }
     };
     Client::new(tower::service_fn(send), "default")

@@ -28,7 +28,8 @@ pub(super) async fn start(
     machine: &MachineConfig,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
-    let (supervisor, membership) = (assembly.supervisor(), ControlPlaneMembership::read(&machine.data_dir)?);
+    let supervisor = assembly.supervisor();
+    let membership = ControlPlaneMembership::read(&machine.data_dir)?;
     control_plane::ensure_storage_classes(machine, assembly).await;
     let volumes = control_plane::with_local_provisioners(machine, empty_manager(assembly));
     let ready = volumes.ready();
@@ -82,7 +83,8 @@ impl LeaderElectedControllers {
         let Some(membership) = membership else { return self.run_controllers(shutdown).await };
         let mut result = Ok(());
         while result.is_ok() && !shutdown.is_cancelled() {
-            let (this, result) = (&self, &mut result);
+            let this = &self;
+            let result = &mut result;
             let lead = move |cancel| async move { *result = this.lead(cancel).await };
             leader::run(
                 self.api.admin_without_retries(),

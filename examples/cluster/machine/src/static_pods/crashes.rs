@@ -24,7 +24,9 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
         let current = failed_containers(runtime).await;
         for container in current.iter().filter(|container| reported.iter().all(|old| old.id != container.id))
         {
-            let (role, code, log) = (&container.name, container.exit_code, &container.log_path);
+            let role = &container.name;
+            let code = container.exit_code;
+            let log = &container.log_path;
             let cause = last_line(log).await.unwrap_or_else(|_| container.message.clone());
             tracing::error!(log = %log.display(), "{role} exited with code {code}: {cause}");
         }
@@ -40,7 +42,8 @@ async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
 }
 
 async fn last_line(log: &Path) -> io::Result<String> {
-    let (mut file, mut tail) = (tokio::fs::File::open(log).await?, Vec::new());
+    let mut file = tokio::fs::File::open(log).await?;
+    let mut tail = Vec::new();
     file.seek(SeekFrom::Start(file.metadata().await?.len().saturating_sub(TAIL_BYTES))).await?;
     file.take(TAIL_BYTES).read_to_end(&mut tail).await?;
     // Skip the timestamp, stream and tag fields of the CRI log format.

@@ -26,7 +26,8 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
     fs::create_dir_all(dir)?;
     update_address(dir, plan.advertise_address)?;
     for &role in roles {
-        let (path, aside) = (dir.join(format!("{role}.yaml")), dir.join(format!("{role}.yaml.old")));
+        let path = dir.join(format!("{role}.yaml"));
+        let aside = dir.join(format!("{role}.yaml.old"));
         if !path.exists() && aside.exists() {
             fs::rename(&aside, &path)?;
         }
@@ -154,8 +155,8 @@ mod tests {
 
     #[test]
     fn standalone_etcd_manifest_is_replaced_by_member_manifest() {
-        let (dir, membership) =
-            (tempfile::tempdir().expect("a directory"), ControlPlaneMembership::example());
+        let dir = tempfile::tempdir().expect("a directory");
+        let membership = ControlPlaneMembership::example();
         let text = |name: &str| fs::read_to_string(dir.path().join(name)).expect(name);
         write(dir.path(), &plan("a"), &ROLES).expect("written");
         let alone = text("etcd.yaml");
@@ -184,7 +185,8 @@ mod tests {
     #[test]
     fn manifests_are_updated_after_address_change() {
         let manifests = |addresses: &[&str]| {
-            let (dir, mut membership) = (tempfile::tempdir().unwrap(), ControlPlaneMembership::example());
+            let dir = tempfile::tempdir().unwrap();
+            let mut membership = ControlPlaneMembership::example();
             for address in addresses {
                 membership.address = address.parse().unwrap();
                 let plan = ManifestParams {
@@ -212,7 +214,8 @@ mod tests {
         let at = |name: &str| dir.path().join(name);
         let text = |name: &str| fs::read_to_string(at(name)).expect(name);
         write(dir.path(), &plan("a"), &ROLES).expect("written");
-        let (scheduler, edited) = (text("kube-scheduler.yaml"), text("etcd.yaml") + "# mine\n");
+        let scheduler = text("kube-scheduler.yaml");
+        let edited = text("etcd.yaml") + "# mine\n";
         fs::write(at("etcd.yaml.old"), &edited).expect("put aside");
         fs::remove_file(at("etcd.yaml")).expect("gone");
         write(dir.path(), &plan("b"), &ROLES).expect("written");

@@ -97,8 +97,8 @@ impl ManifestPatch {
             && container["livenessProbe"].is_object()
         {
             container["startupProbe"] = container["livenessProbe"].clone();
-            (container["startupProbe"]["periodSeconds"], container["startupProbe"]["failureThreshold"]) =
-                (json!(1), json!(i32::MAX));
+            container["startupProbe"]["periodSeconds"] = json!(1);
+            container["startupProbe"]["failureThreshold"] = json!(i32::MAX);
         }
         self.replace_entries(
             &mut container["volumeMounts"],

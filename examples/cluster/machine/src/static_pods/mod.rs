@@ -95,9 +95,10 @@ async fn start_node(
     progress: &mut Progress,
 ) -> Result<RunningNode, Failure> {
     let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
-    let (runtime, host) = (opened.runtime.clone(), machine.node_name());
-    let (membership, program) =
-        (ControlPlaneMembership::read(&machine.data_dir)?, build_id(&*runtime).await?);
+    let runtime = opened.runtime.clone();
+    let host = machine.node_name();
+    let membership = ControlPlaneMembership::read(&machine.data_dir)?;
+    let program = build_id(&*runtime).await?;
     let api_ready = until_api_is_ready(assembly.clone(), machine.has_rbac()).boxed().shared();
     let started = async {
         let node = node::start(
@@ -165,7 +166,8 @@ async fn join_etcd_cluster(
     plan: &ManifestParams<'_>,
     membership: &ControlPlaneMembership,
 ) -> Result<(), Failure> {
-    let (members, dir) = (EtcdMembershipClient::new(&machine.data_dir, membership)?, machine.manifests());
+    let members = EtcdMembershipClient::new(&machine.data_dir, membership)?;
+    let dir = machine.manifests();
     if !dir.join("etcd.yaml").exists() && !maintenance::store::exists(&machine.data_dir) {
         members.add().await?;
     }

@@ -52,7 +52,8 @@ pub(crate) fn refresh(machine: &MachineConfig) -> Result<(), Failure> {
 pub(super) async fn wait_for_rollout(machine: &MachineConfig, admin: &Client, node: &str) {
     let pods = objects::namespaced::<Pod>(admin, "kube-system");
     for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
-        let (name, pods) = (format!("{role}-{node}"), &pods);
+        let name = format!("{role}-{node}");
+        let pods = &pods;
         let ready = async {
             while !pods.get(&name).await.is_ok_and(|pod| {
                 pod.annotations().get(PROGRAM) == Some(&revision)

@@ -12,15 +12,16 @@ use crate::{BuiltinComponent, MachineConfig, Store};
 fn static_pod_manifests_match_snapshots() {
     let dir = tempfile::tempdir().unwrap();
     let machine = MachineConfig::example(|machine| {
-        (machine.data_dir, machine.node.ip) = ("DATA_DIR".into(), Some([192, 0, 2, 1].into()));
+        machine.data_dir = "DATA_DIR".into();
+        machine.node.ip = Some([192, 0, 2, 1].into());
         machine.roles.store_quota = Some(1 << 30);
         machine.roles.kube_apiserver_arg = vec!["--event-ttl=2h".into()];
         machine.roles.kube_controller_manager_arg = vec!["--node-monitor-grace-period=20s".into()];
     });
     manifest_dir::write(dir.path(), &manifest_params(&machine, "one", None, "PROGRAM"), &ROLES).unwrap();
     for file in ROLES.map(|role| format!("{role}.yaml")) {
-        let (written, snapshot) =
-            (dir.path().join(&file), Path::new(env!("CARGO_MANIFEST_DIR")).join("snapshots").join(&file));
+        let written = dir.path().join(&file);
+        let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("snapshots").join(&file);
         if std::env::var_os("UPDATE_SNAPSHOTS").is_some() {
             std::fs::copy(&written, &snapshot).unwrap();
         }

@@ -54,7 +54,8 @@ impl Component {
 
     /// Splits the settings into the honored ones and warnings about the rest.
     fn partition(self, list: &[String]) -> (BTreeMap<String, bool>, Vec<String>) {
-        let (mut gates, mut warnings) = (BTreeMap::new(), Vec::new());
+        let mut gates = BTreeMap::new();
+        let mut warnings = Vec::new();
         for setting in list {
             // As upstream, spaces around a name or a value do not count.
             match stock_flags::parse_gates(&[setting.replace(' ', "")]) {

@@ -72,7 +72,8 @@ impl GroupMember {
         peers: Vec<BoundListener>,
         clients: impl FnOnce(EtcdServer) -> F,
     ) -> Result<(), Failure> {
-        let (Self { store, network }, stop) = (self, CancellationToken::new());
+        let Self { store, network } = self;
+        let stop = CancellationToken::new();
         let _stop = stop.clone().drop_guard();
         let serve = |bound: BoundListener| {
             PeerServer::new(&store).counting(&network).serve(bound.listener, bound.tls, stop.clone())

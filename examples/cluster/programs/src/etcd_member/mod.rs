@@ -44,7 +44,8 @@ pub async fn serve(
 ) -> Result<(), Failure> {
     let mut serving = JoinSet::new();
     for bound in listeners {
-        let (server, shutdown) = (server.clone(), shutdown.clone());
+        let server = server.clone();
+        let shutdown = shutdown.clone();
         serving.spawn(async move {
             match bound.tls {
                 Some(tls) => server.serve_tls(bound.listener, tls, shutdown).await,
@@ -74,7 +75,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let url = format!("unix://{}", dir.path().join("etcd.sock").display());
         let server = EtcdServer::new(Arc::new(MemoryStore::new()), Member::default());
-        let (bound, shutdown) = (listen(&url, None).await.expect("a socket"), CancellationToken::new());
+        let bound = listen(&url, None).await.expect("a socket");
+        let shutdown = CancellationToken::new();
         let server_shutdown = shutdown.clone();
         let serving =
             tokio::spawn(async move { serve(&server, vec![bound], Vec::new(), server_shutdown).await });

@@ -47,7 +47,8 @@ impl EndpointClient {
             None if tls.is_some() => ("https", url),
             None => ("http", url),
         };
-        let (url, address) = (url.to_owned(), rest.trim_end_matches('/').to_owned());
+        let url = url.to_owned();
+        let address = rest.trim_end_matches('/').to_owned();
         let tls = match (scheme, tls) {
             ("unix", _) => return Ok(Self { url, address: DialAddress::Unix(rest.into()), tls: None }),
             ("http", _) => None,
@@ -84,15 +85,16 @@ impl EndpointClient {
         if response.status().is_success() {
             return Ok(response);
         }
-        let (status, text) = (response.status(), response.into_body().collect().await?.to_bytes());
+        let status = response.status();
+        let text = response.into_body().collect().await?.to_bytes();
         let error_body: Value = serde_json::from_slice(&text).unwrap_or_default();
         Err(error_body["message"].as_str().map_or_else(|| status.to_string(), str::to_owned).into())
     }
 
     /// Streams a snapshot to `out`. `idle_timeout` applies to each chunk, including the first.
     pub async fn snapshot(&self, mut out: tokio::fs::File, idle_timeout: Duration) -> Result<(), Failure> {
-        let (mut body, mut buffer) =
-            (self.send("maintenance/snapshot", &json!({})).await?.into_body(), Vec::new());
+        let mut body = self.send("maintenance/snapshot", &json!({})).await?.into_body();
+        let mut buffer = Vec::new();
         while let Some(frame) = timeout(idle_timeout, body.frame()).await? {
             buffer.extend_from_slice(frame?.data_ref().map(|data| &data[..]).unwrap_or_default());
             while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {

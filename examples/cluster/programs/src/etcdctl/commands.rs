@@ -128,7 +128,8 @@ fn key_range(keys: &KeyRangeArgs) -> Value {
 
 fn range_request(get: &GetArgs) -> Value {
     let mut request = key_range(&get.keys);
-    (request["keys_only"], request["limit"]) = (get.keys_only.into(), get.limit.to_string().into());
+    request["keys_only"] = get.keys_only.into();
+    request["limit"] = get.limit.to_string().into();
     request
 }
 
@@ -183,12 +184,14 @@ fn member_row(member: &Value) -> Vec<String> {
 }
 
 async fn health(flags: &EtcdctlFlags) -> Result<(), Failure> {
-    let (mut rows, mut all) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut all = Vec::new();
     for server in flags.servers()? {
         let start = Instant::now();
         // Like etcdctl, checks health with a linearizable read, which needs quorum.
         let response = call_endpoint(flags, &server, "kv/range", &json!({"key": encode("health")})).await;
-        let (took, url) = (format!("{:?}", start.elapsed()), server.url);
+        let took = format!("{:?}", start.elapsed());
+        let url = server.url;
         let error = response.err().map(|error| error.to_string()).unwrap_or_default();
         all.push(json!({"endpoint": url, "health": error.is_empty(), "took": took, "error": error}));
         rows.push(vec![url, error.is_empty().to_string(), took, error]);
@@ -221,7 +224,9 @@ const STATUS_HEADINGS: [&str; 10] = [
 ];
 
 async fn status(flags: &EtcdctlFlags) -> Result<(), Failure> {
-    let (mut rows, mut all, mut failed) = (Vec::new(), Vec::new(), false);
+    let mut rows = Vec::new();
+    let mut all = Vec::new();
+    let mut failed = false;
     for server in flags.servers()? {
         match call_endpoint(flags, &server, "maintenance/status", &json!({})).await {
             Ok(response) => {

@@ -9,10 +9,11 @@ use super::flags::{AlarmCommand, EtcdctlFlags};
 
 /// Lists or disarms the active alarms, and prints them.
 pub(super) async fn alarm(flags: &EtcdctlFlags, command: &AlarmCommand) -> Result<(), Failure> {
-    let (response, mut rows) =
-        (call_any(flags, "maintenance/alarm", json!({"action": "GET"})).await?, Vec::new());
+    let response = call_any(flags, "maintenance/alarm", json!({"action": "GET"})).await?;
+    let mut rows = Vec::new();
     for alarm in response["alarms"].as_array().into_iter().flatten() {
-        let (member, kind) = (number(&alarm["memberID"]), alarm["alarm"].as_str().unwrap_or_default());
+        let member = number(&alarm["memberID"]);
+        let kind = alarm["alarm"].as_str().unwrap_or_default();
         if let AlarmCommand::Disarm = command {
             let request = json!({"action": "DEACTIVATE", "alarm": kind, "memberID": member.to_string()});
             call_any(flags, "maintenance/alarm", request).await?;
@@ -37,7 +38,8 @@ pub(super) async fn defragment(flags: &EtcdctlFlags, whole_cluster: bool) -> Res
 }
 
 async fn members(flags: &EtcdctlFlags) -> Result<Vec<EndpointClient>, Failure> {
-    let (list, tls) = (call_any(flags, "cluster/member/list", json!({})).await?, flags.tls()?);
+    let list = call_any(flags, "cluster/member/list", json!({})).await?;
+    let tls = flags.tls()?;
     let url =
         |member: &Value| member["clientURLs"][0].as_str().map(|url| EndpointClient::new(url, tls.as_ref()));
     list["members"].as_array().into_iter().flatten().filter_map(url).collect()

@@ -30,9 +30,11 @@ pub(super) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
 #[expect(clippy::cast_precision_loss, reason = "two digits are left of it")]
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
-    let (mut value, mut unit) = (bytes as f64, 0);
+    let mut value = bytes as f64;
+    let mut unit = 0;
     while value >= 999.5 && unit + 1 < UNITS.len() {
-        (value, unit) = (value / 1000.0, unit + 1);
+        value = value / 1000.0;
+        unit = unit + 1;
     }
     match value < 9.95 && unit > 0 {
         true => format!("{value:.1} {}", UNITS[unit]),

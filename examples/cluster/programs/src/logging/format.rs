@@ -51,10 +51,13 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, TextFields> for Line
 }
 
 fn write_json(writer: &mut Writer<'_>, event: &Event<'_>) -> fmt::Result {
-    let (mut fields, metadata) = (Fields::default(), event.metadata());
+    let mut fields = Fields::default();
+    let metadata = event.metadata();
     event.record(&mut fields);
-    let (now, level) = (jiff::Timestamp::now(), metadata.level().as_str().to_lowercase());
-    let (target, message) = (Value::from(metadata.target()), Value::from(fields.message));
+    let now = jiff::Timestamp::now();
+    let level = metadata.level().as_str().to_lowercase();
+    let target = Value::from(metadata.target());
+    let message = Value::from(fields.message);
     write!(writer, r#"{{"ts":"{now:.6}","level":"{level}","target":{target},"msg":{message}"#)?;
     for (name, value) in fields.others {
         let suffix = if JSON_KEYS.contains(&name) { "_" } else { "" };

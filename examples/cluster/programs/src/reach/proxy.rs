@@ -36,7 +36,8 @@ pub(crate) fn proxies() -> &'static Proxies {
 /// Makes the API servers in this process call webhooks and OIDC issuers through the proxy.
 pub(crate) fn install() {
     ApiServer::set_egress_proxy(|host, port| {
-        let (proxy, host) = (proxies().for_https(host, port).transpose()?, host.to_owned());
+        let proxy = proxies().for_https(host, port).transpose()?;
+        let host = host.to_owned();
         Some(async move { proxy?.tunnel(&host, port).await }.boxed())
     });
 }

@@ -114,7 +114,8 @@ impl SchedulerFlags {
             }
             None => {
                 let mut settings = Settings::from_yaml(EMPTY_CONFIG, &registry)?;
-                let (flags, connection) = (&self.deprecated, &mut settings.client_connection);
+                let flags = &self.deprecated;
+                let connection = &mut settings.client_connection;
                 connection.kubeconfig.clone_from(&flags.kubeconfig);
                 connection.qps = flags.kube_api_qps.unwrap_or(connection.qps);
                 connection.burst = flags.kube_api_burst.unwrap_or(connection.burst);

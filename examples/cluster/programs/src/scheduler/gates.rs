@@ -26,7 +26,8 @@ impl SchedulerFeatureGates {
 
     /// Returns the `DynamicResources` plugin args with the feature gates added.
     pub(super) fn add_to_args(&self, args: &Value) -> Value {
-        let (mut args, mut gates) = (args.clone(), self.0.clone());
+        let mut args = args.clone();
+        let mut gates = self.0.clone();
         gates.retain(|name, _| name.starts_with("DRA"));
         if gates.is_empty() {
             return args;

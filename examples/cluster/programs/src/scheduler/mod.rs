@@ -62,7 +62,8 @@ async fn run(flags: SchedulerFlags, settings: Settings, shutdown: CancellationTo
     let lease = flags::lease(&settings.leader_election);
     let leader = lease.is_some().then(|| master(&mut metrics, "kube-scheduler"));
     let scheduler = Scheduler::new(client.clone(), config)?;
-    let (synced, leading) = (scheduler.ready(), Arc::new(AtomicBool::new(false)));
+    let synced = scheduler.ready();
+    let leading = Arc::new(AtomicBool::new(false));
     let is_leader = Arc::clone(&leading);
     // A standby that is waiting for the leader lease counts as ready.
     let synced =

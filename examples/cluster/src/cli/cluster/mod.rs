@@ -93,7 +93,8 @@ async fn run_with(
     backends: CustomBackends,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
-    let (certificates_only, clean) = (flags.certificates_only, flags.clean);
+    let certificates_only = flags.certificates_only;
+    let clean = flags.clean;
     let config = assign!(machine::MachineConfig::try_from(flags)?; backends);
     match (certificates_only, clean) {
         (true, _) => machine::write_certificates(config),

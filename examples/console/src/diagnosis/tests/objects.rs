@@ -44,7 +44,8 @@ fn deployment_diagnosis_finds_cause_in_pods_and_replica_sets() {
 
 #[test]
 fn workload_diagnosis_covers_other_controllers() {
-    let (apps, batch) = ("apiVersion: apps/v1", "apiVersion: batch/v1");
+    let apps = "apiVersion: apps/v1";
+    let batch = "apiVersion: batch/v1";
     let failed = "status: {conditions: [{type: Failed, status: 'True', reason: BackoffLimitExceeded, message: too often}]}";
     let oom = unready(
         "",
@@ -131,8 +132,8 @@ fn node_diagnosis_reads_conditions() {
 
 #[test]
 fn claim_diagnosis_explains_why_it_is_not_bound() {
-    let (local, delayed) =
-        ("spec: {storageClassName: local}", "StorageClass/local: {volumeBindingMode: WaitForFirstConsumer}");
+    let local = "spec: {storageClassName: local}";
+    let delayed = "StorageClass/local: {volumeBindingMode: WaitForFirstConsumer}";
     let used =
         format!("{delayed}, Pod/web: {{spec: {{volumes: [{{persistentVolumeClaim: {{claimName: c}}}}]}}}}");
     let taken = "PersistentVolume/pv: {spec: {claimRef: {namespace: shop, name: old}}}";

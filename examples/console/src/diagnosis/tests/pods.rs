@@ -41,7 +41,8 @@ fn pod_diagnosis_explains_each_exit() {
 #[test]
 fn pod_diagnosis_points_to_log_of_failing_container() {
     let inits = "initContainers: [{name: done}, {name: proxy, restartPolicy: Always}, {name: migrate}]";
-    let (crash, up) = (crashed("exitCode: 2"), "ready: true, state: {running: {}}");
+    let crash = crashed("exitCode: 2");
+    let up = "ready: true, state: {running: {}}";
     let restarted = "restartCount: 1, state: {running: {}}, lastState: {terminated: {exitCode: 2}}";
     let waiting = "state: {waiting: {reason: PodInitializing}}";
     for (proxy, migrate, expected, container, previous) in [

@@ -43,7 +43,8 @@ impl Workload<ApiServerBinary> for CrdWorkload {
 
     async fn prepare(&self, program: &ApiServerBinary) -> Result<Self::Ready, Failure> {
         let server = ApiServerProcess::start(program).await?;
-        let (started, cpu) = (Instant::now(), server.cpu()?);
+        let started = Instant::now();
+        let cpu = server.cpu()?;
         tokio::time::timeout(INSTALL_TIMEOUT, install(&server))
             .await
             .map_err(|_| "the CRDs are not established")??;

@@ -36,8 +36,10 @@ impl Workload<ApiServerBinary> for ListWorkload {
     async fn sample(&self, (server, before): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
         // The server would close a connection that stays unused while the other server is prepared.
         let mut connection = server.client.connect().await?;
-        let (grown, mut size) = (machine::memory(server.pid(), "VmRSS")? - *before, 0.0);
-        let (started, cpu) = (Instant::now(), server.cpu()?);
+        let grown = machine::memory(server.pid(), "VmRSS")? - *before;
+        let mut size = 0.0;
+        let started = Instant::now();
+        let cpu = server.cpu()?;
         for _ in 0..LISTS {
             let list = connection.call(Method::GET, PODS, "json", "").await?;
             size = list.len() as f64 / f64::from(1 << 20);

@@ -40,9 +40,11 @@ impl Workload<ApiServerBinary> for PodCrudWorkload {
         // Reconnects for each sample, because an API server closes connections that stay idle while the other
         // API server runs two samples.
         let mut connections = server.client.connect_many(CLIENTS).await?;
-        let (mut figures, mut pods) = (Vec::new(), vec![Bytes::new(); COUNT]);
+        let mut figures = Vec::new();
+        let mut pods = vec![Bytes::new(); COUNT];
         for step in STEPS {
-            let (started, cpu) = (Instant::now(), server.cpu()?);
+            let started = Instant::now();
+            let cpu = server.cpu()?;
             let batches = connections.iter_mut().zip(pods.chunks_mut(COUNT / CLIENTS)).enumerate();
             let run_batch =
                 async |(client, (connection, pods)): (usize, (&mut Http1Connection, &mut [Bytes]))| {

@@ -44,9 +44,11 @@ impl Workload<ApiServerBinary> for ProtobufWorkload {
 
     async fn sample(&self, (server, template): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
         let mut connections = server.client.connect_many(CLIENTS).await?;
-        let (mut figures, mut pods) = (Vec::new(), vec![template.clone(); COUNT]);
+        let mut figures = Vec::new();
+        let mut pods = vec![template.clone(); COUNT];
         for step in STEPS {
-            let (started, cpu) = (Instant::now(), server.cpu()?);
+            let started = Instant::now();
+            let cpu = server.cpu()?;
             let batches = connections.iter_mut().zip(pods.chunks_mut(COUNT / CLIENTS)).enumerate();
             let run_batch =
                 async |(client, (connection, pods)): (usize, (&mut Http1Connection, &mut [Bytes]))| {

@@ -48,7 +48,8 @@ async fn measure(
     server: &ApiServerProcess,
     request: impl AsyncFn(&ApiServerProcess) -> Result<(), Failure>,
 ) -> Result<[f64; 2], Failure> {
-    let (started, cpu) = (Instant::now(), server.cpu()?);
+    let started = Instant::now();
+    let cpu = server.cpu()?;
     for _ in 0..REQUESTS {
         request(server).await?;
     }
@@ -62,7 +63,8 @@ async fn get(server: &ApiServerProcess, path: &str) -> Result<Incoming, Failure>
 
 /// Reads a list and discards it as it arrives, since collecting it would take longer than serving it.
 async fn list(server: &ApiServerProcess) -> Result<(), Failure> {
-    let (mut body, mut length) = (get(server, PODS).await?, 0);
+    let mut body = get(server, PODS).await?;
+    let mut length = 0;
     while let Some(frame) = body.frame().await {
         length += frame?.data_ref().map_or(0, Bytes::len);
     }
@@ -72,7 +74,8 @@ async fn list(server: &ApiServerProcess) -> Result<(), Failure> {
 /// Reads one event per pod. Upstream refuses `sendInitialEvents` on an older etcd, so this is a plain watch.
 async fn watch_list(server: &ApiServerProcess) -> Result<(), Failure> {
     let mut body = get(server, &format!("{PODS}?watch=true&resourceVersion=0")).await?;
-    let (mut events, mut buffer) = (0, bytes::BytesMut::new());
+    let mut events = 0;
+    let mut buffer = bytes::BytesMut::new();
     while events < COUNT {
         let frame = body.frame().await.ok_or("the watch ended early")??;
         buffer.extend_from_slice(&frame.into_data().unwrap_or_default());

@@ -16,7 +16,8 @@ const PEER_STARTS: usize = 5;
 /// Starts single-node clusters one after another and keeps them running. Upstream's time excludes the startup
 /// of its etcd.
 pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Failure> {
-    let (mut clusters, mut times) = (Vec::new(), Vec::new());
+    let mut clusters = Vec::new();
+    let mut times = Vec::new();
     for _ in 0..CLUSTERS {
         let started = Instant::now();
         clusters.push(TestCluster::builder().nodes(1).start().await?);
@@ -37,7 +38,8 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Fai
 
 /// Returns the median startup time of upstream's kube-apiserver, in milliseconds.
 async fn upstream_startup_ms(dir: &Path) -> Result<f64, Failure> {
-    let (program, mut times) = (ApiServerBinary::upstream(dir.join(NAME), dir.join("etcd")), Vec::new());
+    let program = ApiServerBinary::upstream(dir.join(NAME), dir.join("etcd"));
+    let mut times = Vec::new();
     for _ in 0..PEER_STARTS {
         times.push(ApiServerProcess::start(&program).await?.start.as_secs_f64() * 1e3);
     }

@@ -54,7 +54,8 @@ impl Workload<ApiServerBinary> for WatchWorkload {
             let response = connection.send(Method::GET, &target, "json", Bytes::new()).await?;
             let count = count.clone();
             tokio::spawn(async move {
-                let (_connection, mut body) = (connection, response.into_body());
+                let _connection = connection;
+                let mut body = response.into_body();
                 while let Some(Ok(frame)) = body.frame().await {
                     let data = frame.into_data().unwrap_or_default();
                     let events = memchr::memchr_iter(b'\n', &data).count();
@@ -69,7 +70,8 @@ impl Workload<ApiServerBinary> for WatchWorkload {
     }
 
     async fn sample(&self, ready: &mut WatchFixture) -> Result<Vec<f64>, Failure> {
-        let (started, cpu) = (Instant::now(), ready.server.cpu()?);
+        let started = Instant::now();
+        let cpu = ready.server.cpu()?;
         for left in (0..self.writes).rev() {
             ready.written += 1;
             let patch = format!(r#"{{"data":{{"n":"{}"}}}}"#, ready.written);
@@ -81,7 +83,8 @@ impl Workload<ApiServerBinary> for WatchWorkload {
                 ready.written.saturating_sub(if left == 0 { 0 } else { self.max_lag }) * self.watchers;
             ready.seen.wait_for(|seen| *seen >= expected).await?;
         }
-        let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
+        let seconds = started.elapsed().as_secs_f64();
+        let cpu = ready.server.cpu()? - cpu;
         let events = (self.writes * self.watchers) as f64;
         Ok(vec![events / seconds, cpu * 1e6 / events, seconds * 1e6 / self.writes as f64])
     }

@@ -37,7 +37,8 @@ impl ClusterProcess {
     /// Starts `cluster` in the calling thread's network namespace, with `dir` as its data directory.
     pub(super) fn start(dir: &Path) -> Result<Self, Failure> {
         let is_first_start = dir.read_dir()?.next().is_none();
-        let (program, started) = (program()?, Instant::now());
+        let program = program()?;
+        let started = Instant::now();
         let mut command = Command::new(&program);
         // Disables disk eviction and image GC, so that the benchmark also runs on a nearly full disk.
         command.args(["--eviction-hard", "memory.available<100Mi", "--image-gc-high-threshold", "100"]);

@@ -61,8 +61,9 @@ impl ControllerHarness {
     pub(super) async fn new() -> Result<Self, Failure> {
         let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
         let client = Client::new(server.as_user(User::admin()), "default");
-        let (dir, stop, calls) =
-            (tempfile::tempdir()?, CancellationToken::new(), Arc::<WriteCounters>::default());
+        let dir = tempfile::tempdir()?;
+        let stop = CancellationToken::new();
+        let calls = Arc::<WriteCounters>::default();
         let counting = calls.clone();
         let service = server.map_request(move |request: Request<Incoming>| {
             counting.count(request.method(), request.uri().path());

@@ -64,7 +64,8 @@ impl<'a> CpuAndWriteMeter<'a> {
 
     /// Returns the elapsed time, the CPU time, and the writes per 1,000 objects.
     fn finish(self, name: &str, objects: usize) -> Result<Vec<Measurement>, Failure> {
-        let (took, [writes, events]) = (self.since.elapsed(), self.harness.calls());
+        let took = self.since.elapsed();
+        let [writes, events] = self.harness.calls();
         let figure = |unit: &str, value| Measurement::new(format!("{name}-{objects}-{unit}"), value);
         let thousands = objects as f64 / 1e3;
         Ok(vec![
@@ -183,7 +184,8 @@ async fn restart(program: &Path, count: usize) -> Result<Vec<Measurement>, Failu
         .await?;
     let first_pod = started.elapsed();
     sleep(SETTLE_TIME).await;
-    let (start, memory) = (program.cpu()?, program.memory()?);
+    let start = program.cpu()?;
+    let memory = program.memory()?;
     sleep(SETTLE_TIME).await;
     let idle = program.cpu()? - start;
     let figure = |unit: &str, value| Measurement::new(format!("restart-{count}-{unit}"), value);

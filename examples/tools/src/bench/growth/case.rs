@@ -102,8 +102,9 @@ fn api_of(client: &Client, object: &DynamicObject) -> Result<Api<DynamicObject>,
 }
 
 async fn wait_until_gone(client: &Client, object: &DynamicObject) -> Result<(), Failure> {
-    let (api, name, deadline) =
-        (api_of(client, object)?, object.name_any(), Instant::now() + FINALIZER_TIMEOUT);
+    let api = api_of(client, object)?;
+    let name = object.name_any();
+    let deadline = Instant::now() + FINALIZER_TIMEOUT;
     while api.get_opt(&name).await?.is_some() {
         if Instant::now() > deadline {
             return Err(format!("{name} still exists after its deletion").into());

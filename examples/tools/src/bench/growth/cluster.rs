@@ -44,7 +44,8 @@ pub(super) struct MeasuredCluster {
 impl MeasuredCluster {
     /// Starts a cluster with its demo in the calling thread's network namespace.
     pub(super) fn spawn(program: &Path, flags: &[String]) -> Result<Self, Failure> {
-        let (dir, mut command) = (tempfile::tempdir()?, Command::new(program));
+        let dir = tempfile::tempdir()?;
+        let mut command = Command::new(program);
         let log = std::fs::File::create(dir.path().join("log"))?;
         command.args(FLAGS).args(flags).arg("--data-dir").arg(dir.path().join("data"));
         command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true);

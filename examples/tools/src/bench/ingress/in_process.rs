@@ -77,8 +77,10 @@ impl InProcessProxy {
         let shared_runtime = runtime.as_ref().map(|runtime| runtime.handle().clone());
         let accept_runtime =
             runtimes.first().cloned().or(shared_runtime).ok_or("a machine without processors")?;
-        let (http_listener, https_listener) = (netns.run(listen)??, netns.run(listen)??);
-        let (http, https) = (http_listener.local_addr()?, https_listener.local_addr()?);
+        let http_listener = netns.run(listen)??;
+        let https_listener = netns.run(listen)??;
+        let http = http_listener.local_addr()?;
+        let https = https_listener.local_addr()?;
         let shutdown = CancellationToken::new();
         let stop = shutdown.clone();
         let config = Config { classless: true, access_log: false, ..Config::default() };

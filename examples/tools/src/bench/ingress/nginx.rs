@@ -30,7 +30,8 @@ impl Nginx {
         // Only picks free ports, because nginx binds its sockets itself.
         let [http, https] =
             netns.run(|| [0, 0].map(|port| TcpListener::bind(SocketAddr::from((ADDRESS, port)))))?;
-        let (http, https) = (http?.local_addr()?, https?.local_addr()?);
+        let http = http?.local_addr()?;
+        let https = https?.local_addr()?;
         std::fs::write(dir.path().join("nginx.conf"), config(http, https, server))?;
         std::fs::write(dir.path().join("tls.crt"), &certificate.cert_pem)?;
         std::fs::write(dir.path().join("tls.key"), &certificate.key_pem)?;

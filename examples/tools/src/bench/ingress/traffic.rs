@@ -45,7 +45,8 @@ fn serve_connection(mut stream: TcpStream) -> Result<()> {
 
 /// Reads one message ending in `end`. Returns false at the end of the stream.
 fn read_until(stream: &mut impl Read, end: &[u8]) -> Result<bool> {
-    let (mut buffer, mut length) = ([0; 4096], 0);
+    let mut buffer = [0; 4096];
+    let mut length = 0;
     loop {
         match stream.read(&mut buffer[length..])? {
             0 => return Ok(false),
@@ -95,8 +96,8 @@ impl ClientProtocol {
     }
 
     fn run_connection(&self, address: SocketAddr, requests: usize) -> Result<()> {
-        let (stream, name) =
-            (TcpStream::connect(address)?, ServerName::try_from(HOST).map_err(Error::other)?);
+        let stream = TcpStream::connect(address)?;
+        let name = ServerName::try_from(HOST).map_err(Error::other)?;
         stream.set_nodelay(true)?;
         match self {
             Self::Http1 => run_http1_client(stream, requests),

@@ -84,7 +84,8 @@ async fn measure_propagation(client: &Client, server: SocketAddr) -> Result<Vec<
     slices.create(&PostParams::default(), &from_value(slice)?).await?;
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
     socket.connect(server).await?;
-    let (mut times, mut response) = (Vec::new(), [0; 512]);
+    let mut times = Vec::new();
+    let mut response = [0; 512];
     for n in 0..CHANGES {
         let address = Ipv4Addr::new(10, 0, 1, n);
         let patch = Patch::Merge(json!({"endpoints": [{"addresses": [address]}]}));

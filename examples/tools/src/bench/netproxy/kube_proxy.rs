@@ -35,7 +35,8 @@ const CHANGES: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurement>, Failure> {
-    let (ours, mut figures) = (NetNamespace::new()?, Vec::new());
+    let ours = NetNamespace::new()?;
+    let mut figures = Vec::new();
     for &services in sizes {
         let shape = GeneratedServices::standard(services, "TCP");
         let (full, partial) = measure(&peer_bin.join("kube-proxy"), shape).await?;
@@ -52,7 +53,8 @@ pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurem
 async fn measure(program: &Path, shape: GeneratedServices) -> Result<(f64, f64), Failure> {
     let cluster = KubeProxyFixture::new(shape).await?;
     let mut proxy = cluster.start(program)?;
-    let (started, mut first) = (Instant::now(), SyncMetrics::default());
+    let started = Instant::now();
+    let mut first = SyncMetrics::default();
     while first.count < 1.0 {
         proxy.check_running(started)?;
         sleep(Duration::from_millis(200)).await;
@@ -100,7 +102,9 @@ impl KubeProxyFixture {
             let endpoints = n * shape.endpoints..(n + 1) * shape.endpoints;
             slices.create(&PostParams::default(), &slice(n, shape.protocol, endpoints)?).await?;
         }
-        let (netns, dir, stop) = (NetNamespace::new()?, tempfile::tempdir()?, CancellationToken::new());
+        let netns = NetNamespace::new()?;
+        let dir = tempfile::tempdir()?;
+        let stop = CancellationToken::new();
         let listener = netns.run(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))??;
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;

@@ -26,7 +26,9 @@ struct TestTopology {
 
 impl TestTopology {
     fn new() -> Result<Self, Failure> {
-        let (client, node, pods) = (NetNamespace::new()?, NetNamespace::new()?, NetNamespace::new()?);
+        let client = NetNamespace::new()?;
+        let node = NetNamespace::new()?;
+        let pods = NetNamespace::new()?;
         node.sh("echo 1 > /proc/sys/net/ipv4/ip_forward")?;
         for (other, name, here, there) in
             [(&client, "client", "192.168.9.1", "192.168.9.2"), (&pods, "pods", "10.255.0.1", "10.255.0.2")]
@@ -67,12 +69,14 @@ fn echo(ip: IpAddr) -> std::io::Result<()> {
 }
 
 fn probe_service(service: SocketAddr) -> std::io::Result<(Vec<f64>, BTreeMap<u8, usize>)> {
-    let (mut times, mut replies) = (Vec::new(), BTreeMap::new());
+    let mut times = Vec::new();
+    let mut replies = BTreeMap::new();
     for _ in 0..CONNECTIONS {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.connect(service)?;
         socket.set_read_timeout(Some(Duration::from_secs(2)))?;
-        let (started, mut reply) = (Instant::now(), [0]);
+        let started = Instant::now();
+        let mut reply = [0];
         socket.send(b"?")?;
         socket.recv(&mut reply)?;
         times.push(started.elapsed().as_secs_f64() * 1e6);
@@ -91,10 +95,11 @@ fn chi_square(replies: &BTreeMap<u8, usize>) -> f64 {
 }
 
 pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
-    let (network, mut figures) = (TestTopology::new()?, Vec::new());
+    let network = TestTopology::new()?;
+    let mut figures = Vec::new();
     for (services, compared) in SIZES {
-        let (dataplane, mut compiler) =
-            (dataplane(&network.node).await?, loaded_compiler(GeneratedServices::standard(services, "UDP"))?);
+        let dataplane = dataplane(&network.node).await?;
+        let mut compiler = loaded_compiler(GeneratedServices::standard(services, "UDP"))?;
         dataplane.apply(compiler.refresh()).await?;
         let (times, replies) = network.probe()?;
         dataplane.cleanup().await?;

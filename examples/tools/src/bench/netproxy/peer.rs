@@ -46,14 +46,16 @@ fn endpoint_chain(n: usize, endpoint: usize) -> String {
 }
 
 fn write_endpoint(out: &mut String, n: usize, endpoint: usize) -> std::fmt::Result {
-    let (chain, ip) = (endpoint_chain(n, endpoint), endpoint_ip(endpoint));
+    let chain = endpoint_chain(n, endpoint);
+    let ip = endpoint_ip(endpoint);
     writeln!(out, "add chain ip kube-proxy {chain}")?;
     writeln!(out, "add rule ip kube-proxy {chain} ip saddr {ip} jump mark-for-masquerade")?;
     writeln!(out, "add rule ip kube-proxy {chain} meta l4proto udp dnat to {ip}:8080")
 }
 
 fn write_service(out: &mut String, n: usize, endpoints: [usize; 3]) -> std::fmt::Result {
-    let (chain, ip) = (service_chain(n), service_ip(n));
+    let chain = service_chain(n);
+    let ip = service_ip(n);
     writeln!(
         out,
         "add rule ip kube-proxy {chain} ip daddr {ip} udp dport 80 ip saddr != {POD_CIDR} jump mark-for-masquerade"
@@ -74,7 +76,8 @@ impl NftScript {
             writeln!(out, "add chain ip kube-proxy {}", service_chain(n))?;
             endpoints.iter().try_for_each(|endpoint| write_endpoint(&mut out, n, *endpoint))?;
             write_service(&mut out, n, endpoints)?;
-            let (ip, chain) = (service_ip(n), service_chain(n));
+            let ip = service_ip(n);
+            let chain = service_chain(n);
             writeln!(out, "add element ip kube-proxy service-ips {{ {ip} . udp . 80 : goto {chain} }}")?;
         }
         Self::new(&out)

@@ -62,7 +62,8 @@ impl NodeUnderTest {
         let nodes = Api::<Node>::all(client.clone());
         wait_for_start(&dir.join("kubelet.log"), async || nodes.get(NODE).await.ok().filter(is_schedulable))
             .await?;
-        let (root, cgroups) = (dir.join("kubelet"), machine.cgroups()?);
+        let root = dir.join("kubelet");
+        let cgroups = machine.cgroups()?;
         let this = Self {
             uses_preprovisioned_pvs: is_upstream,
             client,
@@ -96,7 +97,8 @@ fn is_schedulable(node: &Node) -> bool {
 
 /// Starts `cluster` as the control plane. Its own node is simulated and gets none of the pods.
 async fn control_plane(dir: &Path) -> Result<(Child, Client), Failure> {
-    let (data, log) = (dir.join("cluster"), dir.join("cluster.log"));
+    let data = dir.join("cluster");
+    let log = dir.join("cluster.log");
     let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
     command.args(["--runtime", "fake", "--no-demo", "--kubelet-port", "10260", "--pod-network", "none"]);
     let child = spawn(command.arg("--data-dir").arg(&data), &log)?;
@@ -142,8 +144,9 @@ async fn containerd(dir: &Path, machine: &BenchEnvironment) -> Result<(Child, Pa
     let plugins = ["/opt/cni/bin", "/usr/lib/cni"]
         .into_iter()
         .find(|candidate| Path::new(candidate).join("ptp").exists());
-    let (plugins, at, socket) =
-        (plugins.ok_or("no CNI plugins are installed")?, dir.display(), dir.join("containerd.sock"));
+    let plugins = plugins.ok_or("no CNI plugins are installed")?;
+    let at = dir.display();
+    let socket = dir.join("containerd.sock");
     let config = format!(
         r#"version = 2
         root = "{at}/containerd"

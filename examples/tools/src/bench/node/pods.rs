@@ -108,7 +108,8 @@ impl<'a> PodLauncher<'a> {
 
     /// Deletes all pods and PVCs, and waits until they are gone.
     pub(super) async fn delete(&self) -> Result<(), Failure> {
-        let (params, all) = (DeleteParams::default(), ListParams::default());
+        let params = DeleteParams::default();
+        let all = ListParams::default();
         self.pods.delete_collection(&params, &all).await?;
         self.claims.delete_collection(&params, &all).await?;
         let gone = async {
@@ -154,7 +155,8 @@ async fn apply<K>(api: Api<K>, name: &str, mut object: Value) -> Result<(), Fail
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + Serialize + DeserializeOwned,
 {
-    (object["apiVersion"], object["kind"]) = (K::api_version(&()).into(), K::kind(&()).into());
+    object["apiVersion"] = K::api_version(&()).into();
+    object["kind"] = K::kind(&()).into();
     object["metadata"] = json!({"name": name});
     api.patch(name, &PatchParams::apply("bench"), &Patch::Apply(object)).await?;
     Ok(())

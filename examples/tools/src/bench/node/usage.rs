@@ -56,7 +56,8 @@ impl ResourceCounts {
             |path: &std::path::PathBuf| path.iter().any(|part| part.as_encoded_bytes().starts_with(b"pod"));
         let leases = std::fs::read_dir(node.root.join("network/leases")).into_iter().flatten();
         // Counts only mounts under the kubelet's root, because inherited mounts may disappear at any time.
-        let (mounts, root) = (std::fs::read_to_string("/proc/self/mounts")?, node.root.to_string_lossy());
+        let mounts = std::fs::read_to_string("/proc/self/mounts")?;
+        let root = node.root.to_string_lossy();
         Ok(Self(vec![
             ("mounts", mounts.lines().filter(|line| line.contains(&*root)).count()),
             (

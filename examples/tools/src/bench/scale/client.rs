@@ -55,8 +55,8 @@ impl SimulatedClient {
     ) -> Rc<Self> {
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let [.., high, low] = number.to_be_bytes();
-        let (source_ip, jitter) =
-            (Ipv4Addr::new(127, 1, high, low), fastrand::Rng::with_seed(number as u64).into());
+        let source_ip = Ipv4Addr::new(127, 1, high, low);
+        let jitter = fastrand::Rng::with_seed(number as u64).into();
         let (sender, connect_failed_at) = Default::default();
         Rc::new(Self {
             source_ip,
@@ -83,7 +83,8 @@ impl SimulatedClient {
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
-        let (started, socket) = (Instant::now(), TcpSocket::new_v4()?);
+        let started = Instant::now();
+        let socket = TcpSocket::new_v4()?;
         socket.bind((self.source_ip, 0).into())?;
         let stream = socket.connect(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT))).await?;
         stream.set_nodelay(true)?;
@@ -156,7 +157,9 @@ impl SimulatedClient {
     /// Reads and discards a list response, and returns its size in bytes.
     pub(super) async fn drain(&self, path: &str, accept: Encoding) -> Result<usize, Failure> {
         let response = self.send(&Method::GET, path, accept, Bytes::new()).await?;
-        let (status, mut body, mut size) = (response.status(), response.into_body(), 0);
+        let status = response.status();
+        let mut body = response.into_body();
+        let mut size = 0;
         while let Some(frame) = body.frame().await {
             size += frame?.data_ref().map_or(0, Bytes::len);
         }

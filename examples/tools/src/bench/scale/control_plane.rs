@@ -100,11 +100,9 @@ impl ControlPlaneProcesses {
     /// Returns a TLS config with a new client certificate from the cluster's CA.
     pub(super) fn identity(&self, user: &str, group: &str) -> Result<rustls::ClientConfig, Failure> {
         let read = |file| std::fs::read_to_string(self.dir.path().join("data/pki").join(file));
-        let (ca, key, mut params) = (
-            read("ca.crt")?,
-            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
-            CertificateParams::default(),
-        );
+        let ca = read("ca.crt")?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationName, group);
         params.distinguished_name.push(DnType::CommonName, user);

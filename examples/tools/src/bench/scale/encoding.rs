@@ -63,7 +63,8 @@ impl Encoding {
             return serde_json::from_slice(body).ok();
         }
         let (kind, list) = open_envelope(body);
-        let (kind, list_meta) = (kind.strip_suffix(b"List")?, field(list, 1));
+        let kind = kind.strip_suffix(b"List")?;
+        let list_meta = field(list, 1);
         let metadata = PartialObjectMeta {
             resource_version: text(list_meta, 2),
             r#continue: text(list_meta, 3),
@@ -102,14 +103,15 @@ fn open_envelope(body: &[u8]) -> (&[u8], &[u8]) {
 /// Decodes the metadata of an object, and the spec and status fields of a Pod or Node.
 fn object(kind: &[u8], message: &[u8]) -> PartialObject {
     let mut object = PartialObject { metadata: metadata(field(message, 1)), ..PartialObject::default() };
-    let (spec, status) = (field(message, 2), field(message, 3));
+    let spec = field(message, 2);
+    let status = field(message, 3);
     let condition = |one: &[u8]| PartialStatusCondition { r#type: text(one, 1), status: text(one, 2) };
     match kind {
         b"Pod" => {
             object.spec.volumes = repeated(spec, 1, |volume| PartialPodVolume { name: text(volume, 1) });
             object.spec.node_name = text(spec, 10);
-            (object.status.phase, object.status.conditions) =
-                (text(status, 1), repeated(status, 2, condition));
+            object.status.phase = text(status, 1);
+            object.status.conditions = repeated(status, 2, condition);
         }
         b"Node" => object.status.conditions = repeated(status, 4, condition),
         _ => {}

@@ -57,8 +57,10 @@ pub(super) async fn restart(harness: &mut ScaleHarness) -> Result<(), Failure> {
     let outage = harness.elapsed();
     harness.record("restart-api-ready-s", outage);
     harness.end_phase("outage")?;
-    let (app, running) = (harness.apps.last().ok_or("no Deployment")?, running(&harness.observed.borrow()));
-    let (path, replicas) = (app.path(), app.replicas);
+    let app = harness.apps.last().ok_or("no Deployment")?;
+    let running = running(&harness.observed.borrow());
+    let path = app.path();
+    let replicas = app.replicas;
     // Scaling up by one pod shows that the controllers, scheduler and nodes have recovered.
     for more in [1, 0] {
         harness.admin.write(Method::PATCH, &path, &json!({"spec": {"replicas": replicas + more}})).await;
@@ -79,7 +81,9 @@ fn running(state: &ObservedPodsAndNodes) -> usize {
 /// Stops a third of the nodes, across all zones, until all their pods are marked not ready, then restarts
 /// them before the pods are evicted.
 pub(super) async fn lose_nodes(harness: &mut ScaleHarness) -> Result<(), Failure> {
-    let (size, lost, before) = (harness.size, harness.size / 3, running(&harness.observed.borrow()));
+    let size = harness.size;
+    let lost = harness.size / 3;
+    let before = running(&harness.observed.borrow());
     let mut pods = 0;
     for (node, tasks) in harness.nodes.iter_mut().take(lost) {
         tasks.abort_all();

@@ -45,8 +45,8 @@ impl ScaleHarness {
         size: usize,
         options: &ScaleBenchOptions,
     ) -> Result<Self, Failure> {
-        let (control_plane, stats) =
-            (ControlPlaneProcesses::start(peer_bin).await?, Rc::<ClientStats>::default());
+        let control_plane = ControlPlaneProcesses::start(peer_bin).await?;
+        let stats = Rc::<ClientStats>::default();
         let admin = |number| {
             Ok::<_, Failure>(SimulatedClient::new(
                 FIRST_NON_NODE_CLIENT + number,
@@ -55,12 +55,15 @@ impl ScaleHarness {
                 Rc::clone(&stats),
             ))
         };
-        let (observed, mut observers) = (Rc::<RefCell<ObservedPodsAndNodes>>::default(), JoinSet::new());
+        let observed = Rc::<RefCell<ObservedPodsAndNodes>>::default();
+        let mut observers = JoinSet::new();
         observers.spawn_local(Rc::clone(&stats).monitor_lag());
         observers.spawn_local(observer::watch_pods(admin(1)?, Rc::clone(&observed)));
         observers.spawn_local(observer::watch_nodes(admin(2)?, Rc::clone(&observed)));
-        let (admin, apps, options, phase_start) =
-            (admin(0)?, load::apps(size), options.clone(), (Instant::now(), 0.0));
+        let admin = admin(0)?;
+        let apps = load::apps(size);
+        let options = options.clone();
+        let phase_start = (Instant::now(), 0.0);
         let (nodes, figures) = Default::default();
         let mut harness = Self {
             size,
@@ -141,7 +144,8 @@ impl ScaleHarness {
 
     /// Ends a phase, records its measurements, and returns its CPU time.
     pub(super) fn end_phase(&mut self, phase: &str) -> Result<f64, Failure> {
-        let (stats, cpu) = (Rc::clone(&self.admin.stats), self.control_plane.cpu()?);
+        let stats = Rc::clone(&self.admin.stats);
+        let cpu = self.control_plane.cpu()?;
         let counted = |count: usize| (count > 0).then_some(count as f64);
         let figures = [
             ("s", Some(self.elapsed())),

@@ -60,10 +60,11 @@ impl LoadTestDeployment {
 
     /// Returns the app's objects, each with the collection path to create it in.
     pub(super) fn objects(&self) -> Vec<(String, Value)> {
-        let (name, namespace) = (self.name(), &self.namespace);
+        let name = self.name();
+        let namespace = &self.namespace;
         let core = |plural: &str| format!("/api/v1/namespaces/{namespace}/{plural}");
-        let (metadata, data) =
-            (json!({"name": name, "labels": {"group": "load"}}), json!({"settings": "x".repeat(500)}));
+        let metadata = json!({"name": name, "labels": {"group": "load"}});
+        let data = json!({"settings": "x".repeat(500)});
         let mut all = vec![
             (core("configmaps"), json!({"metadata": metadata, "data": data})),
             (core("secrets"), json!({"metadata": metadata, "stringData": data})),
@@ -80,7 +81,8 @@ impl LoadTestDeployment {
     }
 
     fn template(&self) -> Value {
-        let (name, mut template) = (self.name(), template(&self.name(), "first"));
+        let name = self.name();
+        let mut template = template(&self.name(), "first");
         if self.number % 10 == 1 {
             let [config, secret] = ["config", "secret"].map(|kind| format!("{kind}-{name}"));
             template["spec"]["volumes"] = json!([{"name": config, "configMap": {"name": name}}, {"name": secret, "secret": {"secretName": name}}]);

@@ -56,7 +56,8 @@ impl HollowKubelet {
         load: NodeLoad,
         has_proxy: bool,
     ) -> (Rc<Self>, JoinSet<()>) {
-        let (name, observed) = (objects::node_name(number), Rc::clone(observed));
+        let name = objects::node_name(number);
+        let observed = Rc::clone(observed);
         let node = Rc::new(Self {
             number,
             name,
@@ -90,7 +91,8 @@ impl HollowKubelet {
         let mut next =
             Instant::now() + LEASE_RENEW_INTERVAL.mul_f64((self.number * 37 % 1000) as f64 / 1000.0);
         self.client.write(Method::POST, LEASES, &objects::lease(&self.name, &uid, None)).await;
-        let (mut renewed, mut revision) = (Instant::now(), None);
+        let mut renewed = Instant::now();
+        let mut revision = None;
         loop {
             let started = Instant::now();
             // A kubelet abandons an attempt after the renewal period, regardless of `Retry-After`.
@@ -171,9 +173,10 @@ impl HollowKubelet {
     }
 
     async fn send(&self, request: PodRequest, pod: &PartialObject, address: u8) {
-        let (namespace, uid) = (format!("/api/v1/namespaces/{}", pod.metadata.namespace), &pod.metadata.uid);
-        let (path, [.., high, low]) =
-            (format!("{namespace}/pods/{}", pod.metadata.name), self.number.to_be_bytes());
+        let namespace = format!("/api/v1/namespaces/{}", pod.metadata.namespace);
+        let uid = &pod.metadata.uid;
+        let path = format!("{namespace}/pods/{}", pod.metadata.name);
+        let [.., high, low] = self.number.to_be_bytes();
         let (method, path, body) = match request {
             PodRequest::Get => {
                 self.client.send_with_retry(&Method::GET, &path, Default::default()).await;

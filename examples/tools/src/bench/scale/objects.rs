@@ -91,13 +91,15 @@ fn now() -> String {
 }
 
 pub(super) fn node(number: usize) -> Value {
-    let (name, zone) = (node_name(number), format!("zone-{}", number % 3));
+    let name = node_name(number);
+    let zone = format!("zone-{}", number % 3);
     let labels = json!({SIMULATED_LABEL: "", "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "topology.kubernetes.io/zone": zone});
     json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}, "status": node_status(number)})
 }
 
 pub(super) fn node_status(number: usize) -> Value {
-    let (now, [.., high, low]) = (now(), number.to_be_bytes());
+    let now = now();
+    let [.., high, low] = number.to_be_bytes();
     let conditions = [("MemoryPressure", "False"), ("DiskPressure", "False"), ("PIDPressure", "False"), ("Ready", "True")].map(|(name, status)| {
         json!({"type": name, "status": status, "reason": format!("Kubelet{name}"), "message": "as the kubelet has found it",
             "lastHeartbeatTime": now, "lastTransitionTime": now})
@@ -127,7 +129,8 @@ pub(super) enum ContainerState {
 
 /// Returns the status patch of a pod whose container is in `state`.
 pub(super) fn pod_status(pod: &PartialObject, state: ContainerState, address: &str) -> Value {
-    let (now, runs) = (now(), state == ContainerState::Running);
+    let now = now();
+    let runs = state == ContainerState::Running;
     let ready = if runs { "True" } else { "False" };
     let conditions = [
         ("PodReadyToStartContainers", ready),
@@ -160,7 +163,8 @@ pub(super) fn pod_status(pod: &PartialObject, state: ContainerState, address: &s
 }
 
 pub(super) fn event(pod: &PartialObject, reason: &str) -> Value {
-    let (PartialObjectMeta { name, namespace, uid, .. }, now) = (&pod.metadata, now());
+    let PartialObjectMeta { name, namespace, uid, .. } = &pod.metadata;
+    let now = now();
     json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.{}", reason.to_lowercase())},
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": namespace, "uid": uid},
         "type": "Normal", "reason": reason, "message": format!("{reason} container main"),

@@ -45,7 +45,8 @@ impl ObservedPodsAndNodes {
         let is_done = (pod.is_ready() || pod.has_succeeded()) && pod.metadata.deletion_timestamp.is_none();
         let mut created =
             self.remove(&pod.metadata.uid).map_or(Some(Instant::now()), |observed| observed.created);
-        let (revision, done) = (pod.metadata.revision(), is_done.then_some(pod.metadata.labels.wave));
+        let revision = pod.metadata.revision();
+        let done = is_done.then_some(pod.metadata.labels.wave);
         if let Some(wave) = &done {
             *self.done.entry(wave.clone()).or_default() += 1;
             stats.pod_startup_latencies.borrow_mut().extend(created.take().map(|created| created.elapsed()));

@@ -54,7 +54,9 @@ async fn join(harness: &mut ScaleHarness) -> Result<(), Failure> {
 }
 
 async fn create(harness: &mut ScaleHarness) -> Result<(), Failure> {
-    let (admin, size, mut requested) = (harness.admin.clone(), harness.size, 0);
+    let admin = harness.admin.clone();
+    let size = harness.size;
+    let mut requested = 0;
     for namespace in load::namespaces(size) {
         admin.write(Method::POST, "/api/v1/namespaces", &json!({"metadata": {"name": namespace}})).await;
     }
@@ -136,7 +138,8 @@ async fn time_lists(tls: rustls::ClientConfig) -> Result<Vec<(&'static str, f64)
 }
 
 async fn delete(harness: &mut ScaleHarness) -> Result<(), Failure> {
-    let (admin, mut left) = (harness.admin.clone(), harness.observed.borrow().pods.len());
+    let admin = harness.admin.clone();
+    let mut left = harness.observed.borrow().pods.len();
     for batch in load::apps(harness.size).chunks(4) {
         harness.wait_until("pods to go", |state| state.pods.len() < left + MAX_OUTSTANDING_PODS).await?;
         join_all(batch.iter().map(async |app| admin.write(Method::DELETE, &app.path(), &json!({})).await))

@@ -29,7 +29,8 @@ pub(super) struct Reflector {
 
 /// Lists a collection in pages of 500, and returns it with its resourceVersion. `path` ends in `?` or `&`.
 pub(super) async fn list(client: &SimulatedClient, path: &str) -> (Vec<PartialObject>, u64) {
-    let (mut all, mut token) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut token = String::new();
     loop {
         let page = client
             .send_with_retry(&Method::GET, &format!("{path}limit=500&continue={token}"), Bytes::new())

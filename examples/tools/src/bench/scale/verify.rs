@@ -36,7 +36,8 @@ async fn check(harness: &ScaleHarness) -> Result<(), Failure> {
 
 async fn check_objects(harness: &ScaleHarness) -> Result<(), Failure> {
     let served = || harness.apps.iter().filter(|app| app.has_service());
-    let (apps, of_load) = (harness.apps.len(), "?labelSelector=group%3Dload&");
+    let apps = harness.apps.len();
+    let of_load = "?labelSelector=group%3Dload&";
     for (path, expected) in [
         ("/apis/apps/v1/deployments", apps),
         ("/api/v1/configmaps", apps),
@@ -56,7 +57,8 @@ async fn check_pods(harness: &ScaleHarness) -> Result<(), Failure> {
     let (pods, _) = list(&harness.admin, super::observer::PODS).await;
     let state = harness.observed.borrow();
     let is_known = |pod: &&super::objects::PartialObject| {
-        let (uid, revision) = (&pod.metadata.uid, pod.metadata.revision());
+        let uid = &pod.metadata.uid;
+        let revision = pod.metadata.revision();
         let node = pod
             .spec
             .node_name

@@ -112,7 +112,8 @@ impl<'a> SchedulerHarness<'a> {
         bound: &mut BoundPodCounter,
         limit: Duration,
     ) -> Result<SchedulingOutcome, Failure> {
-        let (pods, before) = (self.shape.measured()?, bound.current());
+        let pods = self.shape.measured()?;
+        let before = bound.current();
         let number = pods.len();
         let started = Instant::now();
         self.create(pods).await?;
@@ -167,7 +168,8 @@ where
     let items = Arc::new(parking_lot::Mutex::new(items.into_iter()));
     let mut workers = JoinSet::new();
     for _ in 0..WORKERS {
-        let (items, handle) = (Arc::clone(&items), handle.clone());
+        let items = Arc::clone(&items);
+        let handle = handle.clone();
         workers.spawn(async move {
             loop {
                 let next = items.lock().next();

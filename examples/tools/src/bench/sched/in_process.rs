@@ -13,7 +13,8 @@ use crate::{Failure, Measurement};
 pub(super) async fn run(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure> {
     let harness = SchedulerHarness::new(shape).await?;
     let scheduler = Scheduler::new(harness.client.clone(), Config::default())?;
-    let (mut ready, shutdown) = (scheduler.ready(), CancellationToken::new());
+    let mut ready = scheduler.ready();
+    let shutdown = CancellationToken::new();
     let running = tokio::spawn(scheduler.run(shutdown.clone()));
     ready.wait_for(|ready| *ready).await?;
 

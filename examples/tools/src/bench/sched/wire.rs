@@ -45,7 +45,8 @@ pub(super) async fn run(shape: &BenchWorkload, peer_bin: &Path) -> Result<Vec<Me
 }
 
 async fn measure(shape: &BenchWorkload, program: &Path) -> Result<SchedulerStats, Failure> {
-    let (dir, shutdown) = (tempfile::tempdir()?, CancellationToken::new());
+    let dir = tempfile::tempdir()?;
+    let shutdown = CancellationToken::new();
     let harness = SchedulerHarness::new(shape).await?;
     harness.create_nodes().await?;
     harness.create_initial_pods().await?;
@@ -58,7 +59,8 @@ async fn measure(shape: &BenchWorkload, program: &Path) -> Result<SchedulerStats
     let before = cpu_seconds(pid)?;
     let outcome = harness.measure(&mut bound, TIME_LIMIT).await?;
     let cpu_us = (cpu_seconds(pid)? - before) * 1e6;
-    let (pods_per_second, rss_mib) = (outcome.per_second(), MemoryUsage::for_pid(pid)?.rss);
+    let pods_per_second = outcome.per_second();
+    let rss_mib = MemoryUsage::for_pid(pid)?.rss;
     Ok(SchedulerStats { pods_per_second, cpu_us_per_pod: cpu_us / outcome.bound.max(1) as f64, rss_mib })
 }
 

@@ -111,7 +111,8 @@ impl MeasurementComparison {
 /// Returns the median, or NaN if there are no values.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
-    let (low, high) = (values.get(values.len().wrapping_sub(1) / 2), values.get(values.len() / 2));
+    let low = values.get(values.len().wrapping_sub(1) / 2);
+    let high = values.get(values.len() / 2);
     low.zip(high).map_or(f64::NAN, |(low, high)| f64::midpoint(*low, *high))
 }
 
@@ -141,7 +142,8 @@ mod tests {
         assert_eq!(figure.to_string(), "cpu-us\t11.0\t40.0\t4.00\t[3.00, 5.00]");
         figure.better = OptimizationGoal::Maximize;
         assert_eq!(figure.ratio().map(|(ratio, _)| ratio), Some(0.25));
-        (figure.better, figure.samples.ours) = (OptimizationGoal::Minimize, vec![0.0]);
+        figure.better = OptimizationGoal::Minimize;
+        figure.samples.ours = vec![0.0];
         assert_eq!(figure.to_string(), "cpu-us\t0.0\t40.0\t-");
         figure.samples.ours = vec![11.0];
         figure.samples.peer.clear();

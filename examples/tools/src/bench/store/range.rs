@@ -79,9 +79,11 @@ impl Workload for PagedRangeWorkload {
     async fn sample(&self, ready: &mut PopulatedStore) -> Result<Vec<f64>, Failure> {
         let pid = ready.pid()?;
         machine::reset_peak_rss(pid)?;
-        let (resident, cpu) = (machine::memory(pid, "VmRSS")?, ready.server.cpu()?);
+        let resident = machine::memory(pid, "VmRSS")?;
+        let cpu = ready.server.cpu()?;
         let started = Instant::now();
-        let (mut revision, mut seen) = (0, 0);
+        let mut revision = 0;
+        let mut seen = 0;
         while seen < KEYS {
             let request = ProtobufMessageBuilder::default()
                 .bytes(1, key(seen).as_bytes())
@@ -91,7 +93,8 @@ impl Workload for PagedRangeWorkload {
             revision = wire::revision(&page)?;
             seen = check_page(&page, seen)?;
         }
-        let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
+        let seconds = started.elapsed().as_secs_f64();
+        let cpu = ready.server.cpu()? - cpu;
         let peak = machine::memory(pid, "VmHWM")?;
         Ok(vec![KEYS as f64 / seconds, cpu * 1e6 / KEYS as f64, peak, peak - resident])
     }
@@ -99,11 +102,14 @@ impl Workload for PagedRangeWorkload {
 
 /// Checks that a page continues after `seen` keys, and returns the new total.
 fn check_page(page: &[u8], seen: usize) -> Result<usize, Failure> {
-    let (mut next, mut more, mut count) = (seen, 0, 0);
+    let mut next = seen;
+    let mut more = 0;
+    let mut count = 0;
     fields(page, |field, content| {
         match (field, content) {
             (2, ProtobufFieldValue::Bytes(kv)) => {
-                let (found, length) = (wire::bytes(kv, 1)?, wire::bytes(kv, 5)?.len());
+                let found = wire::bytes(kv, 1)?;
+                let length = wire::bytes(kv, 5)?.len();
                 if found != key(next).as_bytes() || length != VALUE_SIZE {
                     return Err(format!(
                         "{} with {length} bytes, expected {}",

@@ -63,6 +63,7 @@ fn stop_perf(counting: Option<Child>) -> Result<Option<f64>, Failure> {
     });
     let (files, calls): (Vec<_>, Vec<_>) = counts.partition(|(_, is_file)| *is_file);
     let sum = |counts: Vec<(f64, bool)>| counts.iter().map(|(count, _)| count).sum::<f64>();
-    let (files, calls) = (sum(files), sum(calls));
+    let files = sum(files);
+    let calls = sum(calls);
     Ok(Some(if files > 0.0 { files } else { calls }))
 }

@@ -101,9 +101,11 @@ impl Workload for TxnWorkload {
 
     async fn sample(&self, ready: &mut WriteFixture) -> Result<Vec<f64>, Failure> {
         let count = TXNS / self.members;
-        let (started, cpu) = (Instant::now(), ready.server.cpu()?);
+        let started = Instant::now();
+        let cpu = ready.server.cpu()?;
         ready.txns(count).await?;
-        let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
+        let seconds = started.elapsed().as_secs_f64();
+        let cpu = ready.server.cpu()? - cpu;
         Ok(vec![count as f64 / seconds, cpu * 1e6 / count as f64])
     }
 }
@@ -130,7 +132,8 @@ impl Workload for PutWorkload {
     }
 
     async fn sample(&self, ready: &mut WriteFixture) -> Result<Vec<f64>, Failure> {
-        let (started, cpu) = (Instant::now(), ready.server.cpu()?);
+        let started = Instant::now();
+        let cpu = ready.server.cpu()?;
         let connections = &ready.connections;
         let client = async |client: usize| {
             let connection = connections.get(client % connections.len()).ok_or("no connection")?;
@@ -145,7 +148,8 @@ impl Workload for PutWorkload {
             Ok::<_, Failure>(newest)
         };
         let newest = futures::future::try_join_all((0..self.clients).map(client)).await?;
-        let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
+        let seconds = started.elapsed().as_secs_f64();
+        let cpu = ready.server.cpu()? - cpu;
         ready.check_revision(
             newest.into_iter().max().unwrap_or(0),
             self.count / self.clients * self.clients,

@@ -72,7 +72,9 @@ impl Workload for WatchWorkload {
 
     /// Measures events per second, CPU time per event, concurrent puts per second, and memory per watcher.
     async fn sample(&self, ready: &mut WatchFixture) -> Result<Vec<f64>, Failure> {
-        let (started, cpu, from) = (Instant::now(), ready.server.cpu()?, ready.written);
+        let started = Instant::now();
+        let cpu = ready.server.cpu()?;
+        let from = ready.written;
         let took = Cell::new(0.0);
         let writing = async {
             for n in from + 1..=from + PUTS {
@@ -86,7 +88,8 @@ impl Workload for WatchWorkload {
         let reading = try_join_all(ready.streams.iter_mut().map(|stream| stream.read_to(from + PUTS)));
         try_join(writing, reading).await?;
         ready.written += PUTS;
-        let (seconds, cpu) = (started.elapsed().as_secs_f64(), ready.server.cpu()? - cpu);
+        let seconds = started.elapsed().as_secs_f64();
+        let cpu = ready.server.cpu()? - cpu;
         let events = (WATCHERS as u64 * PUTS) as f64;
         Ok(vec![events / seconds, cpu * 1e6 / events, PUTS as f64 / took.get(), ready.bytes_per_watcher])
     }

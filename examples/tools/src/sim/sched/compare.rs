@@ -19,7 +19,8 @@ impl SchedulingOutcomePair<'_> {
     /// Returns a description of each difference.
     pub(super) fn differences(&self) -> Vec<String> {
         let mut found = Vec::new();
-        let (peer, ours) = (self.peer, self.ours);
+        let peer = self.peer;
+        let ours = self.ours;
         let mut differ = |what: &str, peer: &dyn Debug, ours: &dyn Debug| {
             found.push(format!("{what}\n    peer {peer:?}\n    ours {ours:?}"))
         };
@@ -102,14 +103,16 @@ impl SchedulingOutcomePair<'_> {
 
     /// Checks that both schedulers allocated the claims identically if they chose the same node.
     fn claim_difference(&self) -> Option<String> {
-        let (peer, ours) = (self.peer, self.ours);
+        let peer = self.peer;
+        let ours = self.ours;
         (peer.node == ours.node && peer.claims != ours.claims)
             .then(|| format!("claims\n    peer {:?}\n    ours {:?}", peer.claims, ours.claims))
     }
 
     /// Compares the preemption results. Equally good candidates are interchangeable.
     fn preemption_differences(&self) -> Vec<String> {
-        let (peer, ours) = (self.peer, self.ours);
+        let peer = self.peer;
+        let ours = self.ours;
         let mut found = Vec::new();
         if peer.nominated.is_some() != ours.nominated.is_some() {
             return vec![format!(

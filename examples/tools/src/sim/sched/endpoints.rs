@@ -22,13 +22,14 @@ pub(super) async fn differences(
 ) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     for path in PATHS {
-        let (peer, ours) = (peer.http_get(path).await?, ours.http_get(path).await?);
+        let peer = peer.http_get(path).await?;
+        let ours = ours.http_get(path).await?;
         if peer != ours {
             found.push(format!("{path}\n    peer {peer:?}\n    ours {ours:?}"));
         }
     }
-    let (peer, ours) =
-        (families(&peer.http_get("/metrics").await?.1), families(&ours.http_get("/metrics").await?.1));
+    let peer = families(&peer.http_get("/metrics").await?.1);
+    let ours = families(&ours.http_get("/metrics").await?.1);
     let names: BTreeSet<_> = peer.keys().chain(ours.keys()).collect();
     for name in names.into_iter().filter(|name| peer.get(*name) != ours.get(*name)) {
         found.push(format!("/metrics {name}: peer {:?}, ours {:?}", peer.get(name), ours.get(name)));

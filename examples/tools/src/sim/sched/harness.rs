@@ -93,7 +93,9 @@ impl RawApiClient {
     ) -> Result<impl Stream<Item = Result<Value, Failure>> + use<>, Failure> {
         let metadata = &pod["metadata"];
         let text = |field: &str| metadata[field].as_str().unwrap_or_default();
-        let (namespace, name, version) = (text("namespace"), text("name"), text("resourceVersion"));
+        let namespace = text("namespace");
+        let name = text("name");
+        let version = text("resourceVersion");
         let path = format!(
             "/api/v1/namespaces/{namespace}/pods?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}"
         );
@@ -112,8 +114,8 @@ impl RawApiClient {
         let version: Vec<_> = version.take(if path.starts_with("/apis/") { 2 } else { 1 }).collect();
         let plural = path.rsplit('/').next().unwrap_or_default();
         let kind = KINDS.iter().find(|kind| plural_of(kind) == plural);
-        (body["apiVersion"], body["kind"]) =
-            (version.join("/").into(), kind.copied().unwrap_or_default().into());
+        body["apiVersion"] = version.join("/").into();
+        body["kind"] = kind.copied().unwrap_or_default().into();
         let response = self.send("POST", path, "application/json", &body).await;
         Ok(response.map_err(|error| format!("{path}: {error}: {body}"))?)
     }
@@ -168,7 +170,8 @@ fn plural_of(kind: &str) -> String {
 impl SchedulerHarness {
     /// Creates the generated cluster's objects, starts the scheduler, and waits until it processes pods.
     pub(super) async fn new(binary: &Path, cluster: &RandomCluster) -> Result<Self, Failure> {
-        let (dir, stop) = (tempfile::tempdir()?, CancellationToken::new());
+        let dir = tempfile::tempdir()?;
+        let stop = CancellationToken::new();
         let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
         let api = RawApiClient(Client::new(server.as_user(User::admin()), "default"));
         for item in &cluster.items {

@@ -86,11 +86,13 @@ pub(crate) fn run(flags: &SchedulerComparisonFlags) -> Result<bool, Failure> {
         None => std::env::current_exe()?.with_file_name(PROGRAM),
     };
     let peer = flags.peer_bin.join(PROGRAM);
-    let (mut total, mut failed) = (ComparisonSummary::default(), 0);
+    let mut total = ComparisonSummary::default();
+    let mut failed = 0;
     runtime.block_on(async {
         let compare_seed = |seed| {
             let cluster = RandomCluster::new(seed, flags.theme, flags.pods);
-            let (peer, ours) = (&peer, &ours);
+            let peer = &peer;
+            let ours = &ours;
             async move { (seed, compare(peer, ours, &cluster, flags.endpoints).await) }
         };
         let mut seeds =

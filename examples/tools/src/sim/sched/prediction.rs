@@ -109,7 +109,8 @@ pub(super) async fn snapshot(api: &RawApiClient) -> Result<Snapshot, Failure> {
         (SelectingKind::StatefulSet, "/apis/apps/v1/statefulsets"),
     ] {
         for object in api.list(path).await? {
-            let ((namespace, name), selector) = (key(&object), object["spec"]["selector"].clone());
+            let (namespace, name) = key(&object);
+            let selector = object["spec"]["selector"].clone();
             let selector =
                 if kind == SelectingKind::Service { json!({"matchLabels": selector}) } else { selector };
             let selector: LabelSelector = from_value(selector)?;

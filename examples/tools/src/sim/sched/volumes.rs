@@ -30,7 +30,8 @@ pub(super) async fn bind(api: &RawApiClient) -> Result<(), Failure> {
 }
 
 fn is_reserved_for(volume: &Value, claim: &Value) -> bool {
-    let (reference, metadata) = (&volume["spec"]["claimRef"], &claim["metadata"]);
+    let reference = &volume["spec"]["claimRef"];
+    let metadata = &claim["metadata"];
     reference["name"] == metadata["name"] && reference["namespace"] == metadata["namespace"]
 }
 
@@ -47,7 +48,8 @@ async fn bind_claim(api: &RawApiClient, volume: &Value, claim: &Value) -> Result
 async fn provision(api: &RawApiClient, claim: &Value) -> Result<(), Failure> {
     let metadata = &claim["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+    let namespace = text(&metadata["namespace"]);
+    let name = text(&metadata["name"]);
     let handle = format!("made-{namespace}-{name}");
     let reference = json!({"kind": "PersistentVolumeClaim", "apiVersion": "v1", "namespace": namespace, "name": name,
         "uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]});

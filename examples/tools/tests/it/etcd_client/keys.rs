@@ -132,7 +132,8 @@ fn format_events(response: &WatchResponse) -> Vec<String> {
     let event = |event: &etcd_client::Event| {
         let kv = event.kv().unwrap();
         let previous = event.prev_kv().map_or("", |kv| kv.value_str().unwrap());
-        let (key, value) = (kv.key_str().unwrap(), kv.value_str().unwrap());
+        let key = kv.key_str().unwrap();
+        let value = kv.value_str().unwrap();
         match event.event_type() {
             EventType::Put => format!("put {key}={value} was {previous}"),
             EventType::Delete => format!("delete {key} was {previous}"),

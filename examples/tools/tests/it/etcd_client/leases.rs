@@ -58,7 +58,8 @@ async fn lease_revocation_deletes_attached_keys() {
 async fn lock_passes_to_next_waiter_on_unlock() {
     let server = StoreProcess::start().await;
     let mut client = server.client().await;
-    let (first, second) = (grant_lease(&mut client).await, grant_lease(&mut client).await);
+    let first = grant_lease(&mut client).await;
+    let second = grant_lease(&mut client).await;
     let held = client.lock("l", Some(LockOptions::new().with_lease(first))).await.unwrap();
     assert_eq!(held.key(), format!("l/{first:x}").as_bytes());
     let mut other = client.clone();
@@ -79,7 +80,8 @@ async fn lock_passes_to_next_waiter_on_unlock() {
 async fn election_passes_to_next_candidate_on_resign() {
     let server = StoreProcess::start().await;
     let mut client = server.client().await;
-    let (first, second) = (grant_lease(&mut client).await, grant_lease(&mut client).await);
+    let first = grant_lease(&mut client).await;
+    let second = grant_lease(&mut client).await;
     assert_eq!(error_message(client.leader("e").await), "election: no leader");
     let one = client.campaign("e", "one", first).await.unwrap().take_leader().unwrap();
     assert_eq!((one.name(), one.lease(), one.key()), (&b"e"[..], first, format!("e/{first:x}").as_bytes()));

@@ -20,7 +20,8 @@ async fn membership_api_adds_updates_and_removes_learner() {
     let [local_member] = list.members() else { panic!("{list:?}") };
     assert_eq!((local_member.name(), local_member.is_learner()), ("one", false));
     assert_eq!(local_member.client_urls(), [format!("http://{}", server.address)]);
-    let (id, urls) = (local_member.id(), local_member.peer_urls().to_vec());
+    let id = local_member.id();
+    let urls = local_member.peer_urls().to_vec();
     let learner = || Some(MemberAddOptions::new().with_is_learner());
     let added = client.member_add(["http://127.0.0.1:1"], learner()).await.unwrap();
     let new = added.member().unwrap();
@@ -86,7 +87,8 @@ async fn snapshot_streams_database_in_etcd_format() {
     for n in 0..100 {
         client.put(format!("k{n}"), vec![b'x'; 1000], None).await.unwrap();
     }
-    let (mut snapshot, mut bytes) = (client.snapshot().await.unwrap(), Vec::new());
+    let mut snapshot = client.snapshot().await.unwrap();
+    let mut bytes = Vec::new();
     while let Some(chunk) = snapshot.message().await.unwrap() {
         assert!(!chunk.blob().is_empty());
         bytes.extend_from_slice(chunk.blob());

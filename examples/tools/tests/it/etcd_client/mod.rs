@@ -28,7 +28,8 @@ impl StoreProcess {
 
     /// Spawns `kube-store` with its data in `dir`, serving clients over the URL scheme `scheme`.
     fn spawn(dir: tempfile::TempDir, scheme: &str, extra_args: &[String]) -> Self {
-        let (address, peers) = (free_address(), free_address());
+        let address = free_address();
+        let peers = free_address();
         let child = Command::new(env!("CARGO_BIN_EXE_kube-store"))
             .args(["--name", "one", "--data-dir", dir.path().join("data").to_str().unwrap()])
             .arg(format!("--listen-client-urls={scheme}://{address}"))

@@ -15,7 +15,8 @@ const HOUR: i64 = 3600;
 
 /// Compiles an `LD_PRELOAD` library that fakes the wall clock. Returns `None` if there is no working C compiler.
 fn build_clock_shim(dir: &Path) -> Option<PathBuf> {
-    let (source, library) = (dir.join("clock.c"), dir.join("clock.so"));
+    let source = dir.join("clock.c");
+    let library = dir.join("clock.so");
     std::fs::write(&source, include_str!("clock.c")).unwrap();
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).status();
     compiled.is_ok_and(|status| status.success()).then_some(library)

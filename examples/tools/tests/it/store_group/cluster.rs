@@ -265,7 +265,8 @@ impl StoreCluster {
 
     /// Replaces a dead member with a new member that has the same peer URL and an empty data directory.
     pub(super) async fn replace(&mut self, member: usize) {
-        let (other, url) = ((member + 1) % CLUSTER_SIZE, self.hosts[member].peer_url());
+        let other = (member + 1) % CLUSTER_SIZE;
+        let url = self.hosts[member].peer_url();
         let id = self.member_id_by_url(other, &url).await;
         std::fs::remove_dir_all(self.data_dir(member)).unwrap();
         self.retry_etcdctl(other, &["member", "remove", &id], "removed from cluster").await;
@@ -295,7 +296,8 @@ impl MemberHost {
     fn new(member: usize) -> Self {
         let holder = Command::new("unshare").args(["--net", "sleep", "infinity"]).spawn().unwrap();
         let holder = ChildGuard(holder);
-        let (pid, address) = (holder.0.id(), format!("10.99.0.{}", member + 1));
+        let pid = holder.0.id();
+        let address = format!("10.99.0.{}", member + 1);
         let deadline = Deadline::start();
         while !has_own_netns(pid) {
             deadline.check();
@@ -307,7 +309,8 @@ impl MemberHost {
         run_in_netns("ip link set lo up");
         run_in_netns(&format!("ip addr add {address}/24 dev eth0"));
         run_in_netns("ip link set eth0 up");
-        let (command_prefix, env) = (Vec::new(), Vec::new());
+        let command_prefix = Vec::new();
+        let env = Vec::new();
         Self {
             name: format!("m{member}"),
             address,

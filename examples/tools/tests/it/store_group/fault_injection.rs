@@ -56,13 +56,15 @@ fn checker_detects_faults_injected_by_proxy() {
 fn checker_detects_lost_writes_after_disk_rollback() {
     run_in_namespaces("fault_injection::checker_detects_lost_writes_after_disk_rollback", async {
         let mut cluster = StoreCluster::start().await;
-        let (rolled_back, partitioned) = (cluster.find_member(true).await, cluster.find_member(false).await);
+        let rolled_back = cluster.find_member(true).await;
+        let partitioned = cluster.find_member(false).await;
         let third = (0..super::cluster::CLUSTER_SIZE)
             .find(|member| ![rolled_back, partitioned].contains(member))
             .unwrap();
         let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         load.wait_for_writes(WRITES_PER_FAULT).await;
-        let (data, copy) = (cluster.data_dir(rolled_back), cluster.temp_dir().join("copy"));
+        let data = cluster.data_dir(rolled_back);
+        let copy = cluster.temp_dir().join("copy");
         cluster.stop(rolled_back).await;
         run(&format!("cp -a {} {}", data.display(), copy.display()));
         cluster.spawn(rolled_back);

@@ -85,8 +85,10 @@ fn etcdctl_manages_membership_leadership_and_users() {
 }
 
 async fn check_leadership_transfer(cluster: &StoreCluster) {
-    let (leader, follower) = (cluster.find_member(true).await, cluster.find_member(false).await);
-    let (from, to) = (cluster.member_id(leader).await, cluster.member_id(follower).await);
+    let leader = cluster.find_member(true).await;
+    let follower = cluster.find_member(false).await;
+    let from = cluster.member_id(leader).await;
+    let to = cluster.member_id(follower).await;
     let output = cluster.etcdctl(leader, &["move-leader", &to]).await;
     assert_eq!(output.trim(), format!("Leadership transferred from {from} to {to}"));
     assert_eq!(cluster.find_member(true).await, follower);

@@ -57,7 +57,8 @@ struct WorkloadClient {
 
 impl ReadWriteWatchWorkload {
     pub(super) fn start(endpoints: Vec<String>) -> Self {
-        let (acknowledged, stop) = (watch::Sender::new(0), watch::Sender::new(false));
+        let acknowledged = watch::Sender::new(0);
+        let stop = watch::Sender::new(false);
         let target_revision = watch::Sender::new(None);
         let client = WorkloadClient {
             endpoints: endpoints.into(),
@@ -108,7 +109,8 @@ impl WorkloadClient {
     async fn run(self, role: ClientOperationKind) -> Vec<CompletedOperation> {
         let (ClientOperationKind::Write(mut endpoint_index) | ClientOperationKind::Read(mut endpoint_index)) =
             role;
-        let (mut connected, mut operations) = (None, Vec::new());
+        let mut connected = None;
+        let mut operations = Vec::new();
         for n in 0u64.. {
             if *self.stop.borrow() {
                 break;
@@ -143,7 +145,8 @@ impl WorkloadClient {
     }
 
     async fn write(&self, store: &EtcdStore, writer: usize, n: u64) -> Option<AcknowledgedWrite> {
-        let (key, start) = (format!("/load/{writer}/{n}"), self.now());
+        let key = format!("/load/{writer}/{n}");
+        let start = self.now();
         let revision = store.put(key.clone(), key.clone()).await.ok()?;
         let span = OperationTimeSpan { start, end: self.now() };
         self.last_key.lock().clone_from(&key);
@@ -154,8 +157,8 @@ impl WorkloadClient {
     async fn read(&self, store: &EtcdStore) -> Option<ObservedRead> {
         let (key, start) = (self.last_key.lock().clone(), self.now());
         let response = store.range(RangeRequest::key(key.clone())).await.ok()?;
-        let (mod_revision, span) =
-            (response.kvs.first().map(|kv| kv.mod_revision), OperationTimeSpan { start, end: self.now() });
+        let mod_revision = response.kvs.first().map(|kv| kv.mod_revision);
+        let span = OperationTimeSpan { start, end: self.now() };
         // Throttles reads so that they do not starve the writers.
         tokio::time::sleep(Duration::from_millis(5)).await;
         Some(ObservedRead { key, revision: response.revision, mod_revision, span })
@@ -168,7 +171,9 @@ async fn run_watcher(
     endpoints: Arc<[String]>,
     target_revision: watch::Receiver<Option<Revision>>,
 ) -> Vec<RecordedWatch> {
-    let (mut watches, mut next, mut empty_watches) = (Vec::new(), 1, 0);
+    let mut watches = Vec::new();
+    let mut next = 1;
+    let mut empty_watches = 0;
     let is_done =
         |next: Revision| target_revision.borrow().is_some_and(|target_revision| next > target_revision);
     for endpoint in endpoints.iter().cycle() {

@@ -56,7 +56,8 @@ pub(super) fn validate(names: &Value, path: &str) -> Vec<FieldError> {
             label(format!("{path}.{key}[{at}]"), name.as_str().unwrap_or_default());
         }
     }
-    let (kind, list) = (text(names, "/kind"), text(names, "/listKind"));
+    let kind = text(names, "/kind");
+    let list = text(names, "/listKind");
     for (key, name) in [("kind", kind), ("listKind", list)] {
         let message = validate_kind_name(name).filter(|_| !name.is_empty());
         errors.extend(message.map(|detail| FieldError::invalid(format!("{path}.{key}"), name, detail)));

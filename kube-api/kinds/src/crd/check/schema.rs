@@ -215,8 +215,8 @@ fn validate_list_and_map_types(schema: &Value, path: &str, errors: &mut Vec<Fiel
         if !has_keyword(schema, keyword) {
             continue;
         }
-        let (field_path, detail) =
-            (format!("{path}.type"), format!("must be {required_type} if {keyword} is specified"));
+        let field_path = format!("{path}.type");
+        let detail = format!("must be {required_type} if {keyword} is specified");
         if ty.is_empty() {
             errors.push(FieldError::required(field_path, detail));
         } else if ty != required_type {
@@ -253,7 +253,8 @@ fn validate_list_and_map_types(schema: &Value, path: &str, errors: &mut Vec<Fiel
 
 /// Validates that the items of a `set` list are scalar or atomic.
 fn validate_set_items(item: &Value, path: &str, errors: &mut Vec<FieldError>) {
-    let (list, map) = (text(item, "/x-kubernetes-list-type"), text(item, "/x-kubernetes-map-type"));
+    let list = text(item, "/x-kubernetes-list-type");
+    let map = text(item, "/x-kubernetes-map-type");
     let keyword = match text(item, "/type") {
         "array" if !matches!(list, "" | "atomic") => "x-kubernetes-list-type",
         "object" if map != "atomic" => "x-kubernetes-map-type",

@@ -31,7 +31,8 @@ fn properties(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 fn validate_invariants(schema: &Value, level: SchemaLevel, path: &str, errors: &mut Vec<FieldError>) {
     let is_embedded = is_true(schema, "/x-kubernetes-embedded-resource");
-    let (ty, item) = (text(schema, "/type"), schema.get("items").filter(|item| item.is_object()));
+    let ty = text(schema, "/type");
+    let item = schema.get("items").filter(|item| item.is_object());
     match item {
         Some(item) => validate_invariants(item, SchemaLevel::Item, &format!("{path}.items"), errors),
         None if ty == "array" && !has_keyword(schema, "items") => {
@@ -67,7 +68,8 @@ fn validate_invariants(schema: &Value, level: SchemaLevel, path: &str, errors: &
 
 fn validate_type(schema: &Value, level: SchemaLevel, path: &str, errors: &mut Vec<FieldError>) {
     let flag = |keyword: &str| is_true(schema, &format!("/x-kubernetes-{keyword}"));
-    let (embedded, preserves) = (flag("embedded-resource"), flag("preserve-unknown-fields"));
+    let embedded = flag("embedded-resource");
+    let preserves = flag("preserve-unknown-fields");
     let is_int_or_string = flag("int-or-string");
     for (keyword, is_set) in [("preserve-unknown-fields", preserves), ("embedded-resource", embedded)] {
         if is_int_or_string && is_set {
@@ -75,7 +77,8 @@ fn validate_type(schema: &Value, level: SchemaLevel, path: &str, errors: &mut Ve
             errors.push(FieldError::invalid(format!("{path}.x-kubernetes-{keyword}"), true, detail));
         }
     }
-    let (ty, field_path) = (text(schema, "/type"), format!("{path}.type"));
+    let ty = text(schema, "/type");
+    let field_path = format!("{path}.type");
     let missing = match level {
         SchemaLevel::Root => "must not be empty at the root",
         SchemaLevel::Item => "must not be empty for specified array items",
@@ -103,7 +106,8 @@ fn validate_type(schema: &Value, level: SchemaLevel, path: &str, errors: &mut Ve
 fn validate_meta_properties(schema: &Value, level: SchemaLevel, path: &str, errors: &mut Vec<FieldError>) {
     for (name, required_type) in [("kind", "string"), ("apiVersion", "string"), ("metadata", "object")] {
         let Some((_, property)) = properties(schema).find(|(key, _)| *key == name) else { continue };
-        let (ty, field_path) = (text(property, "/type"), format!("{path}.properties[{name}]"));
+        let ty = text(property, "/type");
+        let field_path = format!("{path}.properties[{name}]");
         if ty != required_type {
             errors.push(FieldError::invalid(
                 format!("{field_path}.type"),

@@ -30,7 +30,8 @@ fn is_shared(spec: &Value, field: &str) -> bool {
 
 /// Validates the versions, except for the fields that are equal in all of them.
 pub(super) fn validate_versions(spec: &Value) -> Vec<FieldError> {
-    let (mut errors, versions) = (Vec::new(), items(spec, "/versions"));
+    let mut errors = Vec::new();
+    let versions = items(spec, "/versions");
     for (at, version) in versions.iter().enumerate() {
         let path = format!("spec.versions[{at}]");
         if version.at("/schema/openAPIV3Schema").is_none_or(Value::is_null) {
@@ -38,7 +39,8 @@ pub(super) fn validate_versions(spec: &Value) -> Vec<FieldError> {
         }
     }
     for (at, version) in versions.iter().enumerate() {
-        let (path, name) = (format!("spec.versions[{at}]"), text(version, "/name"));
+        let path = format!("spec.versions[{at}]");
+        let name = text(version, "/name");
         let messages = dns1035_label(name);
         if !messages.is_empty() {
             errors.push(FieldError::invalid(format!("{path}.name"), name, messages.join(",")));
@@ -163,7 +165,8 @@ fn validate_column(column: &Value, path: &str) -> Vec<FieldError> {
     if text(column, "/name").is_empty() {
         errors.push(FieldError::required(format!("{path}.name"), ""));
     }
-    let (ty, format) = (text(column, "/type"), text(column, "/format"));
+    let ty = text(column, "/type");
+    let format = text(column, "/format");
     let types = format!("must be one of {}", TYPES.join(","));
     if ty.is_empty() {
         errors.push(FieldError::required(format!("{path}.type"), types));
@@ -179,10 +182,12 @@ fn validate_column(column: &Value, path: &str) -> Vec<FieldError> {
 }
 
 fn validate_selectable_fields(version: &Value, path: &str) -> Vec<FieldError> {
-    let (mut errors, fields) = (Vec::new(), items(version, "/selectableFields"));
+    let mut errors = Vec::new();
+    let fields = items(version, "/selectableFields");
     let schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
     for (at, field) in fields.iter().enumerate() {
-        let (path, given) = (format!("{path}[{at}].jsonPath"), text(field, "/jsonPath"));
+        let path = format!("{path}[{at}].jsonPath");
+        let given = text(field, "/jsonPath");
         let mut steps = given.strip_prefix('.').unwrap_or_default().split('.');
         let found = steps.try_fold(schema, |schema, step| schema.get("properties")?.get(step));
         let invalid = |detail: &str| Some(FieldError::invalid(path.as_str(), given, detail));

@@ -118,7 +118,8 @@ impl SchemaValidationContext<'_> {
     /// Creates an error for a value of the wrong type or format.
     fn type_violation(self, expected: &str, value: &str) -> SchemaViolation {
         let text = format!("{} in body must be of type {expected}: {value:?}", self.path);
-        let (kind, path) = (FieldErrorKind::TypeInvalid, self.full_path(self.path));
+        let kind = FieldErrorKind::TypeInvalid;
+        let path = self.full_path(self.path);
         SchemaViolation {
             error: FieldError { kind, path, value: Some(value.into()), detail: text.clone() },
             message: text,
@@ -245,7 +246,8 @@ impl SchemaValidationContext<'_> {
         schemas: &[StructuralSchema],
         value: &Value,
     ) -> (usize, SchemaValidationResult) {
-        let (mut valid_count, mut best): (usize, Option<SchemaValidationResult>) = (0, None);
+        let mut valid_count: usize = 0;
+        let mut best: Option<SchemaValidationResult> = None;
         for schema in schemas {
             let outcome = self.validate_value(schema, value);
             if outcome.is_valid() {
@@ -305,8 +307,8 @@ impl SchemaValidationContext<'_> {
     }
 
     fn validate_list(self, schema: &StructuralSchema, items: &[Value]) -> SchemaValidationResult {
-        let (mut result, old_item) =
-            (SchemaValidationResult::passed(), lists::correlate_old_items(&schema.list_type, self.old));
+        let mut result = SchemaValidationResult::passed();
+        let old_item = lists::correlate_old_items(&schema.list_type, self.old);
         if let Some(schema) = schema.items.as_deref() {
             for (at, value) in items.iter().enumerate() {
                 let path = format!("{}[{at}]", self.path);

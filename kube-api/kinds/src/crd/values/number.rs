@@ -16,7 +16,8 @@ pub(super) fn validate_number(
     validations: &ValueValidations,
     number: &Number,
 ) -> Vec<SchemaViolation> {
-    let (value, is_integer) = (number.as_f64().unwrap_or_default(), !number.is_f64());
+    let value = number.as_f64().unwrap_or_default();
+    let is_integer = !number.is_f64();
     let bound = |bound: f64| if is_integer { bound.trunc() } else { bound };
     let mut violations = Vec::new();
     if let Some(factor) = validations.multiple_of.map(bound) {

@@ -34,8 +34,8 @@ fn default(job: &mut Value) {
         spec.insert("parallelism".to_owned(), 1.into());
     }
     let given = |field: &str| spec.get(field).is_some();
-    let (has_per_index_limit, has_failure_policy) =
-        (given("backoffLimitPerIndex"), given("podFailurePolicy"));
+    let has_per_index_limit = given("backoffLimitPerIndex");
+    let has_failure_policy = given("podFailurePolicy");
     // With `backoffLimitPerIndex` there is no overall backoff limit. With a `podFailurePolicy`, pods are
     // replaced only once they have failed.
     set_default(spec, "backoffLimit", if has_per_index_limit { i32::MAX } else { 6 });
@@ -61,7 +61,8 @@ fn generate_selector(job: &mut Value) {
     if job.at("/spec/manualSelector") == Some(&Value::Bool(true)) {
         return;
     }
-    let (name, uid) = (text(job, "/metadata/name").to_owned(), text(job, "/metadata/uid").to_owned());
+    let name = text(job, "/metadata/name").to_owned();
+    let uid = text(job, "/metadata/uid").to_owned();
     if uid.is_empty() {
         return;
     }

@@ -149,7 +149,8 @@ impl Strategy for BuiltinStrategy {
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
-        let (mut found, mut remaining) = ((self.warnings)(object), MAX_WARNINGS_BYTES);
+        let mut found = (self.warnings)(object);
+        let mut remaining = MAX_WARNINGS_BYTES;
         found.retain(|warning| {
             remaining = remaining.saturating_sub(warning.len());
             remaining > 0
@@ -181,11 +182,10 @@ impl Strategy for BuiltinStrategy {
 /// Builds the strategy of a built-in kind.
 pub(super) fn strategy(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn Strategy> {
     let level = gates.level;
-    let (defaults, checks) = (
-        DefaultingRules::from_table(level, &format!("{group}/{kind}")),
-        KindValidator::builtin(gates, group, kind),
-    );
-    let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::builtin_conversion(group, kind));
+    let defaults = DefaultingRules::from_table(level, &format!("{group}/{kind}"));
+    let checks = KindValidator::builtin(gates, group, kind);
+    let lifecycle = lifecycle::lifecycle(group, kind);
+    let versions = convert::builtin_conversion(group, kind);
     let rules = BuiltinStrategy {
         cleanups: cleanup::rules_for(group, kind),
         ..hooks_for(group, kind).unwrap_or(BuiltinStrategy::NONE)

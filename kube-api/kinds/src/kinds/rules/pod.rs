@@ -167,7 +167,8 @@ pub(super) fn prepare_create(pod: &mut Value) {
 /// Computes a pod's QoS class: `Guaranteed` if every container has CPU and memory limits equal to its
 /// requests, `BestEffort` if there are no requests or limits, otherwise `Burstable`.
 pub(in crate::kinds) fn qos_class(spec: &Value) -> &'static str {
-    let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
+    let mut requests = BTreeMap::new();
+    let mut limits = BTreeMap::new();
     let mut guaranteed = true;
     // Pod-level resources, if set, determine the class instead of the containers' resources.
     let pod_level = pod_resources::is_set(spec).then_some(spec);

@@ -36,8 +36,8 @@ fn default(service: &mut Value) {
         }
     }
     let Some(spec) = service.get_mut("spec") else { return };
-    let (external, has_no_affinity) =
-        (service_needs::needs_external_traffic_policy(spec), text(spec, "/sessionAffinity") == "None");
+    let external = service_needs::needs_external_traffic_policy(spec);
+    let has_no_affinity = text(spec, "/sessionAffinity") == "None";
     let is_external_name = !service_needs::needs_cluster_ip(spec);
     let Value::Object(spec) = spec else { return };
     if external {

@@ -131,7 +131,8 @@ fn validate_node_selector_term(errors: &mut ErrorList, term: &Value, path: &Fiel
         }
     }
     for (path, requirement) in each(term, path, "matchFields") {
-        let (operator, key) = (text(requirement, "operator"), text(requirement, "key"));
+        let operator = text(requirement, "operator");
+        let key = text(requirement, "key");
         if !matches!(operator, "In" | "NotIn") {
             errors.add(invalid_operator_error(&path, operator));
         } else if items(requirement, "values").len() != 1 {

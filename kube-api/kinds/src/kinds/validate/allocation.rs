@@ -104,7 +104,9 @@ fn validate_device_statuses(errors: &mut ErrorList, status: &Value, path: &Field
 /// Validates a status update: an allocation can only be set or cleared as a whole, and a claim that is being
 /// deleted gets no new consumers.
 fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (mut errors, new_value, old_value) = (ErrorList::default(), &new["status"], &old["status"]);
+    let mut errors = ErrorList::default();
+    let new_value = &new["status"];
+    let old_value = &old["status"];
     let is_added = |consumer: &Value| !items(old_value, "reservedFor").contains(consumer);
     if has(new_value, "allocation")
         && has(&new["metadata"], "deletionTimestamp")
@@ -132,7 +134,8 @@ fn validate_allocation(
     device_claim: &Value,
 ) {
     static CHECKS: LazyLock<CompiledFieldRules> = LazyLock::new(|| CompiledFieldRules::new(ALLOCATION));
-    let (devices, here) = (&allocation["devices"], path.child("devices"));
+    let devices = &allocation["devices"];
+    let here = path.child("devices");
     for (path, result) in each(devices, &here, "results") {
         device::validate_request_reference(errors, &result["request"], &path.child("request"), device_claim);
     }

@@ -81,7 +81,8 @@ pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Va
         return;
     };
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    let (context, spec_path) = ("securityContext", path.child("spec"));
+    let context = "securityContext";
+    let spec_path = path.child("spec");
     let pod_context = spec.get(context).unwrap_or(&Value::Null);
     let get_annotation = |key: &str| annotations.get(key).and_then(Value::as_str);
     let mut compare = |annotation: Option<&str>,

@@ -118,7 +118,8 @@ pub(super) fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError
     let mut errors = ErrorList::default();
     validate_conditions(&mut errors, new, old);
     for (ty, _) in CONDITION_TYPES.into_iter().filter(|(_, is_decision)| *is_decision) {
-        let (new_value, old_value) = (conditions_of_type(new, ty), conditions_of_type(old, ty));
+        let new_value = conditions_of_type(new, ty);
+        let old_value = conditions_of_type(old, ty);
         let action = match new_value.len().cmp(&old_value.len()) {
             Ordering::Greater => "add",
             Ordering::Equal if new_value != old_value => "modify",
@@ -129,7 +130,8 @@ pub(super) fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError
     }
     let certificate =
         |object: &Value| object.at("/status/certificate").and_then(Value::as_str).unwrap_or("").to_owned();
-    let (new_value, old_value) = (certificate(new), certificate(old));
+    let new_value = certificate(new);
+    let old_value = certificate(old);
     if new_value != old_value && !old_value.is_empty() {
         let detail = "updates may not modify existing certificate content";
         errors.add(FieldError::forbidden("status.certificate", detail));

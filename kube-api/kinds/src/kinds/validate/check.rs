@@ -87,7 +87,8 @@ impl FieldConstraint {
     }
 
     pub(super) fn run(self, errors: &mut ErrorList, cursor: ValidatedField<'_>, path: &FieldPath<'_>) {
-        let (value, text) = (cursor.value, cursor.value.as_str().unwrap_or_default());
+        let value = cursor.value;
+        let text = cursor.value.as_str().unwrap_or_default();
         match self {
             Self::Required(detail) if is_empty(value) => errors.add(FieldError::required(path, detail)),
             Self::OneOf(_) | Self::RequiredFormat(_) if text.is_empty() => {
@@ -119,7 +120,8 @@ impl FieldConstraint {
 
     /// Runs the checks that apply only to a present value.
     fn run_if_present(self, errors: &mut ErrorList, value: &Value, text: &str, path: &FieldPath<'_>) {
-        let (n, list) = (value.as_i64().unwrap_or(0), value.as_array().map_or(&[][..], Vec::as_slice));
+        let n = value.as_i64().unwrap_or(0);
+        let list = value.as_array().map_or(&[][..], Vec::as_slice);
         match self {
             Self::Forbidden(detail) => errors.add(FieldError::forbidden(path, detail)),
             Self::Invalid(detail) => errors.ensure(path, value, false, detail),

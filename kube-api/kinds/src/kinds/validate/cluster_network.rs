@@ -60,7 +60,8 @@ fn canonical_cidr_errors(text: &str) -> Vec<String> {
 
 /// Validates a ServiceCIDR's `cidrs`: one CIDR, or one of each IP family.
 fn validate_cidrs(errors: &mut ErrorList, spec: &Value, _: &FieldPath<'_>) {
-    let (path, list) = (&SPEC.child("cidrs"), items(spec, "cidrs"));
+    let path = &SPEC.child("cidrs");
+    let list = items(spec, "cidrs");
     if list.len() > 2 {
         return errors.add(FieldError::invalid(path, spec.clone(), "may only hold up to 2 values"));
     }
@@ -85,7 +86,8 @@ fn validate_cidrs_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let list = |object: &Value| -> Vec<Value> {
         object.at("/spec/cidrs").and_then(Value::as_array).cloned().unwrap_or_default()
     };
-    let (new_value, old_value) = (list(new), list(old));
+    let new_value = list(new);
+    let old_value = list(old);
     if new_value.len() != old_value.len() && (old_value.len(), new_value.len()) != (1, 2) {
         return vec![FieldError::invalid("spec.cidrs", new_value, IMMUTABLE)];
     }
@@ -105,7 +107,8 @@ fn validate_cidrs_update(new: &Value, old: &Value) -> Vec<FieldError> {
 fn validate_api_service(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_>) {
     let name = object.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let spec = object.get("spec").unwrap_or(&Value::Null);
-    let (group, version) = (text(spec, "group"), text(spec, "version"));
+    let group = text(spec, "group");
+    let version = text(spec, "version");
     let expected = format!("{version}.{group}");
     if name != expected {
         let detail = format!("must be `spec.version+\".\"+spec.group`: {expected:?}");
@@ -129,7 +132,8 @@ fn validate_api_service(errors: &mut ErrorList, object: &Value, _: &FieldPath<'_
 }
 
 fn validate_service_and_tls(errors: &mut ErrorList, spec: &Value) {
-    let (bundle, skips_tls_verify) = (text(spec, "caBundle"), is_true(spec, "insecureSkipTLSVerify"));
+    let bundle = text(spec, "caBundle");
+    let skips_tls_verify = is_true(spec, "insecureSkipTLSVerify");
     let Some(service) = spec.get("service") else {
         if !bundle.is_empty() {
             let value = format!("{} bytes", bundle.len() / 4 * 3);

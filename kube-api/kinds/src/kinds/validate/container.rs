@@ -100,7 +100,8 @@ fn validate_resize_policy(
     let list = path.child("resizePolicy");
     let mut seen = BTreeSet::new();
     for (path, policy) in each(container, path, "resizePolicy") {
-        let (resource, restart) = (text(policy, "resourceName"), text(policy, "restartPolicy"));
+        let resource = text(policy, "resourceName");
+        let restart = text(policy, "restartPolicy");
         if !seen.insert(resource) {
             errors.add(FieldError::duplicate(path, resource));
         }

@@ -164,7 +164,8 @@ pub(super) fn validate_request_reference(
     devices: &Value,
 ) {
     let name = name.as_str().unwrap_or_default();
-    let (mut found, mut list) = (Some(devices), "requests");
+    let mut found = Some(devices);
+    let mut list = "requests";
     for part in name.splitn(3, '/') {
         if name.matches('/').count() < 2 {
             errors.add_invalid(path, name, names::dns1123_label(part));

@@ -29,7 +29,8 @@ fn quantity(value: &Value) -> Option<Quantity> {
 }
 
 fn validate_request_policy(errors: &mut ErrorList, capacity: &Value, path: &FieldPath<'_>) {
-    let (policy, path) = (&capacity["requestPolicy"], path.child("requestPolicy"));
+    let policy = &capacity["requestPolicy"];
+    let path = path.child("requestPolicy");
     let total = quantity(&capacity["value"]).unwrap_or(Quantity::from(0));
     let field = match (items(policy, "validValues").is_empty(), has(policy, "validRange")) {
         (true, false) => return,
@@ -58,7 +59,8 @@ fn validate_values(
     default: Quantity,
     total: Quantity,
 ) {
-    let (values, list_path) = (items(policy, "validValues"), path.child("validValues"));
+    let values = items(policy, "validValues");
+    let list_path = path.child("validValues");
     if values.len() > MAX_VALID_VALUES {
         return errors.add(FieldError::too_many(list_path, values.len(), MAX_VALID_VALUES));
     }

@@ -98,7 +98,8 @@ fn validate_subject(errors: &mut ErrorList, subject: &Value, path: &FieldPath<'_
 }
 
 fn validate_service_account(errors: &mut ErrorList, account: &Value, path: &FieldPath<'_>, has_name: bool) {
-    let (name, namespace) = (text(account, "name"), text(account, "namespace"));
+    let name = text(account, "name");
+    let namespace = text(account, "namespace");
     if has_name && name != "*" {
         errors.check_format(path, "name", name, names::dns1123_subdomain);
     }
@@ -194,7 +195,9 @@ fn validate_non_resource_rule(errors: &mut ErrorList, rule: &Value, path: &Field
 fn validate_priority_level(errors: &mut ErrorList, level: &Value, _: &FieldPath<'_>) {
     let name = level.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let spec = level.get("spec").unwrap_or(&Value::Null);
-    let (ty, limited, exempt) = (text(spec, "type"), spec.get("limited"), spec.get("exempt"));
+    let ty = text(spec, "type");
+    let limited = spec.get("limited");
+    let exempt = spec.get("exempt");
     if (name == "exempt") != (ty == "Exempt") {
         let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
         errors.add(FieldError::invalid("spec.type", ty, detail));
@@ -256,7 +259,8 @@ fn validate_limit_response(errors: &mut ErrorList, response: &Value) {
 
 fn validate_queuing(errors: &mut ErrorList, queuing: &Value, path: &FieldPath<'_>) {
     let of = |key: &str| number(queuing, key).unwrap_or_default();
-    let (queues, hand_size) = (of("queues"), of("handSize"));
+    let queues = of("queues");
+    let hand_size = of("handSize");
     let mut reject = |key: &str, detail: String| {
         errors.add(FieldError::invalid(path.child(key), of(key), detail));
     };

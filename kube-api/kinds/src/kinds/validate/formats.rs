@@ -61,7 +61,8 @@ pub(super) fn wildcard_host(text: &str) -> Vec<String> {
 /// Validates a DNS search domain. Labels may contain underscores, and `.` alone means that no other domain is
 /// searched.
 pub(super) fn search_domain(text: &str) -> Vec<String> {
-    let (is_root, text) = (text == ".", text.strip_suffix('.').unwrap_or(text));
+    let is_root = text == ".";
+    let text = text.strip_suffix('.').unwrap_or(text);
     let label = |label: &str| {
         let label = label.strip_prefix('_').unwrap_or(label);
         let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_';

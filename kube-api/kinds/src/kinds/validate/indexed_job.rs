@@ -13,7 +13,8 @@ const MAX_FOR_LARGE_JOBS: i64 = 10_000;
 /// Validates the fields that only an indexed Job may set.
 pub(super) fn validate_indexed_fields(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     let given = |key: &str| number(spec, key);
-    let (failed, per_index_limit) = (given("maxFailedIndexes"), given("backoffLimitPerIndex"));
+    let failed = given("maxFailedIndexes");
+    let per_index_limit = given("backoffLimitPerIndex");
     let required = |key: &str, detail: &str| FieldError::required(path.child(key), detail);
     if failed.is_some() && per_index_limit.is_none() {
         errors.add(required("backoffLimitPerIndex", "when maxFailedIndexes is specified"));
@@ -68,7 +69,8 @@ fn validate_limits(
 
 /// Returns the number of indexes in a list such as `1,3-5`. They must be increasing and less than `completions`.
 pub(super) fn count_indexes(list: &str, completions: i64) -> Result<i64, String> {
-    let (mut total, mut last) = (0, None);
+    let mut total = 0;
+    let mut last = None;
     for part in list.split(',').filter(|_| !list.is_empty()) {
         let (from, to) = parse_interval(part, completions)?;
         if let Some(last) = last.filter(|last| *last >= from) {
@@ -82,7 +84,8 @@ pub(super) fn count_indexes(list: &str, completions: i64) -> Result<i64, String>
 
 fn parse_interval(part: &str, completions: i64) -> Result<(i64, i64), String> {
     let mut ends = part.split('-');
-    let (from, to) = (ends.next().unwrap_or_default(), ends.next());
+    let from = ends.next().unwrap_or_default();
+    let to = ends.next();
     if ends.next().is_some() {
         return Err(format!(
             "the fragment {part:?} violates the requirement that an index interval can have at most two parts separated by '-'"

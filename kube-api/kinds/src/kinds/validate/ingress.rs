@@ -84,7 +84,8 @@ fn validate_class_annotation(errors: &mut ErrorList, ingress: &Value, _: &FieldP
 
 fn validate_http_path(errors: &mut ErrorList, rule: &Value, at: &FieldPath<'_>) {
     const PATH_TYPES: &[&str] = &["Exact", "ImplementationSpecific", "Prefix"];
-    let (path, ty) = (text(rule, "path"), rule.get("pathType").and_then(Value::as_str));
+    let path = text(rule, "path");
+    let ty = rule.get("pathType").and_then(Value::as_str);
     let strict = match ty {
         None => {
             let detail = "pathType must be specified";
@@ -118,7 +119,8 @@ fn validate_http_path(errors: &mut ErrorList, rule: &Value, at: &FieldPath<'_>) 
 
 /// Validates an Ingress backend: a Service port, or a resource that the ingress controller understands.
 fn validate_backend(errors: &mut ErrorList, backend: &Value, path: &FieldPath<'_>) {
-    let (service, resource) = (backend.get("service"), backend.get("resource"));
+    let service = backend.get("service");
+    let resource = backend.get("resource");
     let mut reject = |detail: &str| errors.add(FieldError::invalid(path, "", detail));
     let service = match (service, resource) {
         (Some(_), Some(_)) => return reject("cannot set both resource and service backends"),
@@ -128,7 +130,8 @@ fn validate_backend(errors: &mut ErrorList, backend: &Value, path: &FieldPath<'_
     };
     errors.required(service, &path.child("service"), "name");
     let port = service.get("port").unwrap_or(&Value::Null);
-    let (name, number) = (text(port, "name"), number(port, "number").filter(|n| *n != 0));
+    let name = text(port, "name");
+    let number = number(port, "number").filter(|n| *n != 0);
     let port_path = path.child("service.port");
     match (name, number) {
         ("", None) => errors.add(FieldError::required(path, "port name or number is required")),

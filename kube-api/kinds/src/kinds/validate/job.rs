@@ -60,14 +60,16 @@ fn validate_template_update<const RESOURCES: bool, const DIRECTIVES: bool>(
     new: &Value,
     old: &Value,
 ) -> Vec<FieldError> {
-    let (status, is_suspended) = (&old["status"], is_true(&old["spec"], "suspend"));
+    let status = &old["status"];
+    let is_suspended = is_true(&old["spec"], "suspend");
     let is_unstarted = is_suspended && !has(status, "startTime");
     let has_suspended_condition =
         items(status, "conditions").iter().any(|it| it["type"] == "Suspended" && it["status"] == "True");
     let is_idle = is_suspended
         && number(status, "active").unwrap_or(0) == 0
         && (has_suspended_condition || is_unstarted);
-    let (new_value, old_value) = (&new["spec"]["template"], &old["spec"]["template"]);
+    let new_value = &new["spec"]["template"];
+    let old_value = &old["spec"]["template"];
     let has_mutable_directives = if DIRECTIVES { is_idle } else { is_unstarted };
     let rest = |template: &Value| {
         let mut template = template.clone();
@@ -98,8 +100,9 @@ fn strip_container_resources(template: &mut Value) {
 /// Validates a change of `completions`, which only an indexed Job allows, and only to the
 /// value of `parallelism`.
 fn validate_completions_update(new_value: &Value, old_value: &Value) -> Vec<FieldError> {
-    let (mut errors, path, count) =
-        (ErrorList::default(), &SPEC.child("completions"), &new_value["completions"]);
+    let mut errors = ErrorList::default();
+    let path = &SPEC.child("completions");
+    let count = &new_value["completions"];
     if new_value["completionMode"] == "Indexed" {
         let is_allowed =
             count.is_null() || *count == old_value["completions"] || *count == new_value["parallelism"];
@@ -150,7 +153,8 @@ fn validate_selector(errors: &mut ErrorList, job: &Value, _: &FieldPath<'_>) {
 /// Validates that a Job's generated selector and labels use its own name and UID. A copy of another Job would
 /// otherwise adopt that Job's pods.
 fn validate_generated_selector(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
-    let (spec, path) = (&job["spec"], path.child("spec.template.metadata.labels"));
+    let spec = &job["spec"];
+    let path = path.child("spec.template.metadata.labels");
     let Some(selector) = spec.get("selector").filter(|_| has(&job["metadata"], "uid")) else { return };
     let own = GENERATED_LABELS.map(|(key, field)| (key, text(&job["metadata"], field)));
     for (key, expected) in own {

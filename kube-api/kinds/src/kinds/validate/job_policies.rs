@@ -42,7 +42,8 @@ fn container_names(spec: &Value) -> BTreeSet<&str> {
 
 /// Requires a string field to be one of `allowed`. If it is empty, the error lists the valid values.
 fn validate_enum(errors: &mut ErrorList, holder: &Value, path: &FieldPath<'_>, key: &str, allowed: &[&str]) {
-    let (value, path) = (text(holder, key), path.child(key));
+    let value = text(holder, key);
+    let path = path.child(key);
     if value.is_empty() {
         let listed: Vec<String> = allowed.iter().map(|allowed| format!("{allowed:?}")).collect();
         errors.add(FieldError::required(path, format!("valid values: [{}]", listed.join(" "))));
@@ -77,7 +78,9 @@ fn validate_failure_rule(
         (false, true) => "specifying one of OnExitCodes and OnPodConditions is required",
         _ => return,
     };
-    let (kind, path, detail) = (FieldErrorKind::Invalid, path.to_string(), detail.to_owned());
+    let kind = FieldErrorKind::Invalid;
+    let path = path.to_string();
+    let detail = detail.to_owned();
     errors.add(FieldError { kind, path, value: None, detail });
 }
 

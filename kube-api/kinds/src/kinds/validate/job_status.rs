@@ -103,7 +103,8 @@ fn validate_uncounted_pods(errors: &mut ErrorList, pods: &Value, path: &FieldPat
 
 fn validate_times(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
     // Timestamps are normalized by this point, so they can be compared as strings.
-    let (start, end) = (text(&job["status"], "startTime"), text(&job["status"], "completionTime"));
+    let start = text(&job["status"], "startTime");
+    let end = text(&job["status"], "completionTime");
     let detail = "must be equal to or after `startTime`";
     errors.ensure(&path.child("status.completionTime"), end, end.is_empty() || start <= end, detail);
     if start.is_empty() && is_finished(&job["status"]) && !is_true(&job["spec"], "suspend") {
@@ -113,9 +114,10 @@ fn validate_times(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
 
 /// Validates `completedIndexes` and `failedIndexes`.
 fn validate_index_lists(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_>) {
-    let (spec, path) = (&job["spec"], path.child("status"));
-    let (is_indexed, has_per_index_limit) =
-        (spec["completionMode"] == "Indexed", has(spec, "backoffLimitPerIndex"));
+    let spec = &job["spec"];
+    let path = path.child("status");
+    let is_indexed = spec["completionMode"] == "Indexed";
+    let has_per_index_limit = has(spec, "backoffLimitPerIndex");
     for (key, is_read, may, detail) in [
         (
             "completedIndexes",
@@ -143,7 +145,9 @@ fn validate_index_lists(errors: &mut ErrorList, job: &Value, path: &FieldPath<'_
 /// Validates that final conditions, `completionTime` and `startTime` do not change. A suspended Job gets a
 /// new `startTime` when it is resumed.
 fn validate_irreversible_fields(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (mut errors, new_status, old_status) = (ErrorList::default(), &new["status"], &old["status"]);
+    let mut errors = ErrorList::default();
+    let new_status = &new["status"];
+    let old_status = &old["status"];
     let irreversible = ["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"];
     for ty in
         irreversible.into_iter().filter(|ty| has_condition(old_status, ty) && !has_condition(new_status, ty))

@@ -18,7 +18,8 @@ pub(super) fn validate_volume_mounts(
         ["name", "devicePath"].map(|key| field_values(container, "volumeDevices", key));
     let mut paths = BTreeSet::new();
     for (mount_path, mount) in each(container, path, "volumeMounts") {
-        let (name, target) = (text(mount, "name"), text(mount, "mountPath"));
+        let name = text(mount, "name");
+        let target = text(mount, "mountPath");
         errors.required(mount, &mount_path, "name");
         if !pod.volumes.contains_key(name) {
             errors.add(FieldError::not_found(mount_path.child("name"), name));
@@ -48,7 +49,8 @@ fn validate_sub_path(
     mount_path: &FieldPath<'_>,
     container: &FieldPath<'_>,
 ) {
-    let (plain, expanded) = (text(mount, "subPath"), text(mount, "subPathExpr"));
+    let plain = text(mount, "subPath");
+    let expanded = text(mount, "subPathExpr");
 
     if !plain.is_empty() {
         errors.add_invalid(&container.child("volumeMounts.subPath"), plain, formats::descending_path(plain));
@@ -69,7 +71,8 @@ fn validate_propagation(
     container_path: &FieldPath<'_>,
     container: &Value,
 ) {
-    let (mode, recursive) = (text(mount, "mountPropagation"), text(mount, "recursiveReadOnly"));
+    let mode = text(mount, "mountPropagation");
+    let recursive = text(mount, "recursiveReadOnly");
 
     let list = container_path.child("volumeMounts");
     errors.one_of_if_set(mount, &list, "mountPropagation", &["Bidirectional", "HostToContainer", "None"]);
@@ -106,10 +109,13 @@ pub(super) fn validate_volume_devices(
     }
     let [mounted, mount_paths] =
         ["name", "mountPath"].map(|key| field_values(container, "volumeMounts", key));
-    let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     for (path, device) in each(container, path, "volumeDevices") {
-        let (name, target) = (text(device, "name"), text(device, "devicePath"));
-        let (name_field, path_field) = (path.child("name"), path.child("devicePath"));
+        let name = text(device, "name");
+        let target = text(device, "devicePath");
+        let name_field = path.child("name");
+        let path_field = path.child("devicePath");
         errors.required(device, &path, "name");
         errors.required(device, &path, "devicePath");
         let volume = pod.volumes.get(name);

@@ -19,7 +19,8 @@ pub(super) const NETWORK_POLICY: &[FieldRule] = &[
 
 fn validate_port(errors: &mut ErrorList, port: &Value, path: &FieldPath<'_>) {
     errors.one_of_if_set(port, path, "protocol", &["TCP", "UDP", "SCTP"]);
-    let (first, last) = (port.get("port"), number(port, "endPort"));
+    let first = port.get("port");
+    let last = number(port, "endPort");
     let end = path.child("endPort");
     if let Some(first) = first {
         errors.check_port_or_name(first, &path.child("port"));

@@ -56,7 +56,8 @@ pub(super) fn validate_quantity(errors: &mut ErrorList, size: &Value, path: &Fie
 }
 
 fn validate_iscsi_interface_name(errors: &mut ErrorList, volume: &Value, path: &FieldPath<'_>) {
-    let (name, path) = (text(&volume["metadata"], "name"), path.child("spec.iscsi.targetportal"));
+    let name = text(&volume["metadata"], "name");
+    let path = path.child("spec.iscsi.targetportal");
     volume_source::validate_iscsi_interface_name(errors, &volume["spec"], name, &path);
 }
 
@@ -135,7 +136,8 @@ fn validate_source_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
         let source = spec.filter(|(field, _)| !NON_SOURCE_FIELDS.contains(&field.as_str()));
         source.map(|(field, value)| (field.clone(), value.clone())).collect::<serde_json::Map<_, _>>()
     };
-    let (mut new_value, old_value) = (source(new), source(old));
+    let mut new_value = source(new);
+    let old_value = source(old);
     // `controllerExpandSecretRef` may be added after creation.
     let secret = "controllerExpandSecretRef";
     if old_value.get("csi").is_some_and(|csi| csi.get(secret).is_none())

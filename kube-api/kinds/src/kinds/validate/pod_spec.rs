@@ -76,8 +76,9 @@ pub(super) fn validate_pod_gates(errors: &mut ErrorList, spec: &Value, path: &Fi
 
 pub(super) fn validate_tolerations(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     for (path, toleration) in each(spec, path, "tolerations") {
-        let (key, operator, value) =
-            (text(toleration, "key"), text(toleration, "operator"), text(toleration, "value"));
+        let key = text(toleration, "key");
+        let operator = text(toleration, "operator");
+        let value = text(toleration, "value");
         if !key.is_empty() {
             errors.add_invalid(&path.child("key"), key, names::label_key(key));
         } else if operator != "Exists" {

@@ -61,8 +61,9 @@ fn is_bound_and_nominated(pod: &Value) -> bool {
 
 /// `qosClass` is immutable, unless the update sets the class computed from the spec, or the pod is a mirror pod.
 fn validate_qos_class_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (mut errors, new_class, old_class) =
-        (ErrorList::default(), &new["status"]["qosClass"], &old["status"]["qosClass"]);
+    let mut errors = ErrorList::default();
+    let new_class = &new["status"]["qosClass"];
+    let old_class = &old["status"]["qosClass"];
     if new_class != old_class
         && new_class != qos_class(&new["spec"])
         && !has(&new["metadata"]["annotations"], annotations::MIRROR_POD_ANNOTATION)
@@ -76,16 +77,16 @@ fn validate_claim_statuses(errors: &mut ErrorList, pod: &Value, path: &FieldPath
     let spec_claims: BTreeSet<_> =
         items(&pod["spec"], "resourceClaims").iter().map(|claim| text(claim, "name")).collect();
     for (path, claim) in each(&pod["status"], &path.child("status"), "resourceClaimStatuses") {
-        let (name, detail) =
-            (text(claim, "name"), "must match the name of an entry in `spec.resourceClaims`");
+        let name = text(claim, "name");
+        let detail = "must match the name of an entry in `spec.resourceClaims`";
         errors.ensure(&path.child("name"), name, spec_claims.contains(name), detail);
     }
 }
 
 /// Validates that each request of the pod's extended resource claim is for a resource that a container requests.
 fn validate_request_mappings(errors: &mut ErrorList, pod: &Value, path: &FieldPath<'_>) {
-    let (status, path) =
-        (&pod["status"]["extendedResourceClaimStatus"], path.child("status.extendedResourceClaimStatus"));
+    let status = &pod["status"]["extendedResourceClaimStatus"];
+    let path = path.child("status.extendedResourceClaimStatus");
     let containers = || items(&pod["spec"], "initContainers").iter().chain(items(&pod["spec"], "containers"));
     let mut seen = BTreeSet::new();
     for (path, mapping) in each(status, &path, "requestMappings") {

@@ -114,7 +114,8 @@ pub(super) fn validate_positive_quantity(errors: &mut ErrorList, size: Option<&V
 fn validate_data_source(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
     errors.required(source, path, "name");
     errors.required(source, path, "kind");
-    let (group, kind) = (text(source, "apiGroup"), text(source, "kind"));
+    let group = text(source, "apiGroup");
+    let kind = text(source, "kind");
     if group.is_empty() && kind != "PersistentVolumeClaim" {
         let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
         errors.add(FieldError::invalid(path, kind, detail));
@@ -135,7 +136,8 @@ fn validate_claim_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let bound = new.at("/status/phase").is_some_and(|phase| phase == "Bound");
     let spec = |object: &Value| object.get("spec").cloned().unwrap_or_else(|| json!({}));
-    let (mut new_spec, old_spec) = (spec(new), spec(old));
+    let mut new_spec = spec(new);
+    let old_spec = spec(old);
     let mut keep = |field: &str| match old_spec.get(field) {
         Some(value) => new_spec[field] = value.clone(),
         None => _ = new_spec.as_object_mut().and_then(|new_spec| new_spec.remove(field)),
@@ -144,7 +146,8 @@ fn validate_claim_update(new: &Value, old: &Value) -> Vec<FieldError> {
         keep("volumeName");
     }
     // `storageClassName` can be set once, and may be migrated from the beta annotation.
-    let (annotated, class) = (old.at(CLASS_ANNOTATION), new.at("/spec/storageClassName"));
+    let annotated = old.at(CLASS_ANNOTATION);
+    let class = new.at("/spec/storageClassName");
     let is_set = old_spec.get("storageClassName").is_none() && class.is_some();
     if is_set && (annotated.is_none() || annotated == class) {
         keep("storageClassName");

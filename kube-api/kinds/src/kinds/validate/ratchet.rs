@@ -29,7 +29,8 @@ impl Kind {
             let errors = self.strategy.validate(&object);
             (object, errors)
         };
-        let ((new, new_errors), (old, old_errors)) = (default_and_validate(new), default_and_validate(old));
+        let (new, new_errors) = default_and_validate(new);
+        let (old, old_errors) = default_and_validate(old);
         let mut errors = subtract_existing_errors((&new, new_errors), (&old, old_errors));
         if self.level() >= Level::V1_37 {
             super::security::allow_existing_sys_admin(&mut errors, &old);
@@ -156,7 +157,8 @@ mod tests {
 
     #[test]
     fn unchanged_pod_spec_is_not_validated_again() {
-        let (kind, pod) = (Kinds::builtin().find("", "v1", "pods").unwrap(), invalid_stored_pod());
+        let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
+        let pod = invalid_stored_pod();
         assert!(kind.strategy.validate_ratcheting(&pod, &pod).is_some_and(|errors| errors.is_empty()));
     }
 

@@ -77,7 +77,8 @@ fn validate_policy_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'
 
 fn validate_subject(errors: &mut ErrorList, subject: &Value, path: &FieldPath<'_>) {
     errors.required(subject, path, "name");
-    let (kind, group) = (text(subject, "kind"), text(subject, "apiGroup"));
+    let kind = text(subject, "kind");
+    let group = text(subject, "apiGroup");
     let expected = match kind {
         "ServiceAccount" => "",
         "User" | "Group" => GROUP,

@@ -31,7 +31,8 @@ pub(super) fn validate_resource_requirements(
     scope: &ResourceRequirementsLevel<'_>,
 ) {
     let list = |name: &str| resources.field(name).and_then(Value::as_object).filter(|list| !list.is_empty());
-    let (limits, requests) = (list("limits"), list("requests"));
+    let limits = list("limits");
+    let requests = list("requests");
     for (key, list) in [("limits", limits), ("requests", requests)] {
         for (name, amount) in list.into_iter().flatten() {
             validate_resource(errors, name, amount, &path.child(key).key(name), scope);
@@ -142,7 +143,8 @@ fn validate_container_claims(
 ) {
     let mut used: BTreeSet<(&str, &str)> = BTreeSet::new();
     for (path, claim) in each(resources, path, "claims") {
-        let (name, request) = (text(claim, "name"), text(claim, "request"));
+        let name = text(claim, "name");
+        let request = text(claim, "request");
         if name.is_empty() {
             errors.add(FieldError::required(path, ""));
             continue;

@@ -137,7 +137,8 @@ fn validate_counters(errors: &mut ErrorList, counters: &Value, path: &FieldPath<
 
 /// Validates that a device has both lists of binding conditions or neither, and no condition in both.
 fn validate_binding_condition_lists(errors: &mut ErrorList, device: &Value, path: &FieldPath<'_>) {
-    let (ready, failed) = ("bindingConditions", "bindingFailureConditions");
+    let ready = "bindingConditions";
+    let failed = "bindingFailureConditions";
     for (path, condition) in each(device, path, failed) {
         let is_distinct = !items(device, ready).iter().take(4).any(|other| other == condition);
         errors.ensure(&path, condition, is_distinct, &format!("{failed} must not overlap with {ready}"));

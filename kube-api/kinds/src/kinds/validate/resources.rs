@@ -165,7 +165,8 @@ impl LimitRangeConstraints<'_> {
                     self.reject(errors, at, (self.quantity_in)(shown), detail);
                 }
             };
-        let (min, max) = (("min", "min"), ("max", "max"));
+        let min = ("min", "min");
+        let max = ("max", "max");
         let request = ("defaultRequest", "default request");
         check_order(errors, min, max, ("min", "min"));
         check_order(errors, min, request, ("defaultRequest", "defaultRequest"));

@@ -18,7 +18,8 @@ pub(super) fn validate_only_narrowed(errors: &mut ErrorList, new_value: &Value, 
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
         errors.add(FieldError::invalid("spec.nodeSelector", selector.clone(), detail));
     }
-    let (terms, old) = (node_selector_terms(new_value), node_selector_terms(old_value));
+    let terms = node_selector_terms(new_value);
+    let old = node_selector_terms(old_value);
     if !old.is_empty() && terms.len() != old.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
         errors.add(FieldError::invalid(format!("spec.{NODE_SELECTOR_TERMS_PATH}"), terms.to_vec(), detail));
@@ -82,7 +83,8 @@ mod tests {
 
     #[test]
     fn gated_pod_may_change_node_affinity_but_not_pod_affinity() {
-        let (none, nodes) = (json!({}), json!({"affinity": {"nodeAffinity": {}}}));
+        let none = json!({});
+        let nodes = json!({"affinity": {"nodeAffinity": {}}});
         let others = json!({"affinity": {"podAffinity": {}}});
         let both = json!({"affinity": {"nodeAffinity": {}, "podAffinity": {}}});
         for (old, new, allowed) in [
@@ -114,10 +116,12 @@ mod tests {
 
     #[test]
     fn gated_pod_node_selector_terms_allow_only_added_requirements() {
-        let (a, b) = (json!({"key": "a", "operator": "Exists"}), json!({"key": "b", "operator": "Exists"}));
-        let (one, two) = (json!({"matchExpressions": [a]}), json!({"matchExpressions": [a, b]}));
-        let (other, name) =
-            (json!({"matchExpressions": [b]}), json!({"matchExpressions": [a], "matchFields": [b]}));
+        let a = json!({"key": "a", "operator": "Exists"});
+        let b = json!({"key": "b", "operator": "Exists"});
+        let one = json!({"matchExpressions": [a]});
+        let two = json!({"matchExpressions": [a, b]});
+        let other = json!({"matchExpressions": [b]});
+        let name = json!({"matchExpressions": [a], "matchFields": [b]});
         let require = |terms: &[&Value]| {
             let required = json!({"nodeSelectorTerms": terms});
             json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}})

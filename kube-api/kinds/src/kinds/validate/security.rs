@@ -183,10 +183,12 @@ const MAX_SYSCTL: usize = 253;
 const SYSCTL: &str = r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
 fn validate_sysctls(errors: &mut ErrorList, spec: &Value, context: &Value, path: &FieldPath<'_>) {
-    let (host_network, host_ipc) = (is_true(spec, "hostNetwork"), is_true(spec, "hostIPC"));
+    let host_network = is_true(spec, "hostNetwork");
+    let host_ipc = is_true(spec, "hostIPC");
     let mut seen = BTreeSet::new();
     for (path, sysctl) in each(context, path, "sysctls") {
-        let (name, path) = (text(sysctl, "name"), path.child("name"));
+        let name = text(sysctl, "name");
+        let path = path.child("name");
         if name.is_empty() {
             errors.add(FieldError::required(path, ""));
         } else if !is_sysctl(name) {

@@ -40,7 +40,8 @@ pub(super) fn label_selector(errors: &mut ErrorList, selector: &Value, path: &Fi
 /// Validates a workload's selector, which is required, must not be empty, and must match the pod template's
 /// labels. `kind` appears in error messages.
 pub(super) fn validate_workload_selector(errors: &mut ErrorList, spec: &Value, kind: &str) {
-    let (selector, path) = (&spec["selector"], &SPEC.child("selector"));
+    let selector = &spec["selector"];
+    let path = &SPEC.child("selector");
     // For a `DaemonSet` without a selector, upstream reports only the resulting label mismatch.
     if selector.is_null() && kind != "daemonset" {
         errors.add(FieldError::required(path, ""));

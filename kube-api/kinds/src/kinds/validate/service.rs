@@ -71,8 +71,8 @@ fn validate_source_ranges_annotation(errors: &mut ErrorList, annotations: &Value
     if !has(annotations, RANGES) || !items(spec, "loadBalancerSourceRanges").is_empty() {
         return;
     }
-    let (path, ranges) =
-        (FieldPath::new("metadata.annotations").key(RANGES), text(annotations, RANGES).trim());
+    let path = FieldPath::new("metadata.annotations").key(RANGES);
+    let ranges = text(annotations, RANGES).trim();
     if !service_needs::is_load_balancer(spec) {
         errors.add(FieldError::forbidden(path, "may only be used when `type` is 'LoadBalancer'"));
     }
@@ -184,7 +184,8 @@ fn validate_cluster_ips(errors: &mut ErrorList, spec: &Value) {
     if !service_needs::needs_cluster_ip(spec) {
         return;
     }
-    let (list, address) = (items(spec, "clusterIPs"), text(spec, "clusterIP"));
+    let list = items(spec, "clusterIPs");
+    let address = text(spec, "clusterIP");
     let mut reject = |detail: &str| {
         errors.add(FieldError::invalid("spec.clusterIPs", list.to_vec(), detail));
     };
@@ -217,7 +218,8 @@ fn validate_cluster_ips(errors: &mut ErrorList, spec: &Value) {
 }
 
 fn validate_node_ports(errors: &mut ErrorList, spec: &Value, ty: &str) {
-    let (mut nodes, mut taken) = (BTreeSet::new(), BTreeSet::new());
+    let mut nodes = BTreeSet::new();
+    let mut taken = BTreeSet::new();
     let mut duplicates = Vec::new();
     for (path, port) in each(spec, SPEC, "ports") {
         let protocol = text(port, "protocol");
@@ -246,16 +248,19 @@ fn validate_node_ports(errors: &mut ErrorList, spec: &Value, ty: &str) {
 fn validate_service_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let nothing = Value::Null;
-    let (new_spec, old_spec) = (new.get("spec").unwrap_or(&nothing), old.get("spec").unwrap_or(&nothing));
+    let new_spec = new.get("spec").unwrap_or(&nothing);
+    let old_spec = old.get("spec").unwrap_or(&nothing);
     let both = |needed: fn(&Value) -> bool| needed(new_spec) && needed(old_spec);
     let same = |key: &str| new_spec.get(key) == old_spec.get(key);
-    let (before, after) = (text(old_spec, "clusterIP"), text(new_spec, "clusterIP"));
+    let before = text(old_spec, "clusterIP");
+    let after = text(new_spec, "clusterIP");
     if both(service_needs::needs_cluster_ip) {
         if !before.is_empty() && before != after {
             let value = new_spec.get("clusterIPs").cloned().unwrap_or_default();
             errors.add(FieldError::invalid("spec.clusterIPs[0]", value, "may not change once set"));
         }
-        let (families, old) = (items(new_spec, "ipFamilies"), items(old_spec, "ipFamilies"));
+        let families = items(new_spec, "ipFamilies");
+        let old = items(old_spec, "ipFamilies");
         if before != "None" && !families.is_empty() && !old.is_empty() && families.first() != old.first() {
             let value = new_spec.get("ipFamilies").cloned().unwrap_or_default();
             errors.add(FieldError::invalid("spec.ipFamilies[0]", value, "may not change once set"));

@@ -116,7 +116,8 @@ fn validate_namespace_phase(errors: &mut ErrorList, namespace: &Value, path: &Fi
 
 /// Validates a resource name in a PVC's status. `storage` is the only native resource allowed.
 fn validate_pvc_resource_name(errors: &mut ErrorList, _: &Value, path: &FieldPath<'_>) {
-    let (name, messages) = (path.map_key(), names::label_key(path.map_key()));
+    let name = path.map_key();
+    let messages = names::label_key(path.map_key());
     if messages.is_empty() && resources::is_native(name) {
         errors.check_supported(&path.without_subscript(), name, &["storage"]);
     }

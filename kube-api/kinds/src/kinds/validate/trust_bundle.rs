@@ -47,7 +47,8 @@ fn validate_name_or_signer(errors: &mut ErrorList, source: &Value, path: &FieldP
 
 /// A bundle's name must start with its signer's name, so that other signers cannot claim that name.
 fn validate_bundle_name(errors: &mut ErrorList, bundle: &Value, _: &FieldPath<'_>) {
-    let (name, signer) = (text(&bundle["metadata"], "name"), text(&bundle["spec"], "signerName"));
+    let name = text(&bundle["metadata"], "name");
+    let signer = text(&bundle["spec"], "signerName");
     let prefix = if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
     let messages = match name.strip_prefix(&prefix) {
         None => {
@@ -62,7 +63,8 @@ fn validate_bundle_name(errors: &mut ErrorList, bundle: &Value, _: &FieldPath<'_
 }
 
 fn validate_trust_anchors(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let (bundle, path) = (text(spec, "trustBundle"), &path.child("trustBundle"));
+    let bundle = text(spec, "trustBundle");
+    let path = &path.child("trustBundle");
     if bundle.len() > MAX_BYTES {
         return errors.add(FieldError::too_long(path, MAX_BYTES));
     }

@@ -45,7 +45,8 @@ pub(super) fn validate_volumes<'v>(
 /// Validates the names of the PVCs that a pod's ephemeral volumes get, `<pod>-<volume>`. No other volume of the
 /// pod may refer to one of them.
 pub(super) fn validate_ephemeral_claim_names(errors: &mut ErrorList, pod: &Value, _: &FieldPath<'_>) {
-    let (pod_name, volumes) = (text(&pod["metadata"], "name"), || each(&pod["spec"], SPEC, "volumes"));
+    let pod_name = text(&pod["metadata"], "name");
+    let volumes = || each(&pod["spec"], SPEC, "volumes");
     let mut created = BTreeSet::new();
     for (path, volume) in volumes().filter(|(_, volume)| has(volume, "ephemeral") && !pod_name.is_empty()) {
         let name = text(volume, "name");

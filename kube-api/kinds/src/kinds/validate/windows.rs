@@ -96,7 +96,8 @@ pub(super) fn validate_host_process(errors: &mut ErrorList, spec: &Value, path: 
     let host_process_of =
         |parent: &Value| parent.at("/securityContext/windowsOptions/hostProcess")?.as_bool();
     let pod_value = host_process_of(spec);
-    let (mut any, mut all) = (false, true);
+    let mut any = false;
+    let mut all = true;
     for (path, container) in all_containers(spec, path) {
         let container_value = host_process_of(container);
         if let (Some(pod), Some(container_value)) = (pod_value, container_value)
@@ -107,7 +108,8 @@ pub(super) fn validate_host_process(errors: &mut ErrorList, spec: &Value, path: 
             errors.add(FieldError::invalid(path, container_value, detail));
         }
         let on_host = container_value.or(pod_value) == Some(true);
-        (any, all) = (any || on_host, all && on_host);
+        any = any || on_host;
+        all = all && on_host;
     }
     if !any {
         return;

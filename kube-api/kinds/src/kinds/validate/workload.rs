@@ -40,7 +40,8 @@ pub(super) fn validate_long_running_template(
 }
 
 fn validate_replica_set(object: &Value) -> Vec<FieldError> {
-    let (mut errors, spec) = (ErrorList::default(), spec(object));
+    let mut errors = ErrorList::default();
+    let spec = spec(object);
     errors.nonnegative(spec, SPEC, "replicas");
     errors.nonnegative(spec, SPEC, "minReadySeconds");
     // Upstream's error message says "deployment" for a `ReplicaSet` too.
@@ -50,7 +51,8 @@ fn validate_replica_set(object: &Value) -> Vec<FieldError> {
 }
 
 fn validate_deployment(object: &Value) -> Vec<FieldError> {
-    let (mut errors, spec) = (ErrorList::default(), spec(object));
+    let mut errors = ErrorList::default();
+    let spec = spec(object);
     errors.nonnegative(spec, SPEC, "replicas");
     validate_workload_selector(&mut errors, spec, "deployment");
     validate_long_running_template(&mut errors, spec, "ReplicaSet", &[]);
@@ -136,12 +138,13 @@ pub(super) fn validate_at_most_100_percent(errors: &mut ErrorList, value: &Value
 }
 
 fn validate_daemon_set(object: &Value) -> Vec<FieldError> {
-    let (mut errors, spec) = (ErrorList::default(), spec(object));
+    let mut errors = ErrorList::default();
+    let spec = spec(object);
     validate_workload_selector(&mut errors, spec, "daemonset");
     validate_long_running_template(&mut errors, spec, "DaemonSet", &[]);
     errors.nonnegative(spec, SPEC, "minReadySeconds");
-    let (path, strategy) =
-        (&SPEC.child("updateStrategy"), spec.get("updateStrategy").unwrap_or(&Value::Null));
+    let path = &SPEC.child("updateStrategy");
+    let strategy = spec.get("updateStrategy").unwrap_or(&Value::Null);
     match (text(strategy, "type"), strategy.get("rollingUpdate")) {
         ("OnDelete", _) => {}
         ("RollingUpdate", None) => errors.add(FieldError::required(path.child("rollingUpdate"), "")),
@@ -179,7 +182,8 @@ fn validate_daemon_set_rolling_update(errors: &mut ErrorList, rolling: &Value, p
 
 /// Validates a `ReplicationController`, whose selector is a plain label map.
 pub(super) fn validate_replication_controller(object: &Value) -> Vec<FieldError> {
-    let (mut errors, spec) = (ErrorList::default(), spec(object));
+    let mut errors = ErrorList::default();
+    let spec = spec(object);
     errors.nonnegative(spec, SPEC, "minReadySeconds");
     let selector = spec.get("selector").and_then(Value::as_object).filter(|selector| !selector.is_empty());
     if selector.is_none() {

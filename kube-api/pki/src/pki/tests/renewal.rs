@@ -23,7 +23,8 @@ fn renewal_keeps_certificates_valid_and_preserves_ca_key() {
     let mut kubeconfig = merge_kubeconfig("", "https://one", &first, &admin(dir.path(), 0), "admin").unwrap();
     kubeconfig = kubeconfig.replace("current-context: admin@kubernetes", "current-context: work");
     for day in [276, 11 * 365, 0, 30 * 365] {
-        let (leaf, pki) = (admin(dir.path(), day), open_pki(dir.path(), days(day)));
+        let leaf = admin(dir.path(), day);
+        let pki = open_pki(dir.path(), days(day));
         assert!(is_valid(&leaf.cert_pem, day) && is_valid(pki.ca_pem(), day), "day {day}");
         assert!(is_signed_by(&leaf.cert_pem, &first), "day {day}");
         let renewed =
@@ -37,7 +38,8 @@ fn renewal_keeps_certificates_valid_and_preserves_ca_key() {
 #[test]
 fn kubeconfigs_embed_sec1_key_and_renewal_converts_pkcs8() {
     let dir = tempfile::tempdir().unwrap();
-    let (leaf, pki) = (admin(dir.path(), 0), open_pki(dir.path(), now()));
+    let leaf = admin(dir.path(), 0);
+    let pki = open_pki(dir.path(), now());
     let embedded_key = |text: &str| {
         let config: serde_json::Value = kube_api_compat::yaml::from_str(text).unwrap();
         config["users"][0]["user"]["client-key-data"].as_str().unwrap().to_owned()
@@ -123,7 +125,8 @@ fn key_rotation_can_be_aborted_only_before_new_key_signs() {
     let dir = temp_dir.path();
     open_pki(dir, now());
     let files = || ["ca.crt", "ca.key", "sa.key"].map(|file| std::fs::read(dir.join(file)).unwrap());
-    let (before, right) = (files(), new_keys());
+    let before = files();
+    let right = new_keys();
     new_keys().trust(dir).unwrap();
     Rotation::abort(dir).unwrap();
     assert_eq!((files(), Rotation::step(dir).unwrap()), (before, None));
@@ -140,7 +143,8 @@ fn key_rotation_can_be_aborted_only_before_new_key_signs() {
 #[test]
 fn interrupted_rotation_is_detected_and_signs_with_matching_key() {
     let temp_dir = tempfile::tempdir().unwrap();
-    let (dir, rotation) = (temp_dir.path(), new_keys());
+    let dir = temp_dir.path();
+    let rotation = new_keys();
     open_pki(dir, now());
     let steps: [(&dyn Fn() -> Result<(), PkiError>, _); 2] = [
         (&|| rotation.trust(dir), RotationStep::Trusted),

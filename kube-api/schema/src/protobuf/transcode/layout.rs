@@ -43,7 +43,9 @@ impl MessageLayout {
     /// Returns `None` if the message has too many fields.
     pub(in crate::protobuf) fn new(message: &'static MessageDescriptor) -> Option<Self> {
         let (fields, inlined) = flatten(message)?;
-        let (mut by_name, mut absent, mut absent_offsets) = ([u8::MAX; 256], Vec::new(), vec![0]);
+        let mut by_name = [u8::MAX; 256];
+        let mut absent = Vec::new();
+        let mut absent_offsets = vec![0];
         for (index, field) in (0_u8..).zip(&fields) {
             if field.presence != FieldPresence::Inline {
                 let free = buckets(field.name.as_bytes()).find(|at| by_name[*at] == u8::MAX)?;
@@ -54,8 +56,8 @@ impl MessageLayout {
             }
             absent_offsets.push(absent.len());
         }
-        let (own_fields, is_metadata_only) =
-            (message.fields().len(), message.name() == "PartialObjectMetadata");
+        let own_fields = message.fields().len();
+        let is_metadata_only = message.name() == "PartialObjectMetadata";
         Some(Self { fields, own_fields, inlined, by_name, absent, absent_offsets, is_metadata_only })
     }
 
@@ -86,7 +88,8 @@ impl MessageLayout {
         buffers: &mut Buffers<'_>,
     ) -> Option<()> {
         for InlinedMessage { index, fields } in self.inlined.iter().rev() {
-            let (start, from) = (buffers.out.len(), buffers.scratch.len());
+            let start = buffers.out.len();
+            let from = buffers.scratch.len();
             self.write_fields(self.fields[*index].number, fields.clone(), present, buffers);
             buffers.scratch.extend_from_slice(&buffers.out[start..]);
             buffers.out.truncate(start);
@@ -153,7 +156,8 @@ impl PresentFields {
 fn flatten(
     message: &'static MessageDescriptor,
 ) -> Option<(Vec<&'static FieldDescriptor>, Vec<InlinedMessage>)> {
-    let (mut fields, mut inlined) = (Vec::from_iter(message.fields()), Vec::new());
+    let mut fields = Vec::from_iter(message.fields());
+    let mut inlined = Vec::new();
     for index in 0..MAX_FIELDS {
         if let Some(&field) = fields.get(index)
             && let (FieldPresence::Inline, ProtobufFieldType::Message(inner)) = (field.presence, &field.ty)

@@ -116,9 +116,10 @@ impl MemberMemo {
         let length = member.json.len() + member.encoded.len();
         let Some(slot) = self.0.get_mut(path.slot()).filter(|_| length <= MAX_SLOT_BYTES) else { return };
         if slot.misses < 2 {
-            (slot.layout, slot.depth) = (Some(layout), path.depth);
-            (slot.index, slot.json_length) =
-                (member.index.map(|index| index as u8), member.json.len() as u16);
+            slot.layout = Some(layout);
+            slot.depth = path.depth;
+            slot.index = member.index.map(|index| index as u8);
+            slot.json_length = member.json.len() as u16;
             slot.bytes.clear();
             slot.bytes.reserve_exact(length);
             slot.bytes.extend_from_slice(member.json);

@@ -88,10 +88,13 @@ impl Transcoder<'_> {
         path: MemberPath,
         mut buffers: Buffers<'_>,
     ) -> Option<()> {
-        let (start, mut present, mut position) = (buffers.scratch.len(), PresentFields::default(), path);
+        let start = buffers.scratch.len();
+        let mut present = PresentFields::default();
+        let mut position = path;
         let mut has_more = self.json.open(*b"{}").filter(|_| path.depth < MAX_DEPTH)?;
         while has_more {
-            let (json, from) = (self.json.rest(), buffers.scratch.len());
+            let json = self.json.rest();
+            let from = buffers.scratch.len();
             let remembered = self.memo.as_deref_mut().and_then(|memo| memo.get(position, layout, json));
             let index = if let Some(member) = remembered {
                 buffers.scratch.extend_from_slice(member.encoded);
@@ -101,7 +104,8 @@ impl Transcoder<'_> {
                 let index = self.member(layout, path, buffers.swapped())?;
                 has_more = self.json.next(b'}')?;
                 if let Some(memo) = &mut self.memo {
-                    let (json, encoded) = (self.json.consumed_of(json), buffers.scratch.get(from..)?);
+                    let json = self.json.consumed_of(json);
+                    let encoded = buffers.scratch.get(from..)?;
                     memo.insert(position, layout, Member { json, index, encoded });
                 }
                 index
@@ -137,7 +141,9 @@ impl Transcoder<'_> {
     }
 
     fn field(&mut self, field: &FieldDescriptor, path: MemberPath, mut buffers: Buffers<'_>) -> Option<()> {
-        let (json, start, scratch_start) = (self.json.rest(), buffers.out.len(), buffers.scratch.len());
+        let json = self.json.rest();
+        let start = buffers.out.len();
+        let scratch_start = buffers.scratch.len();
         self.value(field.number, &field.ty, path, buffers.reborrow()).or_else(|| {
             self.json = JsonScanner::new(json);
             buffers.out.truncate(start);
@@ -150,7 +156,8 @@ impl Transcoder<'_> {
     fn general_field(&mut self, field: &FieldDescriptor, out: &mut Vec<u8>) -> Option<()> {
         #[cfg(test)]
         tests::GENERAL_FIELDS.set(tests::GENERAL_FIELDS.get() + 1);
-        let (value, mut writer) = (self.json.parse()?, ReverseWriter::default());
+        let value = self.json.parse()?;
+        let mut writer = ReverseWriter::default();
         write::encode_field(&mut writer, field, Some(&value));
         out.extend(writer.finish());
         Some(())
@@ -182,7 +189,8 @@ impl Transcoder<'_> {
         let mut has_more = self.json.open(*b"[]")?;
         while has_more {
             self.value(number, item, path, buffers.reborrow())?;
-            (has_more, path) = (self.json.next(b']')?, path.next());
+            has_more = self.json.next(b']')?;
+            path = path.next();
         }
         Some(())
     }
@@ -195,7 +203,8 @@ impl Transcoder<'_> {
         mut path: MemberPath,
         mut buffers: Buffers<'_>,
     ) -> Option<()> {
-        let (start, mut previous) = (buffers.scratch.len(), None::<Cow<'_, [u8]>>);
+        let start = buffers.scratch.len();
+        let mut previous = None::<Cow<'_, [u8]>>;
         let mut has_more = self.json.open(*b"{}")?;
         while has_more {
             let key =
@@ -204,7 +213,9 @@ impl Transcoder<'_> {
             self.value(2, item, path, buffers.swapped())?;
             buffers.out.put_bytes(number, buffers.scratch.get(start..)?);
             buffers.scratch.truncate(start);
-            (has_more, path, previous) = (self.json.next(b'}')?, path.next(), Some(key));
+            has_more = self.json.next(b'}')?;
+            path = path.next();
+            previous = Some(key);
         }
         Some(())
     }

@@ -184,7 +184,8 @@ fn transcoder_matches_general_encoder_for_every_message() {
 
 #[test]
 fn transcoder_handles_stored_pod_without_general_encoder() {
-    let (pod, before) = (stored_pod(), GENERAL_FIELDS.get());
+    let pod = stored_pod();
+    let before = GENERAL_FIELDS.get();
     assert_eq!(encode_stored(&pod).unwrap(), encode(&serde_json::from_slice(&pod).unwrap()).unwrap());
     assert_eq!(GENERAL_FIELDS.get(), before);
     check(message_for_kind("meta.k8s.io/v1", "PartialObjectMetadata").unwrap(), &pod);

@@ -158,7 +158,8 @@ impl Converter for WebhookConverter {
         }
         let needs_conversion = |object: &&Value| text(object, "/apiVersion") != version;
         let to_convert: Vec<&Value> = objects.iter().filter(needs_conversion).collect();
-        let (mut rest, mut converted) = (to_convert.as_slice(), Vec::with_capacity(to_convert.len()));
+        let mut rest = to_convert.as_slice();
+        let mut converted = Vec::with_capacity(to_convert.len());
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(batch_len(rest));
             converted.extend(self.convert_batch(batch, version, lookup).await?);

@@ -37,7 +37,8 @@ pub(super) fn status_error(status: StatusCode) -> Option<String> {
 /// Parses a response into the converted objects, or fails with upstream's error message.
 pub(super) fn decode_response(review_version: &str, uid: &str, body: &[u8]) -> Result<Vec<Value>, String> {
     let mut parsed = nesting::parse(body).map_err(|error| error.to_string())?;
-    let (version, kind) = (text(&parsed, "/apiVersion"), text(&parsed, "/kind"));
+    let version = text(&parsed, "/apiVersion");
+    let kind = text(&parsed, "/kind");
     if review_version == "v1" && (version != "apiextensions.k8s.io/v1" || kind != "ConversionReview") {
         let expected = format!("{GROUP}/v1, Kind=ConversionReview");
         return Err(format!("expected webhook response of {expected}, got {version}, Kind={kind}"));
@@ -48,7 +49,8 @@ pub(super) fn decode_response(review_version: &str, uid: &str, body: &[u8]) -> R
     if review_version == "v1" && response_uid != uid {
         return Err(format!("expected response.uid={uid:?}, got {response_uid:?}"));
     }
-    let (status, message) = (text(response, "/result/status"), text(response, "/result/message"));
+    let status = text(response, "/result/status");
+    let message = text(response, "/result/message");
     if status != "Success" {
         let default_message = format!("response.result.status was '{status}', not 'Success'");
         return Err(if message.is_empty() { default_message } else { message.to_owned() });

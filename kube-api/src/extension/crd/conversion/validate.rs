@@ -48,7 +48,8 @@ pub(super) fn validate_converted(
         }
     }
     for (field, key) in [("name", "name"), ("namespace", "namespace"), ("UID", "uid")] {
-        let (expected, received) = (meta(original, key), meta(&converted, key));
+        let expected = meta(original, key);
+        let received = meta(&converted, key);
         if expected != received {
             return Err(ConvertedObjectError::Identity(format!(
                 "must have the same {field}: {expected} != {received}"

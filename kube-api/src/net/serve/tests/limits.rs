@@ -109,7 +109,8 @@ async fn is_closed_by_server(mut stream: impl tokio::io::AsyncRead + Unpin) -> b
 #[tokio::test]
 async fn head_response_has_content_length_but_no_body() {
     let server = ServerFixture::start(ServeConfig::default()).await;
-    let (mut http1, mut http2) = (server.http1().await, server.http2().await);
+    let mut http1 = server.http1().await;
+    let mut http2 = server.http2().await;
     for (path, length) in [("/", Some("1")), ("/long", Some("1048576")), ("/watch", None)] {
         let head = || Request::head(format!("https://localhost{path}")).body(Empty::new()).unwrap();
         http1.ready().await.unwrap();
@@ -139,7 +140,9 @@ async fn security_idle_connections_are_closed_without_blocking_others() {
         watches.0.send_request(request("/watch", 0)).await.unwrap().into_body(),
         watches.1.send_request(request("/watch", 0)).await.unwrap().into_body(),
     ];
-    let (mut no_hello, mut partial_headers, mut idle) = (Vec::new(), Vec::new(), Vec::new());
+    let mut no_hello = Vec::new();
+    let mut partial_headers = Vec::new();
+    let mut idle = Vec::new();
     for _ in 0..10 {
         no_hello.push(TcpStream::connect(server.address).await.unwrap());
         let mut stream = server.connect(b"http/1.1").await;
@@ -260,7 +263,8 @@ async fn http1_request_may_have_many_headers() {
 #[tokio::test]
 async fn security_header_size_limit_allows_large_rejects_oversized() {
     let server = ServerFixture::start(ServeConfig::default()).await;
-    let (long, oversized) = (900 * 1024, 1200 * 1024);
+    let long = 900 * 1024;
+    let oversized = 1200 * 1024;
     let size = async |response: Response<Incoming>| {
         let text = response.into_body().collect().await.unwrap().to_bytes();
         String::from_utf8_lossy(&text).parse::<usize>().unwrap_or_default()

@@ -124,7 +124,8 @@ fn refuse_emptied(files: Vec<ManifestFile>, in_effect: &[PathBuf]) -> Result<Vec
 async fn read_directory(directory: &Path) -> Result<Vec<ManifestFile>, String> {
     let failed = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
     let mut entries = tokio::fs::read_dir(directory).await.map_err(|error| failed(directory, error))?;
-    let (mut files, mut remaining) = (Vec::new(), MAX_BYTES);
+    let mut files = Vec::new();
+    let mut remaining = MAX_BYTES;
     while let Some(entry) = entries.next_entry().await.map_err(|error| failed(directory, error))? {
         let path = entry.path();
         if path

@@ -65,7 +65,8 @@ fn add_file(all: &mut [ManifestsOfKind], text: &str) -> Result<(), String> {
 
 /// Adds an object, or the items of a list.
 fn add_document(all: &mut [ManifestsOfKind], mut object: Value) -> Result<(), String> {
-    let (version, kind) = (text(&object, "/apiVersion").to_owned(), text(&object, "/kind").to_owned());
+    let version = text(&object, "/apiVersion").to_owned();
+    let kind = text(&object, "/kind").to_owned();
     let item_kind = kind.strip_suffix("List");
     let is_match =
         |of: &ManifestsOfKind| of.kind.api_version() == version && of.kind.kind == item_kind.unwrap_or(&kind);
@@ -85,7 +86,8 @@ fn add_document(all: &mut [ManifestsOfKind], mut object: Value) -> Result<(), St
 
 impl ManifestsOfKind {
     fn add(&mut self, mut object: Value) -> Result<(), String> {
-        let (kind, name) = (&self.kind, meta(&object, "name").to_owned());
+        let kind = &self.kind;
+        let name = meta(&object, "name").to_owned();
         let invalid = |reason: String| format!("{} {name:?}: {reason}", kind.kind);
         kind.schema
             .check(&mut object, &[], FieldValidation::Strict)
@@ -105,7 +107,8 @@ impl ManifestsOfKind {
 
 /// Checks the rules that apply only to manifests. They may not depend on API objects, which clients could change.
 fn manifest_errors(object: &Value) -> Vec<FieldError> {
-    let (name, unsupported) = (meta(object, "name"), "is not supported for static manifests");
+    let name = meta(object, "name");
+    let unsupported = "is not supported for static manifests";
     let mut errors = Vec::new();
     if !name.ends_with(NAME_SUFFIX) {
         errors.push(FieldError::invalid("metadata.name", name, format!("must end with {NAME_SUFFIX:?}")));
@@ -149,13 +152,15 @@ mod tests {
 
     #[test]
     fn webhook_manifests_are_validated() {
-        let (kind, kinds) = ("ValidatingWebhookConfiguration", webhook::VALIDATING);
+        let kind = "ValidatingWebhookConfiguration";
+        let kinds = webhook::VALIDATING;
         let with_client = |name: &str, client: Value| {
             let hook = json!({"name": "a.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"], "clientConfig": client});
             object(kind, name, "webhooks", json!([hook]))
         };
         let valid = |name: &str| with_client(name, json!({"url": "https://hook.example.com"}));
-        let (a, b) = (valid("a.static.k8s.io"), valid("b.static.k8s.io"));
+        let a = valid("a.static.k8s.io");
+        let b = valid("b.static.k8s.io");
         check(kinds, &[], Ok(0));
         check(kinds, &[a.clone(), json!({"apiVersion": "v1", "kind": "List", "items": [b]})], Ok(2));
         check(kinds, &[object(&format!("{kind}List"), "", "items", json!([a, b]))], Ok(2));

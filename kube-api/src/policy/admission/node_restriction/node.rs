@@ -28,7 +28,8 @@ const KUBELET_PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.i
 
 impl KubeletWriteRequest<'_> {
     pub(super) fn admit_node(&self) -> Result<()> {
-        let (node, name) = (self.node, self.review.name);
+        let node = self.node;
+        let name = self.review.name;
         if name != node {
             return self.forbid(format!("node {node:?} is not allowed to modify node {name:?}"));
         }

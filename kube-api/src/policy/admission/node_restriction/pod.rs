@@ -51,7 +51,10 @@ impl KubeletWriteRequest<'_> {
         let name = self.review.name;
         let pod = self.lookup.get("", "pods", self.review.namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
-        let (node, review, object, lookup) = (self.node, self.review, self.object, self.lookup);
+        let node = self.node;
+        let review = self.review;
+        let object = self.object;
+        let lookup = self.lookup;
         KubeletWriteRequest { node, review, object, old: Some(&pod), lookup }.require_own_pod("evict")
     }
 
@@ -106,7 +109,8 @@ impl KubeletWriteRequest<'_> {
         }
         let found = self.lookup.get("", "nodes", "", node).await?;
         let found = found.ok_or_else(|| Error::NotFound(Target::new("", "nodes", node)))?;
-        let (uid, actual) = (text(owner, "/uid"), meta(&found, "uid"));
+        let uid = text(owner, "/uid");
+        let actual = meta(&found, "uid");
         if uid != actual {
             return self.forbid(format!("node {node} UID mismatch: expected {uid} got {actual}"));
         }

@@ -19,13 +19,15 @@ impl KubeletWriteRequest<'_> {
         let Some(request) = self.object.filter(|_| self.review.operation == Operation::Create) else {
             return self.forbid("nodes may only create PodCertificateRequests");
         };
-        let (spec, namespace) = (&request["spec"], self.review.namespace);
+        let spec = &request["spec"];
+        let namespace = self.review.namespace;
         if text(spec, "/nodeName") != self.node {
             return self.forbid(format!("spec.nodeName is not the requesting node {:?}", self.node));
         }
         self.get_referenced(spec, "node", ("nodes", "")).await?;
         let pod = self.get_referenced(spec, "pod", ("pods", namespace)).await?;
-        let (account, signer) = (text(spec, "/serviceAccountName"), text(spec, "/signerName"));
+        let account = text(spec, "/serviceAccountName");
+        let signer = text(spec, "/signerName");
         let is_mirror = pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some();
         if text(&pod, "/spec/nodeName") != self.node || is_mirror {
             return self.forbid(format!("the pod is a mirror pod, or not running on node {:?}", self.node));

@@ -71,7 +71,8 @@ fn check(
 #[test]
 fn security_node_restriction_protects_labels_and_taints() {
     let node = |name: &str, labels: Value, spec: Value| json!({"metadata": {"name": name, "labels": labels}, "spec": spec});
-    let (taint, none) = (json!({"taints": [{"key": "a", "effect": "NoSchedule"}]}), || json!({}));
+    let taint = json!({"taints": [{"key": "a", "effect": "NoSchedule"}]});
+    let none = || json!({});
     let nodes = ["", "nodes", ""];
     let good = json!({"a": "b", "kubernetes.io/hostname": "n", "x.node.kubernetes.io/y": "1"});
     check(nodes, Operation::Create, Some(node("n", good.clone(), taint.clone())), None, "");
@@ -173,7 +174,8 @@ fn security_mirror_pod_cannot_reference_api_objects() {
 #[test]
 fn node_restriction_limits_kubelet_to_own_pods() {
     let pod = |node: &str, labels: Value| json!({"metadata": {"name": "p", "labels": labels}, "spec": {"nodeName": node}});
-    let (mine, theirs) = (|| Some(pod("n", json!({}))), || Some(pod("m", json!({}))));
+    let mine = || Some(pod("n", json!({})));
+    let theirs = || Some(pod("m", json!({})));
     for subresource in ["", "eviction"] {
         check(["", "pods", subresource], Operation::Delete, None, mine(), "");
         check(["", "pods", subresource], Operation::Delete, None, theirs(), "set to itself");

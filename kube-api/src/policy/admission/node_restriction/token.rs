@@ -13,7 +13,8 @@ impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_token_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
         let Some(request) = self.object else { return Ok(()) };
         let bound_field = |key: &str| text(request, &format!("/spec/boundObjectRef/{key}"));
-        let (name, uid) = (bound_field("name"), bound_field("uid"));
+        let name = bound_field("name");
+        let uid = bound_field("uid");
         if (bound_field("apiVersion"), bound_field("kind")) != ("v1", "Pod") || name.is_empty() {
             return self.forbid("node requested token not bound to a pod");
         }
@@ -49,7 +50,8 @@ impl KubeletWriteRequest<'_> {
     }
 
     async fn is_authorized_for_audience(&self, authorizer: &dyn Authorizer, audience: &str) -> bool {
-        let (verb, resource) = ("request-serviceaccounts-token-audience", ["", audience, ""]);
+        let verb = "request-serviceaccounts-token-audience";
+        let resource = ["", audience, ""];
         let review = self.review;
         let attributes =
             AuthorizationRequest::of_resource(review.user, verb, resource, review.namespace, review.name);

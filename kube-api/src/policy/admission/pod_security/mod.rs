@@ -107,12 +107,14 @@ impl Admission for PodSecurity {
     ) -> Result<()> {
         let Some(object) = object else { return Ok(()) };
         let Some(pointer) = pod_pointer(review) else { return self.validate_labels(review, object, old) };
-        let (is_pod, pod) = (pointer.is_empty(), object.at(pointer).unwrap_or_default());
+        let is_pod = pointer.is_empty();
+        let pod = object.at(pointer).unwrap_or_default();
         if is_pod && old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
         let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
-        let (pod, level) = (PodSecurityInput::new(pod), review.kind.level());
+        let pod = PodSecurityInput::new(pod);
+        let level = review.kind.level();
         if let Some(message) = violation_message(policy.audit, level, &pod) {
             add_audit_annotation("audit-violations", format!("would violate {message}"));
         }
@@ -218,7 +220,8 @@ impl PodSecurity {
         {
             return Ok(());
         }
-        let (kind, name) = (review.kind.kind.to_string(), review.name.to_owned());
+        let kind = review.kind.kind.to_string();
+        let name = review.name.to_owned();
         Err(Error::Invalid { kind, group: String::new(), name, errors })
     }
 

@@ -86,7 +86,8 @@ fn capabilities(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityV
             .iter()
             .flat_map(|container| added_capabilities(container))
             .filter(|name| *name != ALLOWED_CAPABILITY);
-        let (subject, names) = (describe_names("container", &adding), quoted(&sorted_unique(names)));
+        let subject = describe_names("container", &adding);
+        let names = quoted(&sorted_unique(names));
         details.push(format!("{subject} must not include {names} in securityContext.capabilities.add"));
     }
     (!details.is_empty() && !is_windows_exempt(pod, version))

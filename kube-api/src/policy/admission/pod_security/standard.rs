@@ -111,9 +111,10 @@ impl NamespacePodSecurityPolicy {
                 let mut add_error = |label: &str, value: &str, detail: &str| {
                     errors.push(FieldError::invalid(format!("metadata.labels[{label}]"), value, detail));
                 };
-                let (level, version) =
-                    (format!("{LABEL_PREFIX}{mode}"), format!("{LABEL_PREFIX}{mode}-version"));
-                let (level_label, version_label) = (label(&level), label(&version));
+                let level = format!("{LABEL_PREFIX}{mode}");
+                let version = format!("{LABEL_PREFIX}{mode}-version");
+                let level_label = label(&level);
+                let version_label = label(&version);
                 let parsed =
                     level_label.and_then(|level_label| LEVELS.iter().find(|(name, _)| *name == level_label));
                 match (level_label, parsed) {

@@ -127,7 +127,8 @@ impl MutatingAdmissionPolicyPlugin {
     ) -> Result<Value, String> {
         let text = |error: Error| error.to_string();
         inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
-        let (authorizer, user) = (&*self.0.authorizer, attrs.review.user);
+        let authorizer = &*self.0.authorizer;
+        let user = attrs.review.user;
         if !policy.conditions_match(attrs, authorizer, &inputs).await? {
             return Ok(object);
         }
@@ -177,7 +178,8 @@ fn apply_failure_policy(
         None => format!("policy {name:?} denied request: {error}"),
     };
     let mut status = Error::forbidden(attrs.review.target(), &message).status();
-    (status["reason"], status["code"]) = ("Invalid".into(), 422.into());
+    status["reason"] = "Invalid".into();
+    status["code"] = 422.into();
     status["message"] = message.as_str().into();
     status["details"]["causes"] = json!([{"message": message}]);
     Err(Error::Refused(Box::new(status)))

@@ -71,7 +71,8 @@ pub(super) async fn collect(
         (true, "", request_namespace) => request_namespace,
         (true, given, _) => given,
     };
-    let (group, plural) = (kind.group.as_ref(), kind.plural.as_ref());
+    let group = kind.group.as_ref();
+    let plural = kind.plural.as_ref();
     let found = match &param_ref.selector {
         Some(selector) => {
             let selector = selector.as_ref().map_err(Clone::clone)?;

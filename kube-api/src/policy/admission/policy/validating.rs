@@ -49,7 +49,8 @@ impl Admission for ValidatingAdmissionPolicyPlugin {
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
-        let (action, object) = (CONNECT, Some(options));
+        let action = CONNECT;
+        let object = Some(options);
         self.validate_all(&AdmissionAttributes { review, operation: action, object, old: None, lookup }).await
     }
 }
@@ -109,13 +110,15 @@ impl ValidatingAdmissionPolicyPlugin {
     ) -> Vec<ValidationFailure> {
         let strict = !policy.ignores_failures;
         let failed = |message| vec![ValidationFailure::from_error(0, message)];
-        let (authorizer, user) = (&*self.0.authorizer, attrs.review.user);
+        let authorizer = &*self.0.authorizer;
+        let user = attrs.review.user;
         match policy.conditions_match(attrs, authorizer, inputs).await {
             Ok(true) => {}
             Ok(false) => return Vec::new(),
             Err(error) => return failed(error),
         }
-        let (environment, rules) = (&policy.environment, &policy.rules);
+        let environment = &policy.environment;
+        let rules = &policy.rules;
         let failures = evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |run| {
             rules.failures(run)
         })

@@ -92,7 +92,8 @@ impl CompiledPolicyValidations {
             failures.push(match evaluation.evaluate(&rule.expression, &rule.program)? {
                 Ok(Cel::Bool(true)) => continue,
                 Ok(_) => {
-                    let (message, reason) = (rule.message(evaluation)?, rule.reason.clone());
+                    let message = rule.message(evaluation)?;
+                    let reason = rule.reason.clone();
                     ValidationFailure { index: position, message, reason, error_type: None }
                 }
                 Err(error) => ValidationFailure::from_error(position, error),

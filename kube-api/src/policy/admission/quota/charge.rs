@@ -34,7 +34,8 @@ impl QuotaObjectChange<'_> {
 /// Returns the quota's resource names that apply to `kind` and have no usage in its status yet.
 pub(crate) fn resources_without_usage(quota: &Value, kind: GroupResource<'_>) -> Vec<String> {
     let amounts_at = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
-    let (hard, used) = (amounts_at("/status/hard"), amounts_at("/status/used"));
+    let hard = amounts_at("/status/hard");
+    let used = amounts_at("/status/used");
     let limited = amounts_at("/spec/hard").into_keys().filter(|name| applies_to_kind(kind, name));
     limited.filter(|name| !hard.contains_key(name) || !used.contains_key(name)).collect()
 }
@@ -76,12 +77,14 @@ pub(crate) fn charge(
     check_constraints(quota, change)?;
     let QuotaObjectChange { kind, now, .. } = *change;
     let amounts_at = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
-    let (hard, used) = (amounts_at("/status/hard"), amounts_at("/status/used"));
+    let hard = amounts_at("/status/hard");
+    let used = amounts_at("/status/used");
     let covered = |object: Option<&Value>| {
         let object = object.filter(|object| matches_scopes(quota, kind, object));
         object.map(|object| usage(kind, object, now)).unwrap_or_default()
     };
-    let (before, mut after) = (covered(change.old), covered(change.new));
+    let before = covered(change.old);
+    let mut after = covered(change.new);
     if !after.is_empty() {
         after.extend(extra.clone());
     }

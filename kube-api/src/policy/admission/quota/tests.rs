@@ -32,7 +32,8 @@ fn used_after(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Value, St
 fn quota_usage_follows_pod_creation_and_deletion() {
     let hard = json!({"hard": {"pods": "2", "requests.cpu": "1", "secrets": "1"}});
     let quota = quota(hard, json!({"pods": "1", "requests.cpu": "500m", "secrets": "0"}));
-    let (small, large) = (pod("500m"), pod("600m"));
+    let small = pod("500m");
+    let large = pod("600m");
     let used = |pods: &str, cpu: &str| Ok(json!({"pods": pods, "requests.cpu": cpu, "secrets": "0"}));
     assert_eq!(used_after(&quota, &change(POD, None, Some(&small))), used("2", "1"));
     assert_eq!(used_after(&quota, &change(POD, Some(&small), None)), used("0", "0"));

@@ -32,7 +32,9 @@ impl AdmissionWebhook {
             Err(WebhookError::Rejected(_)) => (Some("apiserver_internal_error"), 0),
         };
         let failed_open = self.ignores_failures && matches!(result, Err(WebhookError::CallFailed(_)));
-        let (name, ty, code) = (self.name.as_str(), self.metric_type, code.min(MAX_CODE_LABEL).to_string());
+        let name = self.name.as_str();
+        let ty = self.metric_type;
+        let code = code.min(MAX_CODE_LABEL).to_string();
         let error = error.filter(|_| !failed_open);
         let rejected = if error.is_some() { "true" } else { "false" };
         self.metrics

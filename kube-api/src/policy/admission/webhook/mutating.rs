@@ -93,7 +93,8 @@ impl Admission for MutatingAdmissionWebhookPlugin {
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
-        let (action, object) = (super::super::CONNECT, Some(options));
+        let action = super::super::CONNECT;
+        let object = Some(options);
         self.call_without_mutation(&AdmissionAttributes {
             review,
             operation: action,

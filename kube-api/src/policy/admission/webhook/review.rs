@@ -47,7 +47,8 @@ pub(super) fn parse_response(
         if found != uid {
             return Err(format!("expected response.uid={uid:?}, got {found:?}"));
         }
-        let (group, kind) = (text(&review, "apiVersion"), text(&review, "kind"));
+        let group = text(&review, "apiVersion");
+        let kind = text(&review, "kind");
         if group != "admission.k8s.io/v1" || kind != "AdmissionReview" {
             let expected = "admission.k8s.io/v1, Kind=AdmissionReview";
             return Err(format!("expected webhook response of {expected}, got {group}, Kind={kind}"));

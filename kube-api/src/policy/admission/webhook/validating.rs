@@ -46,7 +46,8 @@ impl Admission for ValidatingAdmissionWebhookPlugin {
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
-        let (action, object) = (super::super::CONNECT, Some(options));
+        let action = super::super::CONNECT;
+        let object = Some(options);
         self.call_all(&AdmissionAttributes { review, operation: action, object, old: None, lookup }).await
     }
 }

@@ -83,7 +83,8 @@ impl LogBackups {
     pub(super) fn start(config: &LogConfig) -> io::Result<Self> {
         let names = LogBackupNaming::new(&config.path);
         let (cleanup_sender, requests) = channel();
-        let (files, config) = (names.clone(), config.clone());
+        let files = names.clone();
+        let config = config.clone();
         let work = move || {
             while requests.recv().is_ok() {
                 if let Err(error) = tidy(&files, &config, Clock::system().now()) {
@@ -131,7 +132,8 @@ fn tidy(names: &LogBackupNaming, config: &LogConfig, now: Timestamp) -> io::Resu
         let max_age = SignedDuration::from_hours(24 * i64::from(max_age_days));
         (max_age_days > 0 && now.duration_since(time) > max_age) || (max_backups > 0 && index >= max_backups)
     };
-    let (all, defaults) = (names.list()?, &config.versioned);
+    let all = names.list()?;
+    let defaults = &config.versioned;
     let spared_until = match all.first() {
         Some((newest, _)) if defaults.limits_retention() => names.spared_until(*newest),
         _ => Timestamp::MAX,
@@ -168,7 +170,8 @@ mod tests {
     fn default_audit_log_retention_follows_the_version_and_spares_earlier_files() {
         let dir = tempfile::tempdir().unwrap();
         let mut config = LogConfig::new(dir.path().join("audit.log"));
-        (config.versioned.max_backups, config.versioned.max_age_days) = (2, 30);
+        config.versioned.max_backups = 2;
+        config.versioned.max_age_days = 30;
         let names = LogBackupNaming::new(&config.path);
         let day = |day: i64| Timestamp::from_second(day * 86_400).unwrap();
         let rotate_on = |days: &[i64]| {

@@ -80,7 +80,8 @@ mod tests {
     fn files(dir: &Path) -> BTreeMap<String, String> {
         let read = |entry: io::Result<std::fs::DirEntry>| {
             let path = entry.unwrap().path();
-            let (name, mut text) = (path.file_name().unwrap().to_str().unwrap().to_owned(), String::new());
+            let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+            let mut text = String::new();
             let file = File::open(&path).unwrap();
             if name.ends_with(".gz") {
                 flate2::read::GzDecoder::new(file).read_to_string(&mut text).unwrap();

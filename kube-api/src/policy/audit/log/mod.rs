@@ -99,8 +99,8 @@ impl LogConfig {
 /// Fails if the file cannot be opened for writing, or the settings are invalid.
 pub fn log(config: LogConfig) -> io::Result<Arc<dyn AuditSink>> {
     config.delivery.validate().map_err(io::Error::other)?;
-    let ((sender, requests), (batch_sender, batch_receiver)) =
-        (mpsc::channel(MAX_COALESCED_WRITES), mpsc::channel(1));
+    let (sender, requests) = mpsc::channel(MAX_COALESCED_WRITES);
+    let (batch_sender, batch_receiver) = mpsc::channel(1);
     let writer: Box<dyn Write + Send> = if config.path.as_os_str() == "-" {
         Box::new(io::stdout())
     } else {

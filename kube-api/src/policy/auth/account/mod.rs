@@ -63,7 +63,8 @@ impl ServiceAccountAuthenticator {
         let failed =
             |error: String| Error::Unavailable(format!("external token signer at {socket}: {error}"));
         let external = ExternalSigner::start(&socket, &config.issuer).await.map_err(failed)?;
-        let (longest, supported) = (settings.longest, external.max_lifetime);
+        let longest = settings.longest;
+        let supported = external.max_lifetime;
         if longest > supported && longest != ServiceAccountTokens::default().longest {
             return Err(failed(format!(
                 "it supports tokens for {supported:?}, less than the maximum of {longest:?}"
@@ -157,7 +158,8 @@ impl ServiceAccountAuthenticator {
         if is_legacy {
             return self.authenticate_legacy(&signed, token, audiences, objects).await;
         }
-        let (now, claims) = (objects.config.clock.now().as_second(), signed.claims::<Claims>());
+        let now = objects.config.clock.now().as_second();
+        let claims = signed.claims::<Claims>();
         let checked = claims.and_then(|claims| {
             self.validate_claims(&claims, audiences, now).map(|valid_audiences| (claims, valid_audiences))
         });
@@ -268,7 +270,8 @@ mod tests {
     #[test]
     fn service_account_authenticator_trusts_configured_keys_and_issuers() {
         let key = || rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-        let (old, new) = (key(), key());
+        let old = key();
+        let new = key();
         let settings = ServiceAccountTokens {
             keys: vec![format!("{}{}", old.public_key_pem(), new.public_key_pem())],
             issuers: vec!["https://before".to_owned()],

@@ -188,7 +188,8 @@ mod tests {
     #[test]
     fn bootstrap_token_authenticates_with_groups_from_secret() {
         let extra_groups = "system:bootstrappers:x:y-1,system:bootstrappers:a,system:bootstrappers:a";
-        let (plain, ordered) = (secret(&[]), secret(&[("auth-extra-groups", extra_groups)]));
+        let plain = secret(&[]);
+        let ordered = secret(&[("auth-extra-groups", extra_groups)]);
         assert_eq!(user(&plain, TOKEN).unwrap(), [GROUP]);
         let expected = [GROUP, "system:bootstrappers:a", "system:bootstrappers:x:y-1"];
         assert_eq!(user(&ordered, TOKEN).unwrap(), expected);

@@ -77,7 +77,8 @@ impl StaticTokens {
 
 /// Splits a CSV line into columns. A quoted column may contain commas and doubled quotation marks.
 fn parse_csv_line(row: &str) -> Option<Vec<String>> {
-    let (mut columns, mut rest) = (Vec::new(), row);
+    let mut columns = Vec::new();
+    let mut rest = row;
     loop {
         let mut column = String::new();
         if let Some(mut quoted) = rest.strip_prefix('"') {

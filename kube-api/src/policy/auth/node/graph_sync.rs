@@ -74,7 +74,8 @@ impl SyncedGraph {
             synced.unlisted.send_modify(|unlisted| unlisted.push(kind.1));
             Some(follow(cache, filter).map(move |event| (kind.1, prefix.clone(), event)).boxed())
         });
-        let (mut events, stop) = (stream::select_all(events.collect::<Vec<_>>()), reader.stop.clone());
+        let mut events = stream::select_all(events.collect::<Vec<_>>());
+        let stop = reader.stop.clone();
         let shared = Arc::clone(&synced);
         let task = async move {
             while let Some((plural, prefix, event)) = events.next().await {
@@ -150,7 +151,8 @@ impl SyncedGraph {
         if self.graph.read().has_path(node, object) {
             return true;
         }
-        let (mut unlisted, mut changed) = (self.unlisted.subscribe(), self.changed.subscribe());
+        let mut unlisted = self.unlisted.subscribe();
+        let mut changed = self.changed.subscribe();
         let deadline = *self.sync_deadline.get_or_init(|| Instant::now() + INITIAL_SYNC_TIMEOUT);
         // After a timeout, the incomplete graph decides, unless a list has arrived and only needs more time.
         let _ = tokio::time::timeout_at(deadline, unlisted.wait_for(Vec::is_empty)).await;
@@ -201,10 +203,12 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn node_authorizer_applies_large_list_without_being_polled() {
-        let (synced, last) = (graph_without_pods(), (MIN_BLOCKING_LIST_LEN - 1).to_string());
+        let synced = graph_without_pods();
+        let last = (MIN_BLOCKING_LIST_LEN - 1).to_string();
         let mut list = Box::pin(list_pods(&synced, MIN_BLOCKING_LIST_LEN));
         _ = futures::poll!(&mut list);
-        let (vertex, started) = (NodeGraphVertex::new(VertexType::Pod, "n", &last), Instant::now());
+        let vertex = NodeGraphVertex::new(VertexType::Pod, "n", &last);
+        let started = Instant::now();
         while !synced.graph.read().has_path("one", &vertex) {
             assert!(started.elapsed() < Duration::from_secs(60));
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -213,7 +217,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn node_authorizer_waits_past_initial_timeout_for_list_that_has_arrived() {
-        let (synced, last) = (graph_without_pods(), YIELD_INTERVAL.to_string());
+        let synced = graph_without_pods();
+        let last = YIELD_INTERVAL.to_string();
         let slow_list = async {
             let mut list = Box::pin(list_pods(&synced, YIELD_INTERVAL + 1));
             assert!(futures::poll!(&mut list).is_pending());
@@ -226,7 +231,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn node_authorizer_waits_only_once_for_kind_that_is_never_listed() {
-        let (synced, started) = (graph_without_pods(), Instant::now());
+        let synced = graph_without_pods();
+        let started = Instant::now();
         for _ in 0..3 {
             assert!(!synced.wait_for_path("one", &NodeGraphVertex::new(VertexType::Pod, "n", "p")).await);
         }

@@ -97,7 +97,8 @@ fn node_graph_links_node_to_objects_its_pods_reference() {
 
 #[test]
 fn node_graph_drops_access_with_last_referencing_pod() {
-    let (mut graph, mut greedy) = (NodeGraph::default(), pod_with_all_references());
+    let mut graph = NodeGraph::default();
+    let mut greedy = pod_with_all_references();
     let secret = NodeGraphVertex::new(VertexType::Secret, "n", "pull");
     put(&mut graph, "pods", &greedy);
     put(&mut graph, "pods", &pod("r", "one", json!({"imagePullSecrets": [{"name": "pull"}]})));
@@ -141,7 +142,8 @@ fn node_graph_fingerprint_ignores_unrelated_pod_changes() {
     updated["status"]["phase"] = "Running".into();
     updated["metadata"]["labels"] = json!({"a": "b"});
     assert_eq!(outline(&updated), outline(&pod_with_all_references()));
-    let (mut moved, mut claimed) = (pod_with_all_references(), pod_with_all_references());
+    let mut moved = pod_with_all_references();
+    let mut claimed = pod_with_all_references();
     moved["spec"]["nodeName"] = "two".into();
     claimed["status"]["resourceClaimStatuses"] = json!([]);
     assert!(outline(&moved) != outline(&updated) && outline(&claimed) != outline(&updated));

@@ -61,7 +61,8 @@ impl RemoteKeySet {
     /// Creates an empty key set. The `discovery` URL may differ from the issuer's default.
     pub(super) fn new(issuer: &str, discovery: OutboundTarget) -> Arc<Self> {
         let metrics = IssuerMetrics::of(issuer);
-        let (issuer, discovery) = (issuer.to_owned(), OutboundClient::new(discovery));
+        let issuer = issuer.to_owned();
+        let discovery = OutboundClient::new(discovery);
         Arc::new(Self { issuer, discovery, cached: Mutex::default(), refresh_lock: Arc::default(), metrics })
     }
 
@@ -112,7 +113,8 @@ impl RemoteKeySet {
     }
 
     async fn refresh(&self, before: CachedKeys) -> CachedKeys {
-        let (fetched, last_attempt) = (self.fetch().await, Some(Instant::now()));
+        let fetched = self.fetch().await;
+        let last_attempt = Some(Instant::now());
         self.metrics.record_fetch(&fetched);
         let cached = match fetched {
             Ok(keys) => CachedKeys { keys, fetched_at: last_attempt, last_attempt, last_error: None },

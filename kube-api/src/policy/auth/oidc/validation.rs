@@ -30,8 +30,10 @@ pub(super) fn validate_configuration(
     file: AuthenticationConfigFile,
     disallowed_issuers: &[String],
 ) -> Result<Vec<ValidatedProvider>, FieldErrors> {
-    let (mut errors, mut validated) = (FieldErrors::new(), Vec::new());
-    let (mut issuers, mut discovery_urls) = (BTreeSet::new(), BTreeSet::new());
+    let mut errors = FieldErrors::new();
+    let mut validated = Vec::new();
+    let mut issuers = BTreeSet::new();
+    let mut discovery_urls = BTreeSet::new();
     for (index, jwt) in file.jwt.into_iter().enumerate() {
         let path = format!("jwt[{index}]");
         validate_issuer(&jwt.issuer, disallowed_issuers, &format!("{path}.issuer"), &mut errors);
@@ -132,7 +134,8 @@ fn validate_url(url: &str, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_audiences(issuer: &JwtIssuerConfig, path: &str, errors: &mut FieldErrors) {
-    let (audiences, policy) = (&issuer.audiences, issuer.audience_match_policy.as_str());
+    let audiences = &issuer.audiences;
+    let policy = issuer.audience_match_policy.as_str();
     let list = format!("{path}.audiences");
     if audiences.is_empty() {
         errors.push(FieldError::required(&list, format!("at least one {list} is required")));
@@ -262,8 +265,10 @@ fn compile_claim_rules(
     path: &str,
     errors: &mut FieldErrors,
 ) -> (Vec<(String, String)>, Vec<CompiledValidationRule>) {
-    let (mut claims, mut expressions) = (BTreeSet::new(), BTreeSet::new());
-    let (mut required, mut validated) = (Vec::new(), Vec::new());
+    let mut claims = BTreeSet::new();
+    let mut expressions = BTreeSet::new();
+    let mut required = Vec::new();
+    let mut validated = Vec::new();
     for (index, rule) in rules.into_iter().enumerate() {
         let path = format!("{path}[{index}]");
         let ClaimValidationRule { claim, required_value, expression, message } = rule;
@@ -302,7 +307,8 @@ fn compile_user_rules(
     path: &str,
     errors: &mut FieldErrors,
 ) -> Vec<CompiledValidationRule> {
-    let (mut seen, mut validated) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut validated = Vec::new();
     for (index, UserValidationRule { expression, message }) in rules.into_iter().enumerate() {
         let path = format!("{path}[{index}].expression");
         if expression.is_empty() {
@@ -321,10 +327,11 @@ fn compile_extra(
     path: &str,
     errors: &mut FieldErrors,
 ) -> Vec<(String, AuthConfigExpression)> {
-    let (mut seen, mut validated) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut validated = Vec::new();
     for (index, ExtraMapping { key, value_expression }) in extra.into_iter().enumerate() {
-        let (field_path, value) =
-            (format!("{path}[{index}].key"), format!("{path}[{index}].valueExpression"));
+        let field_path = format!("{path}[{index}].key");
+        let value = format!("{path}[{index}].valueExpression");
         errors.extend(
             extra_key_error(&key).map(|detail| FieldError::invalid(&field_path, key.as_str(), detail)),
         );

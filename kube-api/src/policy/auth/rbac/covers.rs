@@ -22,7 +22,8 @@ pub(super) fn uncovered_rules(
     requested: &[PolicyRule],
 ) -> Result<Vec<PolicyRule>, TooManyRuleCombinations> {
     let uncovered = requested.iter().filter(|rule| !owned.iter().any(|own| covers(own, rule)));
-    let (mut missing, mut seen) = (Vec::new(), 0);
+    let mut missing = Vec::new();
+    let mut seen = 0;
     for rule in uncovered {
         for atomic_rule in expand_rule(rule) {
             seen += 1;
@@ -91,7 +92,8 @@ pub(super) fn format_rules(rules: &[PolicyRule]) -> String {
     let mut lines = BTreeSet::new();
     let line = |target: &str, verbs: &[&str]| format!("{{{target}, Verbs:{}}}", format_quoted_list(verbs));
     for atomic_rule in rules {
-        let (target, own) = (format_target(atomic_rule), atomic_rule.verbs.iter().map(String::as_str));
+        let target = format_target(atomic_rule);
+        let own = atomic_rule.verbs.iter().map(String::as_str);
         if atomic_rule.non_resource_urls.is_empty() {
             verbs.entry(target).or_default().extend(own);
         } else {

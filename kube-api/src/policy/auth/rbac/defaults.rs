@@ -13,7 +13,8 @@ use super::{GROUP, PolicyRule};
 /// (`core` for the empty group), resources and names; or verbs and non-resource URLs. If a later Kubernetes
 /// version repeats a role, its rules are appended.
 fn parse_table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
-    let (mut roles, mut lines) = (Vec::<(&str, Vec<_>)>::new(), level.roles().peekable());
+    let mut roles = Vec::<(&str, Vec<_>)>::new();
+    let mut lines = level.roles().peekable();
     while let Some(head) = lines.next() {
         let rules = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).filter_map(parse_rule);
         match roles.iter_mut().find(|(existing, _)| is_header_of(existing, head)) {
@@ -83,7 +84,10 @@ fn role_and_binding(head: &str, rules: &[PolicyRule]) -> Vec<BootstrapRbacObject
     let qualified_name = words.next().unwrap_or_default();
     let (namespace, name) = qualified_name.split_once('/').unwrap_or(("", qualified_name));
     let mut labels = Map::from_iter([("kubernetes.io/bootstrapping".to_owned(), "rbac-defaults".into())]);
-    let (mut binding, mut is_bound, mut subjects, mut aggregation_rule) = (name, false, Vec::new(), None);
+    let mut binding = name;
+    let mut is_bound = false;
+    let mut subjects = Vec::new();
+    let mut aggregation_rule = None;
     for word in words {
         let label = |name: &str| format!("rbac.authorization.k8s.io/aggregate-to-{name}");
         match word.split_once('=') {

@@ -105,8 +105,9 @@ impl NoEscalation {
         if missing.is_empty() {
             return Ok(());
         }
-        let (user, groups, missing) =
-            (&review.user.name, format_quoted_list(&review.user.groups), format_rules(&missing));
+        let user = &review.user.name;
+        let groups = format_quoted_list(&review.user.groups);
+        let missing = format_rules(&missing);
         let mut detail = format!(
             "user {user:?} (groups={groups}) is attempting to grant RBAC permissions not currently held:\n{missing}"
         );

@@ -147,7 +147,8 @@ impl RbacIndex {
 
     /// Returns all rules that apply to a user in a namespace.
     pub(crate) fn rules_for(&self, user: &User, namespace: &str) -> RuleList {
-        let (mut list, mut errors) = (RuleList::default(), Vec::new());
+        let mut list = RuleList::default();
+        let mut errors = Vec::new();
         for grant in self.grants(user, namespace) {
             match &grant.rules {
                 Ok(rules) => list.rules.extend(rules.iter().cloned()),
@@ -190,7 +191,8 @@ impl RoleRef<'_> {
 
 impl RbacBinding<'_> {
     fn reason(&self, subject: &RbacSubject<'_>, subject_namespace: &str) -> Arc<str> {
-        let (name, namespace) = (self.metadata.name, self.metadata.namespace);
+        let name = self.metadata.name;
+        let namespace = self.metadata.namespace;
         let binding = match namespace {
             "" => format!("ClusterRoleBinding {name:?}"),
             _ => format!("RoleBinding {:?}", format!("{name}/{namespace}")),

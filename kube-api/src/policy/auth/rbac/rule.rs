@@ -41,7 +41,9 @@ impl PolicyRule {
         groups: impl IntoIterator<Item = impl Into<String>>,
         resources: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        let (verbs, api_groups, resources) = (to_strings(verbs), to_strings(groups), to_strings(resources));
+        let verbs = to_strings(verbs);
+        let api_groups = to_strings(groups);
+        let resources = to_strings(resources);
         Self { verbs, api_groups, resources, ..Self::default() }
     }
 

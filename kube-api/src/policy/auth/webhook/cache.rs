@@ -42,7 +42,8 @@ impl<T: Clone> WebhookResponseCache<T> {
         if ttl.is_zero() || size > MAX_RESPONSE_BYTES {
             return;
         }
-        let (now, size) = (Instant::now(), size + ENTRY_OVERHEAD);
+        let now = Instant::now();
+        let size = size + ENTRY_OVERHEAD;
         let mut state = self.0.lock();
         if state.bytes + size > MAX_BYTES {
             state.entries.retain(|_, (expires_at, ..)| now < *expires_at);

@@ -49,7 +49,8 @@ impl AuthzMatchConditions {
             errors.push(FieldError::too_many(path, expressions.len(), MAX_CONDITIONS));
             return Self::default();
         }
-        let (mut seen, mut conditions) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut conditions = Vec::new();
         for (at, text) in expressions.iter().enumerate() {
             let path = format!("{path}[{at}].expression");
             if text.trim().is_empty() {
@@ -69,7 +70,8 @@ impl AuthzMatchConditions {
     /// Whether all conditions are true for a review spec. A false condition takes precedence over evaluation
     /// errors.
     pub(super) fn matches(&self, spec: &Value) -> Result<bool, String> {
-        let (mut scope, mut errors) = (Scope::new(&ENVIRONMENT, vec![Cel::json(spec)]), Vec::new());
+        let mut scope = Scope::new(&ENVIRONMENT, vec![Cel::json(spec)]);
+        let mut errors = Vec::new();
         for condition in &self.0 {
             match condition.evaluate_bool(&mut scope) {
                 Ok(true) => {}

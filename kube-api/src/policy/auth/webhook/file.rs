@@ -98,9 +98,11 @@ impl AuthorizationConfiguration {
 }
 
 fn check_names(entries: &[AuthorizerConfigEntry], errors: &mut Vec<FieldError>) {
-    let (mut kinds, mut names) = (BTreeSet::new(), BTreeSet::new());
+    let mut kinds = BTreeSet::new();
+    let mut names = BTreeSet::new();
     for (at, AuthorizerConfigEntry { kind, name, .. }) in entries.iter().enumerate() {
-        let (path, name_path) = (format!("authorizers[{at}].type"), format!("authorizers[{at}].name"));
+        let path = format!("authorizers[{at}].type");
+        let name_path = format!("authorizers[{at}].name");
         let expected = kind.to_lowercase();
         if kind.is_empty() {
             errors.push(FieldError::required(path, ""));

@@ -18,7 +18,8 @@ pub(super) async fn send_review(
     review: &Value,
     timeout: Duration,
 ) -> Result<Value, String> {
-    let (body, mut backoff) = (bytes::Bytes::from(review.to_string()), INITIAL_BACKOFF);
+    let body = bytes::Bytes::from(review.to_string());
+    let mut backoff = INITIAL_BACKOFF;
     for attempt in 1.. {
         let reply = client.post_to_url(body.clone(), timeout).await?;
         if reply.status.is_success() {

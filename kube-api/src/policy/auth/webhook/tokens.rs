@@ -74,7 +74,8 @@ impl TokenReviewStatus {
             return if self.error.is_empty() { Ok(None) } else { Err(TokenError::Claims(self.error)) };
         }
         let ReviewedUserInfo { username: name, uid, groups, extra } = self.user;
-        let (groups, extra) = (groups.unwrap_or_default(), extra.unwrap_or_default());
+        let groups = groups.unwrap_or_default();
+        let extra = extra.unwrap_or_default();
         let audiences = self.audiences.filter(|audiences| !audiences.is_empty());
         Ok(Some(TokenOwner { user: User { name, uid, groups, extra }, audiences }))
     }

@@ -49,7 +49,8 @@ async fn converted_cache_recovers_from_failure_without_blocking_source() {
     let labels = Arc::new(LabelingConverter::default());
     let strategy: Arc<dyn Strategy> = Arc::new(StrategyWithConverter(Arc::clone(&labels)));
     let kind = Kind { strategy, version: "v2".into(), ..Kind::clone(maps) };
-    let (config, stop) = (Config::default(), CancellationToken::new());
+    let config = Config::default();
+    let stop = CancellationToken::new();
     let stored = Arc::new(Kind { version: "v1".into(), ..kind.clone() });
     let first = WatchCache::start(stored, "/x/".into(), Arc::clone(&store), &config, stop.clone());
     let with = (

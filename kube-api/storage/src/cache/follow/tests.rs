@@ -34,8 +34,10 @@ impl Store for DisconnectableStore {
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
-        let (mut connection, events) = (self.0.subscribe(), self.store()?.watch(request).await?);
-        let (revision, progress) = (events.revision(), events.progress());
+        let mut connection = self.0.subscribe();
+        let events = self.store()?.watch(request).await?;
+        let revision = events.revision();
+        let progress = events.progress();
         let events = events.take_until(async move { connection.changed().await });
         Ok(WatchStream::new(revision, progress, events.chain(stream::iter([Err(connection_lost())]))))
     }
@@ -66,8 +68,8 @@ async fn put(store: &MemoryStore, names: &str) -> Revision {
 
 /// Sets up a cache that holds `a` and `b` and is disconnected from its store, with one watcher.
 async fn disconnected_cache() -> (Arc<MemoryStore>, Arc<DisconnectableStore>, WatchCache, CacheWatcher) {
-    let (store, kind) =
-        (Arc::new(MemoryStore::new()), Kinds::builtin().find("", "v1", "configmaps").unwrap());
+    let store = Arc::new(MemoryStore::new());
+    let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
     let connection = Arc::new(DisconnectableStore(watch::Sender::new(Some(store.clone()))));
     let cache = WatchCache::start(
         kind.clone(),
@@ -106,8 +108,8 @@ async fn watchers_survive_store_reconnect_without_missing_events() {
 #[tokio::test(start_paused = true)]
 async fn cache_relists_after_store_restore_or_compaction() {
     for (names, is_compacted) in [("a", false), ("acd", false), ("aab", false), ("abcd", true)] {
-        let ((_, connection, cache, mut watcher), other) =
-            (disconnected_cache().await, Arc::new(MemoryStore::new()));
+        let (_, connection, cache, mut watcher) = disconnected_cache().await;
+        let other = Arc::new(MemoryStore::new());
         let revision = put(&other, names).await;
         if is_compacted {
             other.compact(revision).await.unwrap();
@@ -121,8 +123,8 @@ async fn cache_relists_after_store_restore_or_compaction() {
 #[tokio::test(start_paused = true)]
 async fn pending_writes_survive_reconnect_unless_store_lost_them() {
     for (names, exists) in [("a", false), ("ab", false), ("abc", true)] {
-        let ((store, connection, cache, _), other) =
-            (disconnected_cache().await, Arc::new(MemoryStore::new()));
+        let (store, connection, cache, _) = disconnected_cache().await;
+        let other = Arc::new(MemoryStore::new());
         cache.record_write("/x/c".into(), put(&store, "c").await, Some("{}".into()));
         put(&other, names).await;
         connection.0.send_replace(Some(other));

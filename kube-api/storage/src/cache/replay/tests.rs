@@ -33,7 +33,8 @@ async fn cache(
 /// Randomly creates, relabels and deletes a small set of objects.
 async fn churn(store: &MemoryStore, rng: &mut fastrand::Rng, changes: usize) -> Revision {
     for _ in 0..changes {
-        let (key, label) = (format!("/x/{}", rng.u8(..16)), rng.choice(["a", "b"]).unwrap());
+        let key = format!("/x/{}", rng.u8(..16));
+        let label = rng.choice(["a", "b"]).unwrap();
         let object = json!({"metadata": {"labels": {label: ""}}, "a": rng.u32(..), "b": "b".repeat(300)});
         match rng.u8(..4) {
             0 => drop(store.delete(key).await.unwrap()),
@@ -53,11 +54,13 @@ fn drain_events(watcher: &mut CacheWatcher) -> Vec<(WatchEventType, Bytes)> {
 #[tokio::test(start_paused = true)]
 async fn replayed_watch_matches_full_cache_from_any_revision() {
     for replaying in REPLAYING_CACHES {
-        let (store, mut rng) = (Arc::new(MemoryStore::new()), fastrand::Rng::with_seed(1));
+        let store = Arc::new(MemoryStore::new());
+        let mut rng = fastrand::Rng::with_seed(1);
         let first = churn(&store, &mut rng, 10).await;
         let (replaying, filter) = cache(&store, replaying, 64 << 10).await;
         let (full, same) = cache(&store, ("secrets", false), 1 << 20).await;
-        let (last, mut pairs) = (churn(&store, &mut rng, 60).await, Vec::new());
+        let last = churn(&store, &mut rng, 60).await;
+        let mut pairs = Vec::new();
         replaying.wait_for(last).await.unwrap();
         assert!(matches!(
             replaying.watch(filter.clone(), WatchStart::After(first), false),
@@ -152,7 +155,8 @@ async fn event_cache_holds_no_objects_and_compressed_cache_matches_plain() {
     for kind in [REPLAYING_CACHES[0], REPLAYING_CACHES[1], ("secrets", false)] {
         all.push(cache(&store, kind, 1).await);
     }
-    let (last, mut lists) = (churn(&store, &mut fastrand::Rng::with_seed(3), 60).await, Vec::new());
+    let last = churn(&store, &mut fastrand::Rng::with_seed(3), 60).await;
+    let mut lists = Vec::new();
     for (cache, filter) in &all {
         cache.wait_for(last).await.unwrap();
         lists.push(cache.list(filter, 0).entries.iter().map(|entry| entry.object()).collect::<Vec<_>>());
@@ -167,7 +171,8 @@ async fn identical_store_reads_share_one_cache_entry() {
     let store = Arc::new(MemoryStore::new());
     let (history_only, _) = cache(&store, REPLAYING_CACHES[0], 1).await;
     let read = |key: &'static str, value: &str| {
-        let (key, value) = (key.into(), json!({"metadata": {"name": value}}).to_string().into());
+        let key = key.into();
+        let value = json!({"metadata": {"name": value}}).to_string().into();
         history_only.intern_entry(KeyValue { key, value, mod_revision: 7, ..KeyValue::default() }).unwrap()
     };
     let first = read("/x/a", "a");
@@ -220,7 +225,8 @@ async fn long_watch_replay_yields_to_other_tasks() {
 
 #[tokio::test(start_paused = true)]
 async fn watch_replay_after_restart_backfills_history_for_later_watches() {
-    let (store, mut rng) = (Arc::new(MemoryStore::new()), fastrand::Rng::with_seed(4));
+    let store = Arc::new(MemoryStore::new());
+    let mut rng = fastrand::Rng::with_seed(4);
     let (full, filter) = cache(&store, ("secrets", false), 1 << 20).await;
     let [first, _] = [churn(&store, &mut rng, 10).await, churn(&store, &mut rng, 20).await];
     let (restarted, _) = cache(&store, REPLAYING_CACHES[1], 1 << 20).await;

@@ -96,7 +96,8 @@ async fn protobuf_list_caches_no_deltas_for_secrets() {
 
 #[test]
 fn protobuf_watch_events_are_identical_with_and_without_cached_deltas() {
-    let (kind, entries) = (Kinds::builtin().find("", "v1", "configmaps").unwrap(), mixed_config_maps());
+    let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
+    let entries = mixed_config_maps();
     for form in FORMS {
         let mut encoder = ProtobufWatchEncoder::new(kind, form).unwrap();
         let expected = Vec::from_iter(

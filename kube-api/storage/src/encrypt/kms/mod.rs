@@ -120,7 +120,8 @@ impl KmsProvider {
         let object = object.map_err(|error| format!("failed to encrypt DEK, error: {error}"))?;
         object.check_source()?;
         if object.key_id != key_id {
-            let (status_hash, encrypt_hash) = (key_id_hash(&key_id), key_id_hash(&object.key_id));
+            let status_hash = key_id_hash(&key_id);
+            let encrypt_hash = key_id_hash(&object.key_id);
             return Err(format!(
                 "failed to rotate DEK, statusKeyIDHash={status_hash:?}, encryptKeyIDHash={encrypt_hash:?}"
             ));

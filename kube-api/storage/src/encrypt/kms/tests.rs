@@ -61,7 +61,8 @@ async fn handle_request(
 }
 
 fn serve(socket: &Path, service: &Arc<FakeKmsPlugin>) {
-    let (listener, service) = (UnixListener::bind(socket).unwrap(), Arc::clone(service));
+    let listener = UnixListener::bind(socket).unwrap();
+    let service = Arc::clone(service);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let service = Arc::clone(&service);
@@ -74,7 +75,8 @@ fn serve(socket: &Path, service: &Arc<FakeKmsPlugin>) {
 
 async fn start(socket: &Path) -> Arc<KmsProvider> {
     let endpoint = format!("unix://{}", socket.display());
-    let (name, timeout) = ("a".to_owned(), "3s".to_owned());
+    let name = "a".to_owned();
+    let timeout = "3s".to_owned();
     let config = KmsConfiguration { api_version: "v2".to_owned(), name, cachesize: None, endpoint, timeout };
     KmsProvider::start(&config).await.unwrap()
 }
@@ -86,7 +88,8 @@ async fn kms_plugin_is_called_only_for_new_dek_seeds() {
     let service = Arc::new(FakeKmsPlugin { key_id: Mutex::new("1"), ..FakeKmsPlugin::default() });
     serve(&socket, &service);
     let kms = start(&socket).await;
-    let (storage_key, plain) = (b"/registry/a", b"secret");
+    let storage_key = b"/registry/a";
+    let plain = b"secret";
     let stored = kms.encrypt(plain, storage_key).unwrap();
     assert_ne!(stored, kms.encrypt(plain, storage_key).unwrap());
     assert_eq!(kms.decrypt(&stored, storage_key).await.unwrap(), (Bytes::from_static(plain), false));

@@ -39,7 +39,8 @@ pub(super) fn listener_set() -> Schema {
 /// An address, to which the caller adds the field `value`.
 pub(super) fn address() -> Schema {
     let types = format!("^Hostname|IPAddress|NamedAddress|{}$", prefixed_path_pattern());
-    let (is_ip, formats) = (json!({"enum": ["IPAddress"]}), json!([{"format": "ipv4"}, {"format": "ipv6"}]));
+    let is_ip = json!({"enum": ["IPAddress"]});
+    let formats = json!([{"format": "ipv4"}, {"format": "ipv6"}]);
     let cases = json!([{"properties": {"type": is_ip, "value": {"anyOf": formats}}}, {"properties": {"type": {"not": is_ip}}}]);
     object()
         .field("type", non_empty(253).with("pattern", types).defaults_to("IPAddress"))

@@ -64,9 +64,10 @@ async fn upstream_hash_by_keeps_key_on_one_endpoint() {
 
 #[tokio::test]
 async fn acme_challenge_rule_skips_redirect_and_authentication_only() {
-    let (path, token) =
-        ("/.well-known/acme-challenge", "GET /.well-known/acme-challenge/a-B_1\nx-status: 401");
-    let (redirect, auth) = (("force-ssl-redirect", "true"), ("auth-url", "http://web.shop.svc/auth"));
+    let path = "/.well-known/acme-challenge";
+    let token = "GET /.well-known/acme-challenge/a-B_1\nx-status: 401";
+    let redirect = ("force-ssl-redirect", "true");
+    let auth = ("auth-url", "http://web.shop.svc/auth");
     let escape = "GET /.well-known/acme-challenge/../../admin\nx-status: 401";
     assert_responses(path, &[redirect, auth], &[(token, &[" 200 "]), (escape, &[" 308 "])]).await;
     assert_responses(path, &[redirect, ("allowlist-source-range", "192.0.2.1")], &[(token, &[" 403 "])])

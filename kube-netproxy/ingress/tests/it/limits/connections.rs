@@ -75,10 +75,8 @@ async fn request_before_routes_are_loaded_gets_503_not_404() {
 async fn only_trusted_proxies_state_client_address() {
     let forwarded =
         "GET / HTTP/1.1\r\nhost: a.test\r\nx-forwarded-for: 192.0.2.7\r\nx-forwarded-proto: https\r\n\r\n";
-    let (v1, v2) = (
-        "PROXY TCP4 192.0.2.8 192.0.2.1 4711 80\r\n",
-        "\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x01\x02\x03\x04hostpo\0P",
-    );
+    let v1 = "PROXY TCP4 192.0.2.8 192.0.2.1 4711 80\r\n";
+    let v2 = "\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x01\x02\x03\x04hostpo\0P";
     for (trusted, header, expected) in [
         ("127.0.0.0/8", "", "a.test 192.0.2.7 https"),
         ("127.0.0.0/8", "PROXY UNKNOWN\r\n", "a.test 192.0.2.7 https"),

@@ -19,7 +19,8 @@ const MAX_DEPTH: usize = 8;
 pub(super) fn nodes_and_rules(
     config: &ContainerConfig,
 ) -> Result<(Vec<oci::Device>, Vec<DeviceRule>), String> {
-    let (mut nodes, mut rules) = (Vec::new(), default_rules());
+    let mut nodes = Vec::new();
+    let mut rules = default_rules();
     for requested in &config.devices {
         let found = requested_nodes(requested)?;
         rules.extend(found.iter().map(|node| allow(node, &requested.permissions)));

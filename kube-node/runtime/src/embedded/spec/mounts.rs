@@ -29,7 +29,8 @@ pub(super) fn oci_mount(destination: &str, kind: &str, source: &str, options: &[
 }
 
 pub(super) fn mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
-    let (mut mounts, mut shared) = (kernel_mounts(inputs), sandbox_mounts(inputs));
+    let mut mounts = kernel_mounts(inputs);
+    let mut shared = sandbox_mounts(inputs);
     let own: Vec<&Path> = inputs.config.mounts.iter().map(|mount| mount.container_path.as_path()).collect();
     // A pod that mounts the host's `/dev` or `/sys` also gets the host's `/dev/pts` or `/sys/fs/cgroup`.
     let below_root = || own.iter().filter(|path| path.parent().is_some());
@@ -123,7 +124,8 @@ fn sandbox_mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
     };
     let read_only = inputs.config.linux.security.readonly_rootfs;
     let files = ["resolv.conf", "hostname"].map(|file| {
-        let (host_path, container_path) = (inputs.sandbox_dir.join(file), Path::new("/etc").join(file));
+        let host_path = inputs.sandbox_dir.join(file);
+        let container_path = Path::new("/etc").join(file);
         pod_mount(&Mount { host_path, container_path, read_only, ..Mount::default() }, &inputs.storage)
     });
     [shm].into_iter().chain(files).collect()

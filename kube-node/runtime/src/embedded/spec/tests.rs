@@ -74,7 +74,8 @@ fn pod_mount_replaces_default_mount() {
         ..Mount::default()
     };
     let config = ContainerConfig { mounts: vec![mount], ..ContainerConfig::default() };
-    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+    let image = ImageConfig::default();
+    let identity = ResolvedContainerUser::default();
     let mounts = mounts(&inputs(&config, &image, &identity));
     let shm: Vec<&oci::Mount> =
         mounts.iter().filter(|mount| mount.destination == Path::new("/dev/shm")).collect();
@@ -88,7 +89,8 @@ fn parent_directory_is_mounted_before_nested_mounts() {
         mounts: vec![mount("/data/x"), mount("/data"), mount("/dev")],
         ..ContainerConfig::default()
     };
-    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+    let image = ImageConfig::default();
+    let identity = ResolvedContainerUser::default();
     let mounts = mounts(&inputs(&config, &image, &identity));
     let at = |path: &str| mounts.iter().position(|mount| mount.destination == Path::new(path)).unwrap();
     assert!(at("/data") < at("/data/x") && at("/dev") < at("/dev/shm"));
@@ -97,7 +99,8 @@ fn parent_directory_is_mounted_before_nested_mounts() {
 #[test]
 fn spec_serializes_in_oci_format() {
     let config = ContainerConfig { command: vec!["x".into()], ..ContainerConfig::default() };
-    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+    let image = ImageConfig::default();
+    let identity = ResolvedContainerUser::default();
     let spec = build(&inputs(&config, &image, &identity)).unwrap();
     let json = serde_json::to_value(&spec).unwrap();
     for (pointer, expected) in [
@@ -118,7 +121,8 @@ fn spec_serializes_in_oci_format() {
 #[test]
 fn seccomp_profile_applies_unless_container_is_privileged() {
     let mut config = ContainerConfig { command: vec!["x".into()], ..ContainerConfig::default() };
-    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+    let image = ImageConfig::default();
+    let identity = ResolvedContainerUser::default();
     let spec = build(&inputs(&config, &image, &identity)).unwrap();
     let security = &mut config.linux.security;
     assert_eq!(seccomp_filter(&spec, security), Ok(None));
@@ -161,7 +165,8 @@ fn volume_replaces_kernel_mounts_below_it_unless_it_is_at_the_root() {
     for (path, expected) in [("/", [true, true]), ("/dev", [true, false]), ("/proc", [false, true])] {
         let volume = Mount { container_path: path.into(), ..Mount::default() };
         let config = ContainerConfig { mounts: vec![volume], ..ContainerConfig::default() };
-        let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+        let image = ImageConfig::default();
+        let identity = ResolvedContainerUser::default();
         let mounts = mounts(&inputs(&config, &image, &identity));
         assert_eq!(
             ["proc", "devpts"].map(|kind| mounts.iter().any(|it| it.kind == kind)),
@@ -183,7 +188,8 @@ fn privileged_container_shares_host_cgroup_namespace_on_v2() {
     for (privileged, has_namespace, mount_type) in [(false, true, "cgroup"), (true, false, "bind")] {
         let mut config = ContainerConfig::default();
         config.linux.security.privileged = privileged;
-        let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+        let image = ImageConfig::default();
+        let identity = ResolvedContainerUser::default();
         let inputs = OciSpecInputs { cgroup_v2: true, ..inputs(&config, &image, &identity) };
         assert_eq!(namespaces(&inputs).iter().any(|it| it.kind == NamespaceKind::Cgroup), has_namespace);
         let mount = mounts(&inputs).into_iter().find(|it| it.destination == Path::new("/sys/fs/cgroup"));

@@ -47,7 +47,8 @@ impl Platform {
     }
 
     fn rank_on(&self, host: (&str, &str)) -> Option<usize> {
-        let (architecture, variant) = (self.architecture.to_lowercase(), self.variant.to_lowercase());
+        let architecture = self.architecture.to_lowercase();
+        let variant = self.variant.to_lowercase();
         let offered = normalize_platform(&architecture, variant.trim_start_matches('v'));
         let alone = [host];
         let family = FAMILIES.into_iter().find(|family| family.contains(&host)).unwrap_or(&alone);

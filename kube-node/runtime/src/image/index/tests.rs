@@ -31,7 +31,8 @@ fn legacy_store() -> tempfile::TempDir {
 fn legacy_index_loads_unchanged_and_recovers_from_corruption() {
     let dir = legacy_store();
     let list = dir.path().join("images.json");
-    let (text, index) = (fs::read(&list).unwrap(), ImageIndex::load(dir.path()).unwrap());
+    let text = fs::read(&list).unwrap();
+    let index = ImageIndex::load(dir.path()).unwrap();
     assert_eq!((index.images.len(), index.sources.len(), index.layers.len()), (1, 1, 2));
     assert_eq!(index.images[0].config.working_dir, "/srv");
     assert_eq!(fs::read(&list).unwrap(), text);

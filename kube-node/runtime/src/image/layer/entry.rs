@@ -124,7 +124,8 @@ impl TarEntryWriter {
             if !has_holes || chunk.iter().any(|byte| *byte != 0) {
                 file.write_all_at(chunk, offset)?;
             }
-            (offset, remaining) = (offset.saturating_add(chunk.len() as u64), remaining - chunk.len() as u64);
+            offset = offset.saturating_add(chunk.len() as u64);
+            remaining = remaining - chunk.len() as u64;
         }
         Ok(())
     }

@@ -50,10 +50,8 @@ impl TarEntryMetadata {
 
 pub(super) fn device(header: &Header) -> io::Result<u64> {
     let raw = header.as_bytes();
-    let (major, minor) = (
-        default_if_blank(&raw[329..337], header.device_major())?,
-        default_if_blank(&raw[337..345], header.device_minor())?,
-    );
+    let major = default_if_blank(&raw[329..337], header.device_major())?;
+    let minor = default_if_blank(&raw[337..345], header.device_minor())?;
     Ok(makedev(major.unwrap_or(0), minor.unwrap_or(0)))
 }
 

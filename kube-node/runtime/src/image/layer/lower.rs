@@ -50,7 +50,8 @@ struct LayerPathLookup {
 
 fn lookup(layer: &Path, path: &Path) -> io::Result<LayerPathLookup> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let (mut dir, mut hides_lower) = (open(layer, flags, Mode::empty())?, false);
+    let mut dir = open(layer, flags, Mode::empty())?;
+    let mut hides_lower = false;
     for part in path {
         hides_lower |= is_opaque(&dir);
         dir = match openat(&dir, part, flags, Mode::empty()) {

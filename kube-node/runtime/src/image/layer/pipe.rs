@@ -9,7 +9,8 @@ use super::CHUNK_BYTES;
 const MAX_CHUNKS_IN_FLIGHT: usize = 16;
 
 pub(super) fn pipe() -> (ChunkWriter, ChunkReader) {
-    let ((full, incoming), (recycle, empty)) = (sync_channel(MAX_CHUNKS_IN_FLIGHT), channel());
+    let (full, incoming) = sync_channel(MAX_CHUNKS_IN_FLIGHT);
+    let (recycle, empty) = channel();
     (ChunkWriter { full, empty }, ChunkReader { incoming, recycle, chunk: Cursor::default() })
 }
 

@@ -30,7 +30,9 @@ pub(super) fn name(pax_header: &[u8]) -> Option<&Path> {
 /// Returns the sparse map of an entry with `stored` bytes of content. Format 1.0 stores the map at the start
 /// of that content.
 pub(super) fn layout(pax_header: &[u8], content: &mut impl Read, stored: u64) -> io::Result<SparseMap> {
-    let (mut numbers, mut size, mut is_in_content) = (Vec::new(), None, false);
+    let mut numbers = Vec::new();
+    let mut size = None;
+    let mut is_in_content = false;
     for (key, value) in pax_records(pax_header) {
         match key.strip_prefix("GNU.sparse.") {
             Some("size" | "realsize") => size = Some(parse_number(value)?),
@@ -54,7 +56,9 @@ pub(super) fn layout(pax_header: &[u8], content: &mut impl Read, stored: u64) ->
 
 /// Reads a format 1.0 sparse map: a count and that many pairs, one number per line, padded to whole blocks.
 fn read_inline_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
-    let (mut numbers, mut line, mut block) = (Vec::new(), Vec::new(), [0; BLOCK]);
+    let mut numbers = Vec::new();
+    let mut line = Vec::new();
+    let mut block = [0; BLOCK];
     loop {
         content.read_exact(&mut block)?;
         for byte in block {

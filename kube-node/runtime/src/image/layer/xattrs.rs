@@ -67,7 +67,8 @@ impl XattrWriter {
 
 /// Copies the allowed xattrs from one file to another.
 pub(super) fn copy(from: &impl AsFd, to: &impl AsFd) -> io::Result<()> {
-    let (mut names, mut value) = (vec![0; MAX_XATTR_BYTES], vec![0; MAX_XATTR_BYTES]);
+    let mut names = vec![0; MAX_XATTR_BYTES];
+    let mut value = vec![0; MAX_XATTR_BYTES];
     let length = match flistxattr(from, &mut names[..]) {
         Err(Errno::NOTSUP) => return Ok(()),
         length => length?,

@@ -11,7 +11,8 @@ use crate::image::{ImportFolder, Source};
 
 /// Builds a layer with one file of `size` bytes.
 fn layer(name: &str, size: usize) -> Vec<u8> {
-    let (mut builder, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut builder = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_uid(rustix::process::geteuid().as_raw().into());
     header.set_gid(rustix::process::getegid().as_raw().into());
     header.set_mode(0o644);
@@ -29,7 +30,8 @@ struct PullFixture {
 impl PullFixture {
     async fn new() -> Self {
         let data = tempfile::tempdir().unwrap();
-        let (server, store) = (FakeRegistry::start().await, ImageStore::open(data.path()).await.unwrap());
+        let server = FakeRegistry::start().await;
+        let store = ImageStore::open(data.path()).await.unwrap();
         server.enable_head();
         Self { server, store, data }
     }
@@ -68,8 +70,9 @@ fn not_found() -> InjectedFault {
 
 #[tokio::test]
 async fn shared_layer_is_pulled_once_and_kept_while_referenced() {
-    let (setup, base, tops) =
-        (PullFixture::new().await, layer("base", 700_000), ["a", "b", "c"].map(|name| layer(name, 1)));
+    let setup = PullFixture::new().await;
+    let base = layer("base", 700_000);
+    let tops = ["a", "b", "c"].map(|name| layer(name, 1));
     let names =
         [0, 1, 2].map(|number| setup.publish(&number.to_string(), &[&base, &tops[number], &tops[number]]));
     try_join_all((0..10).map(|number| setup.store.pull(&names[number % 2], None))).await.unwrap();
@@ -89,7 +92,9 @@ async fn shared_layer_is_pulled_once_and_kept_while_referenced() {
 
 #[tokio::test]
 async fn failed_pull_resumes_after_restart() {
-    let (mut setup, base, top) = (PullFixture::new().await, layer("base", 10), layer("top", 700_000));
+    let mut setup = PullFixture::new().await;
+    let base = layer("base", 10);
+    let top = layer("top", 700_000);
     let name = setup.publish("v1", &[&base, &top]);
     setup.server.inject_faults(&blob_path(&top), [InjectedFault::ResetAfter(300_000), not_found()]);
     setup.store.pull(&name, None).await.unwrap_err();
@@ -103,7 +108,8 @@ async fn failed_pull_resumes_after_restart() {
 
 #[tokio::test]
 async fn corrupt_partial_download_is_refetched() {
-    let (setup, only) = (PullFixture::new().await, layer("only", 5000));
+    let setup = PullFixture::new().await;
+    let only = layer("only", 5000);
     let file = format!("{}-{}", digest(&only).replace(':', "-"), only.len());
     fs::write(setup.store.downloads_dir().join(file), [0; 1000]).unwrap();
     setup.store.pull(&setup.publish("v1", &[&only]), None).await.unwrap();
@@ -112,7 +118,8 @@ async fn corrupt_partial_download_is_refetched() {
 
 #[tokio::test]
 async fn concurrent_pull_succeeds_after_other_pull_fails() {
-    let (setup, only) = (PullFixture::new().await, layer("only", 5000));
+    let setup = PullFixture::new().await;
+    let only = layer("only", 5000);
     let name = setup.publish("v1", &[&only]);
     setup.server.inject_faults(&blob_path(&only), [not_found()]);
     let (one, other) = tokio::join!(setup.store.pull(&name, None), setup.store.pull(&name, None));
@@ -121,7 +128,8 @@ async fn concurrent_pull_succeeds_after_other_pull_fails() {
 
 #[tokio::test]
 async fn garbage_collection_keeps_layers_of_pull_in_progress() {
-    let (setup, only) = (PullFixture::new().await, layer("only", 1));
+    let setup = PullFixture::new().await;
+    let only = layer("only", 1);
     let name = setup.publish("v1", &[&only]);
     setup.store.pull(&name, None).await.unwrap();
     let lease = setup.store.lease(&digest(&only));
@@ -140,7 +148,8 @@ async fn image_without_layers_gets_empty_layer() {
 
 #[tokio::test]
 async fn image_status_waits_for_pending_import() {
-    let (data, only) = (tempfile::tempdir().unwrap(), layer("f", 1));
+    let data = tempfile::tempdir().unwrap();
+    let only = layer("f", 1);
     let saved = data.path().join("images/saved");
     fs::create_dir_all(&saved).unwrap();
     fs::write(saved.join("layer"), &only).unwrap();

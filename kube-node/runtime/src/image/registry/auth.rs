@@ -80,7 +80,8 @@ impl TokenCache {
     }
 
     pub(super) fn insert(&self, key: TokenCacheKey, grant: CachedAuthHeader) {
-        let (mut entries, now) = (self.entries.lock(), Instant::now());
+        let mut entries = self.entries.lock();
+        let now = Instant::now();
         if entries.len() >= MAX_CACHED_TOKENS {
             entries.retain(|_, grant| grant.is_valid(now));
         }
@@ -195,7 +196,8 @@ impl Credentials {
         query: &[(&str, &str)],
     ) -> Result<TokenResponse, RegistryError> {
         let response = if let Self::Identity(secret) = self {
-            let (kind, client_id) = (("grant_type", "refresh_token"), ("client_id", CLIENT_ID));
+            let kind = ("grant_type", "refresh_token");
+            let client_id = ("client_id", CLIENT_ID);
             let grant = [kind, client_id, ("refresh_token", secret.as_str())];
             transport.post(realm, form_encode(query.iter().chain(&grant))).await?
         } else {

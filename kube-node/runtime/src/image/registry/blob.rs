@@ -39,13 +39,15 @@ impl RepositoryClient<'_> {
         let limits = &self.transport.limits;
         // The furthest offset downloaded only rises, so a download that keeps restarting from the beginning
         // eventually runs out of retries.
-        let (mut backoff, mut high_water, mut supports_ranges) =
-            (Backoff::new(limits), download.received, true);
+        let mut backoff = Backoff::new(limits);
+        let mut high_water = download.received;
+        let mut supports_ranges = true;
         while download.received < download.size {
             let result = self.resume_blob(download, &mut supports_ranges).await;
             download.flush().await?;
             if download.received >= high_water + MIN_PROGRESS_BYTES {
-                (backoff, high_water) = (Backoff::new(limits), download.received);
+                backoff = Backoff::new(limits);
+                high_water = download.received;
             }
             if let Err(error) = result {
                 backoff.wait(error).await?;
@@ -59,8 +61,8 @@ impl RepositoryClient<'_> {
         download: &mut BlobDownload,
         supports_ranges: &mut bool,
     ) -> Result<(), RegistryError> {
-        let (uri, from) =
-            (self.uri("blobs", &download.digest)?, if *supports_ranges { download.received } else { 0 });
+        let uri = self.uri("blobs", &download.digest)?;
+        let from = if *supports_ranges { download.received } else { 0 };
         let mut response = self
             .send(RegistryRequest { uri: uri.clone(), range_start: from, ..RegistryRequest::default() })
             .await?;

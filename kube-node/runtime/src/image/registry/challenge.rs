@@ -29,7 +29,9 @@ pub(super) fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Option<AuthChal
             basic = Some(AuthChallenge::Basic);
         } else if scheme == "bearer" && params.contains_key("realm") {
             let mut take = |key| params.remove(key).filter(|word: &String| !word.is_empty());
-            let (service, scope, error) = (take("service"), take("scope"), take("error"));
+            let service = take("service");
+            let scope = take("scope");
+            let error = take("error");
             return Some(AuthChallenge::Bearer {
                 realm: take("realm").unwrap_or_default(),
                 service,
@@ -62,7 +64,8 @@ fn challenges(line: &str) -> Vec<(String, BTreeMap<String, String>)> {
 
 /// Splits a header value at the commas outside quoted strings.
 fn split_unquoted_commas(line: &str) -> Vec<&str> {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     let is_comma = |c: char| {
         let comma = c == ',' && !quoted;
         quoted ^= c == '"' && !escaped;

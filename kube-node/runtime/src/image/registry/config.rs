@@ -85,8 +85,8 @@ impl RegistriesConfig {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let document: Option<RegistriesYaml> =
             yaml::from_str(text).map_err(|error| redact_values(&error.to_string()))?;
-        let (RegistriesYaml { mirrors, configs }, mut registries) =
-            (document.unwrap_or_default(), Self::default());
+        let RegistriesYaml { mirrors, configs } = document.unwrap_or_default();
+        let mut registries = Self::default();
         for (name, entry) in mirrors.into_iter().flatten() {
             let mirror =
                 mirror(entry.unwrap_or_default()).map_err(|cause| format!("mirrors.{name:?}: {cause}"))?;
@@ -162,8 +162,8 @@ fn mirror(entry: MirrorEntry) -> Result<RegistryMirror, String> {
 }
 
 fn credentials(entry: RegistryAuthEntry) -> Result<RegistryAuth, &'static str> {
-    let (mut username, mut password) =
-        (entry.username.unwrap_or_default(), entry.password.unwrap_or_default());
+    let mut username = entry.username.unwrap_or_default();
+    let mut password = entry.password.unwrap_or_default();
     if let Some(packed) = entry.auth.filter(|packed| username.is_empty() && !packed.is_empty()) {
         let pair = STANDARD
             .decode(packed.trim())
@@ -172,13 +172,14 @@ fn credentials(entry: RegistryAuthEntry) -> Result<RegistryAuth, &'static str> {
             .unwrap_or_default();
         let pair =
             pair.trim_end_matches('\n').split_once(':').ok_or("auth is not USER:PASSWORD in base64")?;
-        (username, password) = (pair.0.to_owned(), pair.1.to_owned());
+        username = pair.0.to_owned();
+        password = pair.1.to_owned();
     }
     if username.is_empty() && !password.is_empty() {
         return Err("a password without a username");
     }
-    let (identity_token, registry_token) =
-        (entry.identity_token.unwrap_or_default(), entry.token.unwrap_or_default());
+    let identity_token = entry.identity_token.unwrap_or_default();
+    let registry_token = entry.token.unwrap_or_default();
     Ok(RegistryAuth { username, password, identity_token, registry_token })
 }
 

@@ -59,11 +59,15 @@ impl BlobDownload {
         path: &Path,
         meter: LayerByteCounter,
     ) -> Result<(Self, DownloadReader), RegistryError> {
-        let ((hasher, size), (sender, lengths)) = (verifier_and_size(blob)?, channel());
-        let (owned, context) = (path.to_owned(), format!("open {}", path.display()));
+        let (hasher, size) = verifier_and_size(blob)?;
+        let (sender, lengths) = channel();
+        let owned = path.to_owned();
+        let context = format!("open {}", path.display());
         let open = move || DownloadFile::open(&owned, hasher, sender).map_err(Error::io(context));
         let (stored, file) = blocking(open).await.map_err(RegistryError::Local)?;
-        let (digest, path, received) = (blob.digest.clone(), path.to_owned(), stored.length);
+        let digest = blob.digest.clone();
+        let path = path.to_owned();
+        let received = stored.length;
         meter.set(received);
         let download =
             Self { digest, size, received, pending: Vec::new(), path, meter, stored: Some(stored) };
@@ -93,7 +97,8 @@ impl BlobDownload {
     /// Writes the pending chunks to the file.
     pub(super) async fn flush(&mut self) -> Result<(), RegistryError> {
         let Some(mut stored) = self.stored.take() else { return Ok(()) };
-        let (chunks, context) = (std::mem::take(&mut self.pending), format!("write {}", self.path.display()));
+        let chunks = std::mem::take(&mut self.pending);
+        let context = format!("write {}", self.path.display());
         let write = move || stored.append(&chunks).map(|()| stored).map_err(Error::io(context));
         self.stored = Some(blocking(write).await.map_err(RegistryError::Local)?);
         Ok(())
@@ -119,7 +124,8 @@ fn verifier_and_size(blob: &ManifestOrIndex) -> Result<(DigestVerifier, u64), Re
 impl DownloadFile {
     fn open(path: &Path, mut hasher: DigestVerifier, lengths: Sender<u64>) -> io::Result<(Self, File)> {
         let mut file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let (mut buffer, mut length) = (vec![0; 128 << 10], 0);
+        let mut buffer = vec![0; 128 << 10];
+        let mut length = 0;
         while let n @ 1.. = file.read(&mut buffer)? {
             hasher.update(&buffer[..n]);
             length += n as u64;

@@ -75,8 +75,8 @@ impl RegistryEndpoint {
     /// Returns the URL of a manifest or blob. The `ns` query parameter tells a mirror which origin registry
     /// is meant.
     pub(super) fn url(&self, is_secure: bool, kind: &str, target: &str) -> String {
-        let (scheme, Self { authority, prefix, repository, .. }) =
-            (if is_secure { "https" } else { "http" }, self);
+        let scheme = if is_secure { "https" } else { "http" };
+        let Self { authority, prefix, repository, .. } = self;
         let query = self.mirrored.as_ref().map(|registry| format!("?ns={registry}")).unwrap_or_default();
         format!("{scheme}://{authority}{prefix}/{repository}/{kind}/{target}{query}")
     }

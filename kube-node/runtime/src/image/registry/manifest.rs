@@ -32,7 +32,8 @@ impl RepositoryClient<'_> {
     /// Resolves the image reference to its current digest. Registries count a manifest GET against the pull
     /// rate limit, so this uses HEAD, and falls back to GET only if no digest is returned.
     pub(super) async fn resolve(&self) -> Result<ResolvedReference, RegistryError> {
-        let (target, limits) = (self.reference.target(), &self.transport.limits);
+        let target = self.reference.target();
+        let limits = &self.transport.limits;
         let pinned_digest = self.reference.has_digest().then_some(target);
         match with_retries(limits, || self.head_digest(target)).await {
             Ok(Some(digest)) => {

@@ -169,7 +169,8 @@ impl RepositoryClient<'_> {
         credentials: &Credentials,
         request: &RegistryRequest,
     ) -> Result<RegistryResponse, RegistryError> {
-        let (transport, tokens) = (&self.transport, self.tokens);
+        let transport = &self.transport;
+        let tokens = self.tokens;
         let key = credentials.cache_key(&request.uri, &self.endpoint);
         let authorization = credentials.preemptive_header().or_else(|| tokens.get(&key));
         let response = transport.get(request, authorization.as_ref()).await?;

@@ -20,7 +20,8 @@ pub(super) fn is_same_origin(one: &Uri, other: &Uri) -> bool {
 /// contains userinfo.
 pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     let location = location.split('#').next().unwrap_or_default();
-    let (scheme, host) = (base.scheme_str()?, authority(base));
+    let scheme = base.scheme_str()?;
+    let host = authority(base);
     let full = if location.starts_with("//") {
         format!("{scheme}:{location}")
     } else if location.starts_with('/') {

@@ -105,7 +105,8 @@ impl RegistryResponse {
 
     /// Converts an unsuccessful response to an error.
     pub(super) async fn into_error(self) -> RegistryError {
-        let (status, challenge) = (self.status(), self.challenge());
+        let status = self.status();
+        let challenge = self.challenge();
         let after =
             self.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let unexpected = format!("unexpected status from {}: {status}", self.request_label);

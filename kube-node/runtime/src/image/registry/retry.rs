@@ -83,7 +83,9 @@ mod tests {
     use super::*;
 
     async fn attempts(fault: impl Fn() -> RegistryError) -> (u32, Duration) {
-        let (limits, mut count, start) = (RetryPolicy::default(), 0, tokio::time::Instant::now());
+        let limits = RetryPolicy::default();
+        let mut count = 0;
+        let start = tokio::time::Instant::now();
         let attempt = || {
             count += 1;
             std::future::ready(Err::<(), _>(fault()))

@@ -62,7 +62,8 @@ impl RegistryHttpClient {
         params: &RegistryRequest,
         authorization: Option<&HeaderValue>,
     ) -> Result<RegistryResponse, RegistryError> {
-        let (mut uri, mut authorization) = (params.uri.clone(), authorization);
+        let mut uri = params.uri.clone();
+        let mut authorization = authorization;
         let mut is_cross_origin = false;
         for _ in 0..=MAX_REDIRECTS {
             let response = self.send(build_request(params, &uri, authorization)?, is_cross_origin).await?;
@@ -70,7 +71,8 @@ impl RegistryHttpClient {
             if !is_same_origin(&next, &uri) {
                 // Drop the credentials permanently after a cross-origin redirect. Otherwise the other server
                 // could redirect back and choose the authenticated request.
-                (authorization, is_cross_origin) = (None, true);
+                authorization = None;
+                is_cross_origin = true;
             }
             uri = next;
         }

@@ -57,10 +57,8 @@ pub(super) async fn reconcile(
         Err(cause) => return Some(blocked(plain, cause, &rules(prefix, |_| true))),
     };
     let table = IptablesFilterTable::parse(&listing);
-    let (name, needed) = (
-        if plain == "iptables" { table.owner() } else { plain },
-        rules(prefix, |chain| table.can_drop(chain)),
-    );
+    let name = if plain == "iptables" { table.owner() } else { plain };
+    let needed = rules(prefix, |chain| table.can_drop(chain));
     let changes = table.changes(prefix, pods, action);
     if action != FirewallAction::Inspect && !changes.is_empty() {
         let input = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));

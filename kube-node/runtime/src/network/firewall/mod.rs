@@ -158,7 +158,8 @@ impl Firewall {
     }
 
     async fn reconcile(&self, action: FirewallAction) -> Result<Vec<FirewallState>> {
-        let (tables, mut findings) = (DetectedFirewalls::read(&self.prefix)?, Vec::new());
+        let tables = DetectedFirewalls::read(&self.prefix)?;
+        let mut findings = Vec::new();
         for family in self.families(action) {
             let pods = family.filter_cidrs(&self.pods);
             for variant in iptables::variants(family, tables.iptables.contains(&family)).collect::<Vec<_>>() {

@@ -42,7 +42,8 @@ impl DetectedFirewalls {
     pub(super) fn read(prefix: &str) -> Result<Self> {
         let socket = socket()?;
         let read = || {
-            let (chains, mut tables) = (nft::chains(&socket)?, Self::default());
+            let chains = nft::chains(&socket)?;
+            let mut tables = Self::default();
             let mentions_prefix = |chain: &BaseChain| {
                 nft::has_rule_comparing(&socket, chain.family, &chain.table, prefix.as_bytes())
             };

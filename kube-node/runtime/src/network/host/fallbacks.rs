@@ -61,7 +61,8 @@ impl LoopbackFallbacks {
             .routes
             .iter()
             .filter_map(|(to, source)| Some((to.trunc(), next_hop_attributes(*to, *source, &host, socket)?)));
-        let (desired, mut present) = (desired.collect::<BTreeMap<_, _>>(), BTreeSet::new());
+        let desired = desired.collect::<BTreeMap<_, _>>();
+        let mut present = BTreeSet::new();
         let listed =
             socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
                 Message::NewRoute(route)

@@ -88,7 +88,8 @@ impl HostNetworkReader<'_> {
             .map(RouteProtocol::Other)
             .contains(&header.protocol);
         (header.kind == RouteType::Unicast && !is_ours).then_some(())?;
-        let (mut to, mut via) = (None, None);
+        let mut to = None;
+        let mut via = None;
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(address) => to = ip(address),

@@ -122,7 +122,8 @@ impl HostNetns {
 
 /// Returns the main routing table's destinations: those with an `unreachable` route, and all others.
 fn destinations(socket: &NetnsSocket) -> std::io::Result<(BTreeSet<IpNet>, BTreeSet<IpNet>)> {
-    let (mut unreachable, mut routed) = (BTreeSet::new(), BTreeSet::new());
+    let mut unreachable = BTreeSet::new();
+    let mut routed = BTreeSet::new();
     socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
         Message::NewRoute(route) if route.header.table == RouteHeader::RT_TABLE_MAIN => {
             let is_unreachable = route.header.kind == RouteType::Unreachable;

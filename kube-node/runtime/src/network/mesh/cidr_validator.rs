@@ -20,7 +20,8 @@ pub(super) struct PodCidrValidator<'a> {
 
 impl<'a> PodCidrValidator<'a> {
     pub(super) fn new(config: &'a MeshConfig, own: &'a MeshPeer, machines: &MeshPeers) -> Self {
-        let (cluster, own) = (config.cluster_cidrs.as_slice(), own.ranges.as_slice());
+        let cluster = config.cluster_cidrs.as_slice();
+        let own = own.ranges.as_slice();
         let machines = machines.values().map(|machine| machine.address);
         let machines = machines.filter(|address| !is_in_cluster_cidr(cluster, *address)).collect();
         Self { cluster_cidrs: cluster, local_cidrs: own, node_ips: machines, accepted: BTreeMap::new() }

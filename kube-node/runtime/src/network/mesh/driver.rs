@@ -105,7 +105,8 @@ impl Mesh {
     /// Returns [`Error::Invalid`](kube_node_seam::Error::Invalid) if the configuration is invalid.
     pub fn new(client: Client, config: MeshConfig) -> Result<Self> {
         let router = Router::new(config.clone())?;
-        let (ready, others) = (watch::Sender::default(), watch::Sender::default());
+        let ready = watch::Sender::default();
+        let others = watch::Sender::default();
         Ok(Self { client, node_client: None, config, router, ready, others })
     }
 
@@ -156,7 +157,8 @@ impl Mesh {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
         let mut watched =
             WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node))).paced(MAX_SYNC_PAUSE);
-        let (mut state, mut resync_at) = (MeshState::default(), Instant::now());
+        let mut state = MeshState::default();
+        let mut resync_at = Instant::now();
         let mut round = Box::pin(self.probe_round(&state));
         loop {
             tokio::select! {
@@ -181,7 +183,8 @@ impl Mesh {
     }
 
     async fn disabled_loop(&self) {
-        let (mut state, mut is_unpublished) = (MeshState::default(), false);
+        let mut state = MeshState::default();
+        let mut is_unpublished = false;
         loop {
             let delay = self.sync_routes(&NodesByName::new(), &mut state).await;
             is_unpublished = is_unpublished || self.patch_node(&removal_patch()).await.is_ok();
@@ -221,8 +224,9 @@ impl Mesh {
 
     async fn patch_node(&self, patch: &Value) -> kube::Result<()> {
         let Some(client) = self.node_client.clone() else { return Ok(()) };
-        let (nodes, params, patch) =
-            (Api::<Node>::all(client), PatchParams::default(), Patch::Strategic(patch));
+        let nodes = Api::<Node>::all(client);
+        let params = PatchParams::default();
+        let patch = Patch::Strategic(patch);
         let patched =
             timeout(REQUEST_TIMEOUT, nodes.patch_status(&self.config.node_name, &params, &patch)).await;
         patched.map_err(|expired| kube::Error::Service(expired.into()))?.map(drop)

@@ -141,7 +141,8 @@ pub(super) fn diff_entries(
     let keys = |entries: &BTreeSet<ForwardingEntry>| {
         entries.iter().map(ForwardingEntry::key).collect::<BTreeSet<_>>()
     };
-    let (desired_keys, present_keys) = (keys(desired), keys(present));
+    let desired_keys = keys(desired);
+    let present_keys = keys(present);
     let removals = present
         .iter()
         .rev()

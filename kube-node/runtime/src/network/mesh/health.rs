@@ -68,7 +68,8 @@ impl PeerHealth {
     /// Forgets the state of the paths that are no longer probed.
     pub(super) fn retain(&mut self, probed: &[Path]) {
         if !probed.contains(&Path::Direct) {
-            (self.direct, self.linger) = (PathHealth::default(), 0);
+            self.direct = PathHealth::default();
+            self.linger = 0;
         }
         if !probed.contains(&Path::Tunnel) {
             self.tunnel = PathHealth::default();

@@ -162,7 +162,8 @@ impl RtnetlinkClient {
         tunnel: Option<u32>,
         desired: &BTreeSet<IpNet>,
     ) -> Result<(BTreeSet<ForwardingEntry>, BTreeSet<IpNet>)> {
-        let (mut found, mut foreign) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = BTreeSet::new();
+        let mut foreign = BTreeSet::new();
         let mut routes = RouteMessage::default();
         routes.header.address_family = self.family.netlink();
         let requests = [

@@ -83,7 +83,8 @@ impl MeshPeer {
 
     /// Returns `None` until the Node has both an `InternalIP` and a pod CIDR in this IP family.
     pub(super) fn from_node(node: &Node, family: IpFamily) -> Option<Self> {
-        let (spec, status) = (node.spec.as_ref()?, node.status.as_ref()?);
+        let spec = node.spec.as_ref()?;
+        let status = node.status.as_ref()?;
         let runtime = status.node_info.as_ref().map_or("", |info| &info.container_runtime_version);
         let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
         let mut internal = internal.filter_map(|address| address.address.parse().ok());

@@ -110,15 +110,16 @@ fn local_route(to: IpNet) -> RouteMessage {
 /// Builds a route lookup request for an address.
 pub(super) fn route_lookup(address: IpAddr) -> Message {
     let mut message = RouteMessage::default();
-    (message.header.address_family, message.header.destination_prefix_length) =
-        (address.into(), IpNet::from(address).prefix_len());
+    message.header.address_family = address.into();
+    message.header.destination_prefix_length = IpNet::from(address).prefix_len();
     message.attributes = vec![RouteAttribute::Destination(address.into())];
     Message::GetRoute(message)
 }
 
 /// Derives from the reply to a route lookup whether an address is local, on-link, behind a gateway or unreachable.
 pub(super) fn parse_reachability(route: &RouteMessage) -> NodeIpReachability {
-    let (link, via) = (link_of(route), gateway_of(route));
+    let link = link_of(route);
+    let via = gateway_of(route);
     match (route.header.kind, link, via) {
         (RouteType::Local, ..) => NodeIpReachability::Local,
         (RouteType::Unicast, Some(link), None) => NodeIpReachability::OnLink(link),
@@ -228,7 +229,9 @@ fn vxlan_attributes(tunnel: &VxlanDevice) -> Vec<LinkAttribute> {
 pub(super) fn address_and_link_up(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
     let message = link::address(index, address);
     let mut link = LinkMessage::default();
-    (link.header.index, link.header.flags, link.header.change_mask) = (index, LinkFlags::Up, LinkFlags::Up);
+    link.header.index = index;
+    link.header.flags = LinkFlags::Up;
+    link.header.change_mask = LinkFlags::Up;
     vec![(NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(message)), (0, Message::SetLink(link))]
 }
 

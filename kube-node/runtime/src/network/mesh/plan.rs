@@ -126,7 +126,9 @@ impl Planner<'_> {
     }
 
     fn add_direct_with_fallback(&mut self, node: &RemoteNode<'_>, link: u32) {
-        let (health, node_ip, direct) = (self.health_of(node), node.peer.address, RouteDevice::Index(link));
+        let health = self.health_of(node);
+        let node_ip = node.peer.address;
+        let direct = RouteDevice::Index(link);
         if !self.is_probed(node) || !health.needs_tunnel() {
             self.add_routes(&node.ranges, node_ip, direct);
             self.add_probes(node, &[Path::Direct]);
@@ -191,7 +193,8 @@ impl Planner<'_> {
         health.retain(paths);
         self.plan.health.insert(node.name.to_owned(), health);
         for &path in paths {
-            let (from, to) = (probe::address(self.own_cidr, path), probe::address(node.first_cidr, path));
+            let from = probe::address(self.own_cidr, path);
+            let to = probe::address(node.first_cidr, path);
             self.plan.probes.push(Probe { node: node.name.to_owned(), path, from, to });
         }
         if paths.iter().all(|path| health.is_up(*path) == Some(false)) {
@@ -257,8 +260,8 @@ impl Planner<'_> {
 
     fn tunnel(&self) -> Option<TunnelDevice> {
         let MeshConfig { mode, vni, port, .. } = *self.config;
-        let (overlay_ip, mtu) =
-            (self.own_cidr.network(), self.observed.mtu.saturating_sub(overhead(mode, self.family())));
+        let overlay_ip = self.own_cidr.network();
+        let mtu = self.observed.mtu.saturating_sub(overhead(mode, self.family()));
         if mode == Mode::WireGuard {
             return Some(TunnelDevice::WireGuard { overlay_ip, mtu });
         }

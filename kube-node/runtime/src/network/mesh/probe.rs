@@ -55,7 +55,8 @@ pub(super) async fn round(config: &MeshConfig, probes: Vec<Probe>, delay: Durati
 }
 
 async fn ping(config: &MeshConfig, from: IpAddr, targets: Vec<IpAddr>) -> BTreeSet<IpAddr> {
-    let (mut answered, mut buffer) = (BTreeSet::new(), [0; 128]);
+    let mut answered = BTreeSet::new();
+    let mut buffer = [0; 128];
     let send = || send_requests(config, from, &targets);
     let Ok(socket) = send().inspect_err(|error| tracing::debug!(%error, %from, "failed to send probes"))
     else {

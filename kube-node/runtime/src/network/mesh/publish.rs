@@ -44,7 +44,8 @@ impl Condition {
     fn of(node: &Node) -> Option<Self> {
         let conditions = node.status.as_ref()?.conditions.as_ref()?;
         let found = conditions.iter().find(|condition| condition.type_ == DEGRADED_CONDITION)?.clone();
-        let (reason, message) = (found.reason.unwrap_or_default(), found.message.unwrap_or_default());
+        let reason = found.reason.unwrap_or_default();
+        let message = found.message.unwrap_or_default();
         Some(Self { is_degraded: found.status == "True", reason, message })
     }
 
@@ -98,8 +99,8 @@ impl Published {
         let Some(new) = desired.condition.as_ref().filter(|_| desired.condition != self.condition) else {
             return (self.annotations != desired.annotations).then_some(patch);
         };
-        let (status, now) =
-            (if new.is_degraded { "True" } else { "False" }, now.strftime("%FT%TZ").to_string());
+        let status = if new.is_degraded { "True" } else { "False" };
+        let now = now.strftime("%FT%TZ").to_string();
         let mut condition = json!({
             "type": DEGRADED_CONDITION, "status": status, "reason": new.reason, "message": new.message, "lastHeartbeatTime": now,
         });
@@ -119,7 +120,8 @@ pub(super) fn removal_patch() -> Value {
 }
 
 fn annotations_patch(NodeAnnotations { mode, public_key }: NodeAnnotations) -> Value {
-    let (mode, key) = (mode.map(|mode| mode.to_string()), public_key.map(|key| key.to_string()));
+    let mode = mode.map(|mode| mode.to_string());
+    let key = public_key.map(|key| key.to_string());
     json!({"metadata": {"annotations": {MODE_ANNOTATION: mode, KEY_ANNOTATION: key}}})
 }
 

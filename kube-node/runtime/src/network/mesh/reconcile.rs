@@ -119,7 +119,8 @@ impl<'a> Reconciler<'a> {
             .as_deref()
             .ok_or_else(|| Error::Invalid("state_dir is not set".to_owned()))?;
         let key = PrivateKey::load_or_create(dir, &own.uid)?;
-        let (name, port) = (self.config.wireguard_name(self.family), self.config.tunnel_port(self.family));
+        let name = self.config.wireguard_name(self.family);
+        let port = self.config.tunnel_port(self.family);
         let index = self.kernel.reconcile_tunnel(&name, Some(device))?;
         outcome.public_key = client.configure(&name, &key, port, &outcome.plan.wireguard_peers)?;
         Ok(index)

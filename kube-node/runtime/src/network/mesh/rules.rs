@@ -44,7 +44,8 @@ impl MeshNftTable {
     /// Ensures that the kernel has these rules, restoring them if they were removed externally. With no
     /// rules, the table is deleted.
     pub(super) fn apply(&self, config: &MeshConfig, family: IpFamily, desired: DesiredRuleset) -> Result<()> {
-        let (mut applied, host) = (self.0.lock(), host_netns(config));
+        let mut applied = self.0.lock();
+        let host = host_netns(config);
         let is_unchanged = applied.as_ref() == Some(&desired);
         if is_unchanged
             && (desired.rules.is_empty() || filter::count_rules(&host, family, TABLE)? == desired.rules.len())

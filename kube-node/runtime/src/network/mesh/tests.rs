@@ -49,8 +49,8 @@ fn plan_for_peers(mode: Mode, machines: &MeshPeers) -> DesiredRoutes {
 
 fn plan_with(mode: Mode, machines: &MeshPeers, observed: Observed) -> DesiredRoutes {
     let mut config = MeshConfig::new("here");
-    (config.mode, config.cluster_cidrs) =
-        (mode, ["10.1.0.0/16", "fd00:1::/56"].map(|range| range.parse().unwrap()).into());
+    config.mode = mode;
+    config.cluster_cidrs = ["10.1.0.0/16", "fd00:1::/56"].map(|range| range.parse().unwrap()).into();
     plan(&config, machines, &Observed { mtu: 1500, ..observed }, fake_reachability)
 }
 
@@ -214,11 +214,9 @@ fn route(to: &str, via: &str) -> ForwardingEntry {
 fn route_diff_orders_removals_before_replacements_and_additions() {
     let end = IpAddr::from([10, 1, 2, 0]);
     let neighbour = ForwardingEntry::Neighbour { end, mac: MacAddress::from_ip(end) };
-    let (moved, gone, new) = (
-        route("10.1.1.0/24", "192.0.2.11"),
-        route("10.1.3.0/24", "192.0.2.13"),
-        route("10.1.4.0/24", "192.0.2.14"),
-    );
+    let moved = route("10.1.1.0/24", "192.0.2.11");
+    let gone = route("10.1.3.0/24", "192.0.2.13");
+    let new = route("10.1.4.0/24", "192.0.2.14");
     let there = route("10.1.1.0/24", "192.0.2.99");
     let steps = diff_entries(&BTreeSet::from([moved, new]), &BTreeSet::from([there, gone, neighbour]));
     assert_eq!(

@@ -71,7 +71,8 @@ pub(in crate::network) fn has_rule_comparing(
     data: &[u8],
 ) -> io::Result<bool> {
     let length = u16::try_from(data.len() + 4).unwrap_or(u16::MAX);
-    let (value, mut found) = ([&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), data].concat(), false);
+    let value = [&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), data].concat();
+    let mut found = false;
     for_each_rule(socket, family, table, |rule| {
         found |= rule.windows(value.len()).any(|window| window == value)
     })?;
@@ -90,7 +91,8 @@ fn for_each_rule(
 
 /// Returns the ruleset's generation ID, which every transaction changes.
 pub(in crate::network) fn generation(socket: &NetnsSocket) -> io::Result<u32> {
-    let (batch, mut found) = (request(NftMessageType::GetGeneration.header(ANY, 0), |_| {}), None);
+    let batch = request(NftMessageType::GetGeneration.header(ANY, 0), |_| {});
+    let mut found = None;
     socket.request(batch, |message| found = number(message.attributes(), 1))?;
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }

@@ -40,8 +40,8 @@ pub(super) fn delete_stale(
 }
 
 fn local_addresses(host: &HostNetns) -> io::Result<BTreeSet<IpAddr>> {
-    let (socket, mut found) =
-        (NetnsSocket::open(host.netns.as_deref(), NetlinkSubsystem::Routing)?, BTreeSet::new());
+    let socket = NetnsSocket::open(host.netns.as_deref(), NetlinkSubsystem::Routing)?;
+    let mut found = BTreeSet::new();
     socket.query(NLM_F_DUMP, Message::GetAddress(AddressMessage::default()), |reply| {
         let Message::NewAddress(message) = reply else { return };
         found.extend(message.attributes.iter().filter_map(|attribute| match attribute {

@@ -60,7 +60,8 @@ impl RoutedNetworkInner {
             });
             veth.addresses.push(LeasedAddress { address, gateway: lease.gateway });
         }
-        let (ranges, veths) = (state.pod_cidrs.clone(), veths.into_values().collect::<Vec<_>>());
+        let ranges = state.pod_cidrs.clone();
+        let veths = veths.into_values().collect::<Vec<_>>();
         self.on_host(move |host| host.restore(&ranges, &veths)).await
     }
 }

@@ -48,7 +48,8 @@ impl RoutedNetworkInner {
             let is_needed = !content.pod_cidrs.is_empty() || !content.host_ports.is_empty();
             if state.applied.get(&family).map_or(is_needed, |applied| *applied != content) {
                 let before = state.applied.remove(&family);
-                let (name, desired) = (self.config.name.clone(), content.clone());
+                let name = self.config.name.clone();
+                let desired = content.clone();
                 self.on_host(move |host| apply_table(host, &name, before.as_ref(), &desired)).await?;
                 state.applied.insert(family, content);
             }
@@ -72,7 +73,8 @@ impl RoutedNetworkInner {
 
     /// Allocates one IP per family and adds the pod's host ports to nftables. Also returns the primary IP family.
     pub(super) async fn reserve(&self, pod: &PodNetwork) -> Result<(Vec<LeasedAddress>, IpFamily)> {
-        let (mut state, sandbox) = (self.state.lock().await, &pod.sandbox.0);
+        let mut state = self.state.lock().await;
+        let sandbox = &pod.sandbox.0;
         let ranges = state.pod_cidrs.clone();
         let primary =
             ranges.first().map(|range| IpFamily::from_address(range.addr())).ok_or(Error::Unavailable {

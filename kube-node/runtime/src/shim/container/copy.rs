@@ -31,7 +31,8 @@ pub(super) fn copy_up(root: &RootDir, mount: &Mount) -> Result<()> {
 }
 
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
-    let (mut dirs, mut next) = (vec![PathBuf::new()], 0);
+    let mut dirs = vec![PathBuf::new()];
+    let mut next = 0;
     while let Some(dir) = dirs.get(next).cloned() {
         for entry in fs::read_dir(from.join(&dir))? {
             let name = dir.join(entry?.file_name());

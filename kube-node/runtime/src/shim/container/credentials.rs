@@ -51,7 +51,8 @@ fn limit_bounding_set(desired: CapabilitySet) -> rustix::io::Result<()> {
 }
 
 fn switch_user(user: &User) -> rustix::io::Result<()> {
-    let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
+    let uid = Uid::from_raw(user.uid);
+    let gid = Gid::from_raw(user.gid);
     let groups: Vec<Gid> = user.additional_gids.iter().map(|gid| Gid::from_raw(*gid)).collect();
     if UserNamespace::current().is_none_or(|node| node.allows_setgroups) {
         set_thread_groups(&groups)?;

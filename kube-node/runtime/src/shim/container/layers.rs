@@ -29,8 +29,8 @@ impl LayersDir {
     /// files are copied or chowned.
     pub(super) fn open(plan: &RootfsConfig<'_>) -> io::Result<Self> {
         let Some(users) = plan.users else { return Ok(Self(plan.layers.to_owned())) };
-        let (mapped, mount_point) =
-            (mounts::clone_tree(plan.layers, MountRecursion::Single)?, plan.bundle.join("layers"));
+        let mapped = mounts::clone_tree(plan.layers, MountRecursion::Single)?;
+        let mount_point = plan.bundle.join("layers");
         users.idmap_mount(&mapped)?;
         fs::create_dir_all(&mount_point)?;
         mounts::attach(&mapped, RootDir::open(&mount_point)?.fd())?;
@@ -58,7 +58,8 @@ impl LayersDir {
         options: &MountOptions,
         bundle: &Path,
     ) -> io::Result<OwnedFd> {
-        let (empty, mount_point) = (bundle.join("empty"), bundle.join("image"));
+        let empty = bundle.join("empty");
+        let mount_point = bundle.join("image");
         fs::create_dir_all(&empty)?;
         fs::create_dir_all(&mount_point)?;
         // Without an `upperdir`, overlayfs requires at least two lower directories.
@@ -81,7 +82,8 @@ impl LayersDir {
         if options.len() < MAX_OPTIONS_BYTES {
             return mount_overlay(&self.0, options, mount_point);
         }
-        let (links, mut numbers) = (mount_point.with_extension("layers"), Vec::new());
+        let links = mount_point.with_extension("layers");
+        let mut numbers = Vec::new();
         fs::create_dir(&links)?;
         for (number, layer) in lower.split(':').enumerate() {
             symlink(self.0.join(layer), links.join(number.to_string()))?;

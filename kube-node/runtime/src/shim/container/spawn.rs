@@ -68,7 +68,8 @@ struct StartupProgress {
 
 impl StartupProgress {
     fn receive_all(channel: &StartupChannel, on_created: impl Fn(Pid) -> Result<()>) -> Result<Self> {
-        let (mut messages, mut is_waiting) = (Self::default(), false);
+        let mut messages = Self::default();
+        let mut is_waiting = false;
         while let Some(message) = channel.receive().during(|| "listen to the container's process".into())? {
             match message {
                 StartupMessage::Forked(pid) => messages.pid = Some(pid),

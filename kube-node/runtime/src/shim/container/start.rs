@@ -33,7 +33,8 @@ pub(in crate::shim) fn start(
     request: &StartContainer,
 ) -> Result<LaunchedProcess> {
     let (spec, program) = read_bundle(&request.bundle)?;
-    let (rootfs, hooks) = (request.bundle.join(&spec.root.path), read_hooks(&request.bundle)?);
+    let rootfs = request.bundle.join(&spec.root.path);
+    let hooks = read_hooks(&request.bundle)?;
     let plan = RootfsConfig {
         spec: &spec,
         layers: &config.layers,

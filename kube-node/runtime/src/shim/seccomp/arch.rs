@@ -83,7 +83,8 @@ impl SyscallArch {
     ) -> Result<Vec<SyscallRange>, String> {
         let numbered = rules.iter().filter_map(|(name, rules)| Some((self.syscall_number(name)?, rules)));
         let calls: BTreeMap<u32, &SyscallRules<'_>> = numbered.collect();
-        let (default, unknown) = (verdict::default_action(profile), super::newer_syscall_action(profile));
+        let default = verdict::default_action(profile);
+        let unknown = super::newer_syscall_action(profile);
         let mut ranges: Vec<SyscallRange> = Vec::new();
         let mut next = 0;
         for (number, rules) in &calls {
@@ -109,7 +110,8 @@ fn emit_binary_search(ranges: &[SyscallRange]) -> Result<Vec<ClassicBpfInstructi
     let Some((first, _)) = right.first().filter(|_| !left.is_empty()) else {
         return Ok(right.first().map(|(_, then)| then.clone()).unwrap_or_default());
     };
-    let (left, right) = (emit_binary_search(left)?, emit_binary_search(right)?);
+    let left = emit_binary_search(left)?;
+    let right = emit_binary_search(right)?;
     // A conditional BPF jump can skip at most 255 instructions.
     let mut found = match u8::try_from(left.len()) {
         Ok(length) => vec![compare(GREATER_OR_EQUAL, *first, length, 0)],

@@ -20,7 +20,8 @@ fn run(filter: &SeccompFilter, arch: u32, number: u32, args: &[u64]) -> u32 {
         let arg = args.get(at).copied().unwrap_or(0);
         [arg as u32, (arg >> 32) as u32]
     }));
-    let (mut at, mut word) = (0, 0);
+    let mut at = 0;
+    let mut word = 0;
     loop {
         let ClassicBpfInstruction { code, jump_true: then, jump_false: otherwise, operand } =
             filter.program[at];

@@ -112,7 +112,8 @@ fn condition(arg: &SeccompArg, rest: u8) -> Vec<ClassicBpfInstruction> {
     let half = |value: u64| {
         (u32::try_from(value >> 32).unwrap_or(0), u32::try_from(value & 0xffff_ffff).unwrap_or(0))
     };
-    let (load_high, load_low) = (load(low + 4), load(low));
+    let load_high = load(low + 4);
+    let load_low = load(low);
     let (high_value, low_value) = half(arg.value);
     // "Less than" uses the same comparison as "greater than", with the jump targets swapped.
     let order = |code: u16, holds: bool| {

@@ -24,7 +24,8 @@ pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn are_selected(harness: &RuntimeHarness) {
-    let (one, two) = (harness.run_pod("one").await, harness.run_pod("two").await);
+    let one = harness.run_pod("one").await;
+    let two = harness.run_pod("two").await;
     let created = one.create("created", &harness.polite).await;
     let running = two.run("running", &harness.polite).await;
     let labelled = |name: &str| ContainerFilter {
@@ -136,7 +137,8 @@ pub(super) async fn print_into_their_log(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn get_other_resources(harness: &RuntimeHarness) {
-    let (runtime, pod) = (&harness.runtime, harness.run_pod("resources").await);
+    let runtime = &harness.runtime;
+    let pod = harness.run_pod("resources").await;
     let created = pod.create("created", &harness.polite).await;
     let id = pod.run("c", &harness.polite).await;
     let resources = Resources {

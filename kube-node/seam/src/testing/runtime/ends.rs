@@ -73,7 +73,8 @@ pub(super) async fn a_shorter_grace_shortens(harness: &RuntimeHarness) {
     let pod = harness.run_pod("shorter").await;
     let id = pod.run_until_up("c", &harness.deaf).await;
     let long_stop = {
-        let (runtime, id) = (harness.runtime.clone(), id.clone());
+        let runtime = harness.runtime.clone();
+        let id = id.clone();
         tokio::spawn(async move { runtime.stop_container(&id, LONG_GRACE_PERIOD, None).await })
     };
     // It does not matter whether the first `stop_container` call has started yet: the container exits either way.

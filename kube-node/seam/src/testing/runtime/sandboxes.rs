@@ -29,7 +29,8 @@ pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
 }
 
 pub(super) async fn are_selected(harness: &RuntimeHarness) {
-    let (ready, stopped) = (harness.run_pod("ready").await, harness.run_pod("stopped").await);
+    let ready = harness.run_pod("ready").await;
+    let stopped = harness.run_pod("stopped").await;
     harness.runtime.stop_sandbox(&stopped.id).await.unwrap();
     let in_state = |state| SandboxFilter { state: Some(state), ..SandboxFilter::default() };
     let by_id = |id: &SandboxId| SandboxFilter { id: Some(id.clone()), ..SandboxFilter::default() };

@@ -23,7 +23,8 @@ pub(super) async fn a_command_has_input_and_output(harness: &RuntimeHarness) {
         stdin.write_all(text.as_bytes()).await.unwrap();
         stdin.flush().await.unwrap();
     };
-    let (mut stdout, mut read) = (session.stdout.take().unwrap(), vec![0; text.len()]);
+    let mut stdout = session.stdout.take().unwrap();
+    let mut read = vec![0; text.len()];
     let copied = async { tokio::join!(write, stdout.read_exact(&mut read)).1 };
     with_timeout("what goes in comes out", copied).await.unwrap();
     assert!(read == text.as_bytes(), "what goes in comes out as it is");
@@ -76,8 +77,10 @@ pub(super) async fn a_command_has_an_exit_code(harness: &RuntimeHarness) {
     else {
         return pod.remove().await;
     };
-    let (mut stdout, mut stderr) = (String::new(), String::new());
-    let (mut out, mut err) = (session.stdout.take().unwrap(), session.stderr.take().unwrap());
+    let mut stdout = String::new();
+    let mut stderr = String::new();
+    let mut out = session.stdout.take().unwrap();
+    let mut err = session.stderr.take().unwrap();
     let both = async { tokio::join!(out.read_to_string(&mut stdout), err.read_to_string(&mut stderr)) };
     let _ = with_timeout("the outputs end", both).await;
     assert_eq!((stdout.as_str(), stderr.as_str()), ("out\n", "err\n"));
@@ -99,8 +102,8 @@ pub(super) async fn a_command_has_a_deadline(harness: &RuntimeHarness) {
 
 pub(super) async fn need_a_running_container(harness: &RuntimeHarness) {
     let pod = harness.run_pod("running").await;
-    let (created, ended) =
-        (pod.create("created", &harness.polite).await, pod.run("ended", &harness.exits).await);
+    let created = pod.create("created", &harness.polite).await;
+    let ended = pod.run("ended", &harness.exits).await;
     pod.wait_for_exit(&ended).await;
     let created = (!pod.starts_on_create().await).then_some((&created, "a created container"));
     for (id, what) in created.into_iter().chain([(&ended, "an exited container")]) {
@@ -120,7 +123,8 @@ pub(super) async fn need_a_running_container(harness: &RuntimeHarness) {
 /// Returns the errors from `exec`, `exec_sync` and `attach`, which all require a running container,
 /// unless they are unsupported.
 async fn streaming_errors(pod: &TestPod<'_>, id: &ContainerId) -> Vec<Error> {
-    let (runtime, cat) = (&pod.harness.runtime, &pod.harness.cat);
+    let runtime = &pod.harness.runtime;
+    let cat = &pod.harness.cat;
     let attach = ExecRequest { command: Vec::new(), ..exec_request(cat) };
     let mut errors = vec![
         runtime.exec(id, exec_request(cat)).await.expect_err("exec is refused"),

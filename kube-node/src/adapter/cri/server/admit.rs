@@ -15,7 +15,8 @@ pub(super) fn sandbox(config: &SandboxConfig, supported: Isolation) -> Result<()
 }
 
 pub(super) fn container(config: &ContainerConfig, supported: Isolation, knows_cdi: bool) -> Result<()> {
-    let (security, mounts) = (&config.linux.security, &config.mounts);
+    let security = &config.linux.security;
+    let mounts = &config.mounts;
     let is_confined = |profile| profile != &SecurityProfile::Unconfined;
     check_selinux(security, supported, kernel::has_selinux)?;
     check([

@@ -144,7 +144,8 @@ impl CriService {
 
     /// Returns the statuses of a sandbox's containers, skipping any that are removed concurrently.
     pub(super) async fn container_statuses(&self, sandbox: &SandboxId) -> Result<Vec<v1::ContainerStatus>> {
-        let (images, mut statuses) = (self.runtime.images().list().await?, Vec::new());
+        let images = self.runtime.images().list().await?;
+        let mut statuses = Vec::new();
         for container in self.containers_of(sandbox).await? {
             statuses.extend(optional(self.build_container_status(container, &images).await)?);
         }

@@ -27,7 +27,8 @@ impl CriService {
     }
 
     pub(super) async fn pull_image(&self, request: v1::PullImageRequest) -> Result<v1::PullImageResponse> {
-        let (name, auth) = (parse::image(request.image)?.0, request.auth.map(auth).transpose()?.flatten());
+        let name = parse::image(request.image)?.0;
+        let auth = request.auth.map(auth).transpose()?.flatten();
         match self.runtime.images().pull(&name, auth.as_ref()).await {
             // Report an unavailable registry as a failed pull, since the gRPC status `Unavailable` would tell
             // the client that the runtime itself is down.
@@ -88,7 +89,8 @@ fn auth(from: v1::AuthConfig) -> Result<Option<RegistryAuth>> {
         let decoded = BASE64_STANDARD.decode(auth).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let pair = decoded.as_deref().and_then(|text| text.split_once(':'));
         let pair = pair.ok_or_else(|| Error::Invalid("auth is not USERNAME:PASSWORD in base64".into()))?;
-        (username, password) = (pair.0.to_owned(), pair.1.to_owned());
+        username = pair.0.to_owned();
+        password = pair.1.to_owned();
     }
     let auth = RegistryAuth { username, password, identity_token, registry_token };
     Ok((auth != RegistryAuth::default()).then_some(auth))

@@ -95,6 +95,7 @@ impl CriService {
 
 fn condition(kind: &str, status: bool, info: &RuntimeInfo) -> v1::RuntimeCondition {
     let unless_ready = |text: &String| if status { String::new() } else { text.clone() };
-    let (reason, message) = (unless_ready(&info.reason), unless_ready(&info.message));
+    let reason = unless_ready(&info.reason);
+    let message = unless_ready(&info.message);
     v1::RuntimeCondition { r#type: kind.to_owned(), status, reason, message }
 }

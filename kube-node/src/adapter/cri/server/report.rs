@@ -35,7 +35,8 @@ pub(super) fn sandbox_state(state: SandboxState) -> v1::PodSandboxState {
 }
 
 pub(super) fn sandbox(from: SandboxStatus, runtime_handler: String) -> v1::PodSandbox {
-    let (pod, attempt) = (from.pod, from.attempt);
+    let pod = from.pod;
+    let attempt = from.attempt;
     v1::PodSandbox {
         id: from.id.0,
         metadata: Some(v1::PodSandboxMetadata {
@@ -61,8 +62,8 @@ pub(super) fn sandbox_status(from: SandboxStatus, config: Option<&SandboxConfig>
     };
     let v1::PodSandbox { id, metadata, state, created_at, labels, annotations, runtime_handler } =
         sandbox(from, config.map(|config| config.runtime_handler.clone()).unwrap_or_default());
-    let (network, linux) =
-        (Some(network), Some(v1::LinuxPodSandboxStatus { namespaces: Some(v1::Namespace { options }) }));
+    let network = Some(network);
+    let linux = Some(v1::LinuxPodSandboxStatus { namespaces: Some(v1::Namespace { options }) });
     v1::PodSandboxStatus {
         id,
         metadata,

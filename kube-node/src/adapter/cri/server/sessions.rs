@@ -18,8 +18,8 @@ const MAX_EXEC_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl CriService {
     pub(super) async fn exec_sync(&self, request: v1::ExecSyncRequest) -> Result<v1::ExecSyncResponse> {
-        let (id, command) =
-            (self.running_container_id(&request.container_id).await?, validate_command(request.cmd)?);
+        let id = self.running_container_id(&request.container_id).await?;
+        let command = validate_command(request.cmd)?;
         let seconds = u64::try_from(request.timeout).ok().filter(|seconds| *seconds > 0);
         let timeout = seconds.map_or(MAX_EXEC_TIMEOUT, Duration::from_secs).min(MAX_EXEC_TIMEOUT);
         let output = tokio::time::timeout(timeout, self.run_and_capture(&id, &command, timeout)).await;

@@ -56,8 +56,8 @@ impl CriService {
     /// Sums the resource usage of a sandbox's running containers.
     async fn sum_sandbox_stats(&self, sandbox: SandboxStatus) -> Result<v1::PodSandboxStats> {
         let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
-        let (containers, usage) =
-            (self.runtime.containers(&filter).await?, self.runtime.stats(&filter).await?);
+        let containers = self.runtime.containers(&filter).await?;
+        let usage = self.runtime.stats(&filter).await?;
         let sum = |part: fn(&ContainerStats) -> u64| usage.iter().map(part).fold(0, u64::saturating_add);
         let total = ContainerStats {
             at: self.clock.now(),

@@ -64,10 +64,8 @@ fn image_user_defaults_to_root() {
 fn user_namespace_and_strict_groups_convert_to_cri() {
     use crate::adapter::cri::{container, sandbox};
     use crate::seam::{ContainerConfig, IdRange, Mount, SandboxConfig};
-    let (users, ids) = (
-        IdRange::new(131_072, 65_536),
-        vec![v1::IdMapping { host_id: 131_072, container_id: 0, length: 65_536 }],
-    );
+    let users = IdRange::new(131_072, 65_536);
+    let ids = vec![v1::IdMapping { host_id: 131_072, container_id: 0, length: 65_536 }];
     let expected =
         Some(v1::UserNamespace { mode: v1::NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids.clone() });
     let mut pod = SandboxConfig::default();

@@ -28,12 +28,14 @@ impl TwoNodes {
     async fn new(mode: Mode) -> Self {
         let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await.unwrap();
         let client = kube::Client::new(server.as_user(User::admin()), "default");
-        let (nodes, switch, mut hosts) =
-            (kube::Api::<Node>::all(client.clone()), TestNetns::new(), Vec::new());
+        let nodes = kube::Api::<Node>::all(client.clone());
+        let switch = TestNetns::new();
+        let mut hosts = Vec::new();
         ip(&switch, "link add switch up type bridge");
         for name in ["0", "1"] {
-            let (netns, address, range) =
-                (TestNetns::new(), format!("192.0.2.1{name}"), format!("10.98.{name}.0/24"));
+            let netns = TestNetns::new();
+            let address = format!("192.0.2.1{name}");
+            let range = format!("10.98.{name}.0/24");
             connect(
                 (&netns, "eth0", &format!("{address}/24")),
                 (&switch, &format!("port{name}"), "203.0.113.1/32"),
@@ -55,7 +57,8 @@ impl TwoNodes {
         [0, 1].map(|index| {
             let mut config = config(&self.hosts[index].netns, &index.to_string(), mode);
             config.state_dir = Some(self.state.path().join(index.to_string()));
-            (config.probe_interval, config.probe_timeout) = (POLL_INTERVAL, POLL_INTERVAL);
+            config.probe_interval = POLL_INTERVAL;
+            config.probe_timeout = POLL_INTERVAL;
             let mesh = Mesh::new(self.client.clone(), config).unwrap().with_node_client(self.client.clone());
             AbortOnDropHandle::new(tokio::spawn(mesh.run(CancellationToken::new()).map(Result::unwrap)))
         })
@@ -78,7 +81,8 @@ impl TwoNodes {
 
     /// Waits until the reason and message of the first node's condition contain `text`.
     async fn wait_for_condition(&self, text: &str) {
-        let (nodes, deadline) = (kube::Api::<Node>::all(self.client.clone()), Deadline::start());
+        let nodes = kube::Api::<Node>::all(self.client.clone());
+        let deadline = Deadline::start();
         loop {
             let conditions = nodes.get("0").await.unwrap().status.unwrap().conditions.unwrap();
             let condition = conditions.iter().find(|condition| condition.type_ == DEGRADED_CONDITION);
@@ -137,7 +141,8 @@ async fn as_root_wireguard_mode_never_sends_cleartext() {
         return;
     }
     let two = TwoNodes::new(Mode::Auto).await;
-    let (one, other) = (&two.hosts[0], &two.hosts[1]);
+    let one = &two.hosts[0];
+    let other = &two.hosts[1];
     let _running = two.start(Mode::WireGuard);
     let mut settings = config(&one.netns, "0", Mode::WireGuard);
     settings.state_dir = Some(two.state.path().to_owned());

@@ -51,7 +51,8 @@ pub(super) fn build_result(
             ..DeviceRequestAllocationResult::default()
         })
     });
-    let (results, config): (Vec<_>, _) = (results.collect(), configuration(claim, selected));
+    let results: Vec<_> = results.collect();
+    let config = configuration(claim, selected);
     let devices = DeviceAllocationResult {
         results: Some(results).filter(|all| !all.is_empty()),
         config: Some(config).filter(|all| !all.is_empty()),
@@ -72,7 +73,8 @@ fn share_id(
     pool: &PoolId,
     device: &Device,
 ) -> String {
-    let (metadata, mut hasher) = (&claim.claim.metadata, DefaultHasher::new());
+    let metadata = &claim.claim.metadata;
+    let mut hasher = DefaultHasher::new();
     (&claim.key, &metadata.uid, &metadata.resource_version, request.name(), pool, &device.name)
         .hash(&mut hasher);
     let hex = format!("{:032x}", fastrand::Rng::with_seed(hasher.finish()).u128(..));

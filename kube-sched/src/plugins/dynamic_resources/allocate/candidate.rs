@@ -35,9 +35,11 @@ pub(super) fn gather<'a>(
     features: DeviceFeatures,
     node: &NodeInfo,
 ) -> (Vec<PoolWithCounters<'a>>, Vec<CandidateDevice<'a>>) {
-    let (mut pools, mut candidates) = (Vec::new(), Vec::new());
+    let mut pools = Vec::new();
+    let mut candidates = Vec::new();
     for (id, pool) in devices.pools_for(&node.name) {
-        let (taken, index) = (devices.taken_of(id), pools.len());
+        let taken = devices.taken_of(id);
+        let index = pools.len();
         for slice in pool.slices() {
             let Some(accessible) = accessible_devices(slice, features, node) else { continue };
             if pools.len() == index {

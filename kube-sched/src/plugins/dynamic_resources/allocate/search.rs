@@ -147,7 +147,8 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
                 (false, _) => "currently being updated",
                 (true, Some(_)) => "currently invalid",
             };
-            let (claim, request) = (&parsed.key, alternative.short_name());
+            let claim = &parsed.key;
+            let request = alternative.short_name();
             let context = format!("claim {claim}, request {request}: asks for all devices");
             return Err(AllocationError::Fatal(format!("{context}, but resource pool {id} is {state}")));
         }
@@ -282,7 +283,8 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         candidate: usize,
     ) -> Result<bool, AllocationError> {
         self.charge(DEVICE_ATTEMPT_COST)?;
-        let (pool, device) = (self.candidates[candidate].pool, self.candidates[candidate].device);
+        let pool = self.candidates[candidate].pool;
+        let device = self.candidates[candidate].device;
         if self.features.device_taints && !tolerates_all(&device.taints, alternative.tolerations) {
             return Ok(false);
         }
@@ -323,9 +325,11 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         alternative: &RequestAlternative<'a>,
         candidate: usize,
     ) -> String {
-        let (claim, request) = (&self.claims[indices.claim].key, alternative.short_name());
+        let claim = &self.claims[indices.claim].key;
+        let request = alternative.short_name();
         let CandidateDevice { pool, device, .. } = &self.candidates[candidate];
-        let (pool, device) = (self.pools[*pool].id, &device.name);
+        let pool = self.pools[*pool].id;
+        let device = &device.name;
         format!(
             "claim {claim}, request {request}: cannot add device {pool}/{device} because a claim constraint would not be satisfied"
         )

@@ -141,13 +141,15 @@ impl AuthStore {
         certified: &ClientIdentity,
     ) -> Result<AuthenticatedCaller, Status> {
         let model = self.model().await?;
-        let (mut user, mut token_revision) = (None, None);
+        let mut user = None;
+        let mut token_revision = None;
         if model.enabled
             && let Some(token) = metadata.get("token").or_else(|| metadata.get("authorization"))
         {
             let token = token.to_str().map_err(|_| auth_errors::invalid_token())?;
             let identity = self.identify_token(&model, token).ok_or_else(auth_errors::invalid_token)?;
-            (user, token_revision) = (Some(identity.0), identity.1);
+            user = Some(identity.0);
+            token_revision = identity.1;
         } else if model.enabled && self.config.trusts_certificates {
             user = certified.name().map(str::to_owned);
         }

@@ -59,7 +59,9 @@ fn signing_key(model: &AuthState) -> Option<hmac::Key> {
 /// Verifies a token's signature and returns its user and original expiry time, or `None` if it is invalid.
 pub(super) fn verify(model: &AuthState, text: &str) -> Option<(String, u64)> {
     let mut parts = text.split('.');
-    let (expiry, user, tag) = (parts.next()?, parts.next()?, parts.next()?);
+    let expiry = parts.next()?;
+    let user = parts.next()?;
+    let tag = parts.next()?;
     let expiry = u64::from_str_radix(expiry, 16).ok()?;
     let user = String::from_utf8(hex::decode(user).ok()?).ok()?;
     let password = model.password_hash(&user).ok()??;
@@ -136,7 +138,8 @@ mod tests {
             TokenTimestamp { monotonic: Instant::now(), wall: UNIX_EPOCH + Duration::from_secs(1 << 30) };
         let model = model("p", "k");
         let text = sign(&model, "a", start).unwrap();
-        let (mut one, mut other) = (tokens(), tokens());
+        let mut one = tokens();
+        let mut other = tokens();
         for n in 1..4 {
             assert_eq!(one.authenticate(&model, &text, later(start, n * (TTL - 1))).as_deref(), Some("a"));
         }
@@ -162,7 +165,8 @@ mod tests {
     #[test]
     fn token_cache_size_is_bounded() {
         let start = TokenTimestamp { monotonic: Instant::now(), wall: UNIX_EPOCH };
-        let (model, mut tokens) = (model("p", "k"), tokens());
+        let model = model("p", "k");
+        let mut tokens = tokens();
         for n in 0..MAX_CACHED_TOKENS as u64 + 10 {
             let now = later(start, n);
             let text = sign(&model, "a", now).unwrap();

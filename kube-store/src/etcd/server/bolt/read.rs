@@ -153,10 +153,12 @@ fn parse_element(page: &[u8], n: usize) -> Option<PageElement<'_>> {
     match u16_at(page, 8)? {
         BRANCH => Some(PageElement::Child(u64_at(element, 8)?)),
         LEAF => {
-            let (position, key, value) = (field(4)?, field(8)?, field(12)?);
+            let position = field(4)?;
+            let key = field(8)?;
+            let value = field(12)?;
             let split = position.checked_add(key)?;
-            let (key, value) =
-                (element.get(position..split)?, element.get(split..split.checked_add(value)?)?);
+            let key = element.get(position..split)?;
+            let value = element.get(split..split.checked_add(value)?)?;
             Some(PageElement::Entry { is_bucket: u32_at(element, 0)? & IS_BUCKET != 0, key, value })
         }
         _ => None,

@@ -63,7 +63,8 @@ impl PageBuilder {
         let mut data = HEADER_LEN * self.elements.len();
         for (n, element) in self.elements.iter().enumerate() {
             let position = (data - HEADER_LEN * n) as u32;
-            let (key, value) = (element.key.len() as u32, element.value.len() as u32);
+            let key = element.key.len() as u32;
+            let value = element.value.len() as u32;
             if kind == LEAF {
                 [element.flags_or_child as u32, position, key, value]
                     .iter()

@@ -63,7 +63,9 @@ impl GatewayCall {
             Ok(body) => grpc_request(self.method, &self.headers, body),
             Err(status) => return responses::error_response(&status),
         };
-        let (server, services, method) = (self.server, self.services, self.method);
+        let server = self.server;
+        let services = self.services;
+        let method = self.method;
         let (sender, receiver) = mpsc::channel(1);
         let limit = grpc_timeout(&self.headers);
         let call = async move {
@@ -137,7 +139,8 @@ async fn forward(
         Err(never) => match never {},
     };
     check_grpc_status(response.headers())?;
-    let (mut body, mut buffer) = (response.into_body(), BytesMut::new());
+    let mut body = response.into_body();
+    let mut buffer = BytesMut::new();
     loop {
         while let Some(message) = take_message(&mut buffer) {
             let mut text = String::new();

@@ -71,7 +71,8 @@ impl JsonSplitter {
     }
 
     fn take(&mut self) -> Bytes {
-        (self.state, self.depth) = (JsonLexerState::Whitespace, 0);
+        self.state = JsonLexerState::Whitespace;
+        self.depth = 0;
         self.buffer.split_to(std::mem::take(&mut self.scanned)).freeze()
     }
 

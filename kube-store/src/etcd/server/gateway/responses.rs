@@ -73,10 +73,12 @@ fn encode_stream_item(item: JsonResponseResult) -> Bytes {
     let text = match item {
         Ok(text) => format!("{{\"result\":{text}}}\n"),
         Err(status) => {
-            let (code, http) = (status.code() as i32, http_status(status.code()));
+            let code = status.code() as i32;
+            let http = http_status(status.code());
             let mut message = String::new();
             quote(status.message(), &mut message);
-            let (number, reason) = (http.as_u16(), http.canonical_reason().unwrap_or_default());
+            let number = http.as_u16();
+            let reason = http.canonical_reason().unwrap_or_default();
             format!(
                 "{{\"error\":{{\"grpc_code\":{code},\"http_code\":{number},\"message\":{message},\"http_status\":\"{reason}\"}}}}"
             )

@@ -202,7 +202,8 @@ fn gateway_transcodes_mutated_input_to_valid_output() {
     let json = br#"{"compare":[{"result":"NOT_EQUAL","key":"aw==","create_revision":"0"}],"success":[
         {"request_txn":{"failure":[{"request_put":{"key":"a\u0077==","lease":-7,"prev_kv":true}}]}}]}"#;
     let mut rng = fastrand::Rng::with_seed(7);
-    let (mut parsed, mut rendered) = (0, 0);
+    let mut parsed = 0;
+    let mut rendered = 0;
     for _ in 0..20_000 {
         let mut changed = json.to_vec();
         for _ in 0..rng.usize(1..3) {

@@ -21,7 +21,8 @@ use super::output::{ClientDisconnectedError, send_error, trailers};
 
 /// Serves one request through the router and sends its response.
 pub(super) async fn call(mut router: RequestRouter, request: H2Request, mut respond: H2Responder) {
-    let (metrics, path) = (router.metrics().clone(), request.uri().path().to_owned());
+    let metrics = router.metrics().clone();
+    let path = request.uri().path().to_owned();
     let in_flight = metrics.calls.begin(&path);
     let flow = metrics.calls.message_counters(&path);
     // JSON gateway requests have no gRPC framing, and the gateway enforces their deadline itself.

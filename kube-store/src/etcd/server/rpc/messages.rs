@@ -128,7 +128,8 @@ impl GrpcFramingScanner {
                 if length > self.max_bytes {
                     return Err(too_large(length, self.max_bytes));
                 }
-                (self.remaining, started) = (length, started + 1);
+                self.remaining = length;
+                started = started + 1;
             }
         }
     }

@@ -69,7 +69,8 @@ mod tests {
                 pb::RangeResponse { header, kvs: (0..keys).map(kv).collect(), more: true, count: 70 };
             let mut encoder = RangeResponseEncoder::new(response.clone());
             assert_eq!(encoder.is_single_chunk(), keys < 60);
-            let (mut all, mut chunk) = (Vec::new(), BytesMut::new());
+            let mut all = Vec::new();
+            let mut chunk = BytesMut::new();
             while encoder.encode_chunk(&mut chunk) {
                 assert!(chunk.len() < CHUNK_BYTES + 6100);
                 all.extend_from_slice(&chunk.split());

@@ -238,7 +238,9 @@ mod tests {
         let header = pb::ResponseHeader { revision: 9, ..Default::default() };
         let mut field = BytesMut::new();
         message::encode(HEADER, &header, &mut field);
-        let (mut cursor, mut stream, mut begun) = (EventSendCursor::new(entry, to.from), BytesMut::new(), 0);
+        let mut cursor = EventSendCursor::new(entry, to.from);
+        let mut stream = BytesMut::new();
+        let mut begun = 0;
         loop {
             let mut buffer = BytesMut::new();
             let done = cursor.encode(entry, &field, to, (&mut buffer, buffer_limit), || begun += 1);

@@ -386,7 +386,9 @@ impl WatchResponseBatch {
         first: Option<crate::Result<WatchResponse>>,
         limits: EventBufferLimits,
     ) -> Self {
-        let (mut responses, mut bytes, mut next) = (Vec::new(), 0, Some(first));
+        let mut responses = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(first);
         let end = loop {
             match next {
                 None => break WatchBatchEndReason::Drained,
@@ -436,7 +438,8 @@ async fn run_feed(feed: Weak<WatchEventBuffer>, mut stream: WatchStream) {
         }
         // Hold only a weak reference while waiting for room in the event buffer, so that the buffer can be
         // dropped meanwhile.
-        let (room, weak) = (feed.room.clone(), Arc::downgrade(&feed));
+        let room = feed.room.clone();
+        let weak = Arc::downgrade(&feed);
         drop(feed);
         while weak.upgrade().is_some_and(|feed| feed.is_full()) {
             room.notified().await;

@@ -375,7 +375,8 @@ fn rejection_reason(
     create: &pb::WatchCreateRequest,
     watches: &HashMap<i64, Option<u64>>,
 ) -> Option<&'static str> {
-    let (key, end) = (create.key.as_ref(), create.range_end.as_ref());
+    let key = create.key.as_ref();
+    let end = create.range_end.as_ref();
     if !matches!(end, [] | [0]) && key >= end {
         return Some("mvcc: watcher range is empty");
     }

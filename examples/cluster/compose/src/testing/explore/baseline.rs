@@ -48,7 +48,8 @@ impl<'a> Baseline<'a> {
         let resources = self.compared_resources(other);
         let [ours, theirs] =
             [self.state, other].map(|state| Snapshot::new(state, &resources, &state.generated, self.rules));
-        let (ours, theirs) = (ours.keys(), theirs.keys());
+        let ours = ours.keys();
+        let theirs = theirs.keys();
         for key in ours.difference(&theirs) {
             let counterparts = theirs.difference(&ours).filter(|other| other.resource == key.resource);
             if let Some(prefix) = counterparts.map(|other| common_prefix(&key.name, &other.name)).max() {

@@ -31,8 +31,8 @@ impl GeneratedValues {
     /// Records an object's generated name and addresses.
     pub(super) fn learn(&mut self, object: &Value) {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-        let (name, length) =
-            (text("/metadata/name"), text("/metadata/generateName").len().min(MAX_PREFIX_LENGTH));
+        let name = text("/metadata/name");
+        let length = text("/metadata/generateName").len().min(MAX_PREFIX_LENGTH);
         // The pods of a StatefulSet have a `generateName` too, but their names end in an ordinal.
         if let Some(prefix) =
             name.get(..length).filter(|_| length > 0 && name.len() == length + SUFFIX_LENGTH)
@@ -48,7 +48,8 @@ impl GeneratedValues {
 
     /// Replaces the generated values in `text` that start and end at word boundaries.
     pub(super) fn replace(&self, text: &str) -> String {
-        let (mut replaced, mut rest) = (String::new(), text);
+        let mut replaced = String::new();
+        let mut rest = text;
         while !rest.is_empty() {
             let (length, placeholder) = self.match_prefix(rest).unwrap_or_else(|| {
                 let word = rest.split_inclusive(|c: char| !c.is_alphanumeric()).next().unwrap_or(rest);

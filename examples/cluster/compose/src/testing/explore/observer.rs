@@ -25,8 +25,8 @@ pub(super) struct Observer<'a> {
 
 /// Returns the current state, and the stream of all later changes.
 pub(super) async fn list_and_watch(store: &dyn Store) -> Result<(State, WatchStream)> {
-    let (mut state, list) =
-        (State::default(), store.list(PREFIX).await.map_err(Error::for_component("store"))?);
+    let mut state = State::default();
+    let list = store.list(PREFIX).await.map_err(Error::for_component("store"))?;
     for kv in list.kvs {
         if let Some(key) = ObjectKey::from_store_key(&kv.key) {
             state.load(key, kv.value);
@@ -60,7 +60,8 @@ impl Observer<'_> {
 
     /// Describes the change from `old` to the current object. Returns `None` if no compared field changed.
     fn summarize(&self, key: &ObjectKey, old: Option<&Value>) -> Option<String> {
-        let (state, rules) = (self.state.borrow(), &self.explorer.ignored);
+        let state = self.state.borrow();
+        let rules = &self.explorer.ignored;
         let objects = match (old, state.value(key)) {
             _ if rules.ignores_resource(&key.resource) => return None,
             (None, _) => return Some("created".to_owned()),

@@ -91,7 +91,8 @@ fn rewinds(writes: &[WritePoint]) -> Vec<Candidate> {
 /// Groups candidates by class, in order of first appearance. Within a class the latest comes first, because
 /// the rest of the scenario is less likely to repair its damage.
 fn by_class(candidates: Vec<Candidate>) -> Vec<Vec<Perturbation>> {
-    let (mut indexes, mut classes) = (BTreeMap::new(), Vec::<Vec<Perturbation>>::new());
+    let mut indexes = BTreeMap::new();
+    let mut classes = Vec::<Vec<Perturbation>>::new();
     for (class, perturbation) in candidates {
         let index = *indexes.entry(class).or_insert(classes.len());
         classes.resize_with(indexes.len(), Vec::new);
@@ -119,7 +120,8 @@ mod tests {
     fn clean_trace(is_rewindable: bool) -> Trace {
         let object = || ObjectKey::new("pods", "default", "p");
         let write = |number, verb: &str| {
-            let (verb, subresource) = (verb.to_owned(), String::new());
+            let verb = verb.to_owned();
+            let subresource = String::new();
             Entry::Write(Write { number, verb, object: object(), subresource, status: StatusCode::OK })
         };
         let event = |number, event_type: &str| {

@@ -51,7 +51,8 @@ pub(super) struct Progress {
 impl Proxy {
     /// Returns the client for a new instance of the operator, and the token that is cancelled when it crashes.
     pub(super) fn connect(self: &Arc<Self>) -> (Client, CancellationToken) {
-        let (proxy, crash) = (self.clone(), CancellationToken::new());
+        let proxy = self.clone();
+        let crash = CancellationToken::new();
         self.progress.lock().crash = crash.clone();
         let token = crash.clone();
         let service = tower::service_fn(move |request| proxy.clone().serve(request, token.clone()));
@@ -79,7 +80,8 @@ impl Proxy {
 
     async fn route(self: &Arc<Self>, request: ClientRequest) -> Result<Response<Body>, Failure> {
         self.recorder.count_request();
-        let (uri, is_read) = (request.uri(), request.method() == Method::GET);
+        let uri = request.uri();
+        let is_read = request.method() == Method::GET;
         match RequestInfo::parse(request.method(), uri.path(), uri.query().unwrap_or_default()).ok() {
             Some(info) if info.verb == Verb::Watch => self.watch(request, &info).await,
             Some(info) if info.verb == Verb::List => self.list(request).await,
@@ -101,7 +103,8 @@ impl Proxy {
             progress.writes += 1;
             progress.writes
         });
-        let (verb, subresource) = (info.verb.as_str().to_owned(), info.subresource.clone());
+        let verb = info.verb.as_str().to_owned();
+        let subresource = info.subresource.clone();
         let write = Write { number, verb, object: target(info, &body), subresource, status: head.status };
         let description = number.map(|number| (number, format!("write #{number} ({write})")));
         self.recorder.record(Entry::Write(write));

@@ -75,7 +75,8 @@ impl Recorder {
     }
 
     fn limit_rate(&self, requests: &str, limit: usize) {
-        let (mut rates, window) = (self.rates.lock(), self.elapsed().as_secs() / RATE_WINDOW_SECONDS);
+        let mut rates = self.rates.lock();
+        let window = self.elapsed().as_secs() / RATE_WINDOW_SECONDS;
         if rates.window != window {
             *rates = RequestRates { window, counts: BTreeMap::new() };
         }

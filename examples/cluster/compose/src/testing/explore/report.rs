@@ -74,7 +74,8 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (count, runs) = (self.findings.len(), self.runs());
+        let count = self.findings.len();
+        let runs = self.runs();
         let plural = if count == 1 { "" } else { "s" };
         let kinds =
             Vec::from_iter(self.runs.iter().map(|(kind, runs)| format!("{runs} {}", kind.name()))).join(", ");

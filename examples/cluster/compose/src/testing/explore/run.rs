@@ -54,7 +54,8 @@ pub(super) fn run(
     runtime.map_err(Error::for_component("explore"))?.block_on(async {
         let cluster = start_cluster(explorer, perturbation).await?;
         let (state, changes) = list_and_watch(cluster.store().as_ref()).await?;
-        let (state, recorder) = (RefCell::new(state), Arc::new(Recorder::new()));
+        let state = RefCell::new(state);
+        let recorder = Arc::new(Recorder::new());
         let proxy = Arc::new(Proxy {
             upstream: cluster.client_as(explorer.user.clone()),
             store: cluster.store().clone(),
@@ -215,7 +216,8 @@ impl Run<'_> {
     }
 
     fn compare(&self, reference: &Reference<'_>) -> Result<(), Violation> {
-        let (trace, state) = (self.recorder.trace(), self.state.borrow());
+        let trace = self.recorder.trace();
+        let state = self.state.borrow();
         if let Some(write) = trace.endless_retry(reference.trace, self.recorder.elapsed()) {
             let text = state.generated.replace(&format!("{write} keeps failing with {}", write.status));
             return Err(Violation::new(Symptom::NeverSettles, &text));

@@ -135,7 +135,8 @@ impl<'a> Search<'a> {
         let mut failures = std::mem::take(&mut self.failures);
         failures.sort_by_key(|outcome| (outcome.perturbation.size(), outcome.perturbation.clone()));
         while !failures.is_empty() {
-            let (smallest, count) = (failures.remove(0), failures.len());
+            let smallest = failures.remove(0);
+            let count = failures.len();
             failures.retain(|other| !fail_alike(&smallest, other));
             let smallest = if detail == Detail::Full { smallest } else { self.minimize(smallest)? };
             let finding =
@@ -170,7 +171,8 @@ fn run_all(
     perturbations: &[Perturbation],
     reference: Option<&Reference<'_>>,
 ) -> Result<Vec<Outcome>> {
-    let (queue, outcomes) = (Mutex::new(perturbations.iter().enumerate()), Mutex::new(Vec::new()));
+    let queue = Mutex::new(perturbations.iter().enumerate());
+    let outcomes = Mutex::new(Vec::new());
     let subscriber = tracing::dispatcher::get_default(Clone::clone);
     let work = || {
         let _subscriber = tracing::dispatcher::set_default(&subscriber);

@@ -72,7 +72,8 @@ impl Snapshot {
 
 impl Group {
     fn differences(&self, key: &ObjectKey, other: &Self) -> Vec<Difference> {
-        let (expected, actual) = (self.count, other.count);
+        let expected = self.count;
+        let actual = other.count;
         let field = |path: &str| Difference::Field {
             object: key.clone(),
             path: path.to_owned(),

@@ -113,7 +113,8 @@ impl Trace {
                 .writes()
                 .any(|(_, other)| other.status == write.status && other.operation() == write.operation())
         };
-        let (mut counts, recent) = (BTreeMap::<String, usize>::new(), (self.last_activity + now) / 2);
+        let mut counts = BTreeMap::<String, usize>::new();
+        let recent = (self.last_activity + now) / 2;
         let mut rejected =
             self.writes().filter(|(at, write)| write.number.is_none() && *at > self.last_activity);
         let (_, write) = rejected.find(|(at, write)| {

@@ -80,7 +80,8 @@ impl Proxy {
 impl Watch {
     async fn next_line(mut self) -> Option<(Bytes, Self)> {
         let line = self.lines.next().await?.ok()?;
-        let (proxy, id) = (self.proxy.clone(), self.record(&line));
+        let proxy = self.proxy.clone();
+        let id = self.record(&line);
         match &proxy.perturbation {
             Perturbation::Lag(event) if id.as_ref() == Some(event) => {
                 sleep(LAG).await;
@@ -105,7 +106,8 @@ impl Watch {
     /// repeated later. Watches of one resource that receive an event at the same time share its ID.
     fn record(&self, line: &str) -> Option<EventId> {
         let WatchLine { r#type: event_type, object } = serde_json::from_str(line).ok()?;
-        let (metadata, now) = (object.metadata, self.proxy.recorder.elapsed());
+        let metadata = object.metadata;
+        let now = self.proxy.recorder.elapsed();
         let version =
             metadata.resource_version.parse::<Revision>().ok().filter(|_| event_type != "BOOKMARK")?;
         let mut progress = self.proxy.progress.lock();

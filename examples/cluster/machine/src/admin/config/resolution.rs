@@ -112,7 +112,8 @@ impl ResolvedConfig {
     }
 
     fn set_owners(&mut self, stored: &PublishedSettings) {
-        let (effective, local_node) = (json!(self.machine.cluster), self.machine.node_name());
+        let effective = json!(self.machine.cluster);
+        let local_node = self.machine.node_name();
         for (key, value) in effective.as_object().into_iter().flatten() {
             let owners = stored
                 .owners

@@ -8,7 +8,8 @@ use crate::MachineConfig;
 
 /// Returns the configuration's values by flag name, with defaults filled in.
 pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
-    let (node, maintenance) = (&machine.node, &machine.maintenance);
+    let node = &machine.node;
+    let maintenance = &machine.maintenance;
     let parts = [
         json!(machine.cluster),
         json!(machine.roles),
@@ -26,7 +27,8 @@ pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
 }
 
 fn node_values(machine: &MachineConfig) -> Value {
-    let (node, dir) = (&machine.node, &machine.data_dir);
+    let node = &machine.node;
+    let dir = &machine.data_dir;
     let registries = node.images.private_registry.clone().unwrap_or_else(|| dir.join("registries.yaml"));
     json!({
         "data-dir": dir.to_string_lossy(),
@@ -42,7 +44,9 @@ fn node_values(machine: &MachineConfig) -> Value {
 }
 
 fn control_plane_values(machine: &MachineConfig) -> Value {
-    let (config, dir, schedule) = (&machine.control_plane, &machine.data_dir, machine.maintenance.schedule());
+    let config = &machine.control_plane;
+    let dir = &machine.data_dir;
+    let schedule = machine.maintenance.schedule();
     json!({
         "service-cidr": machine.service_cidrs(),
         "cluster-cidr": machine.cluster_cidrs(),

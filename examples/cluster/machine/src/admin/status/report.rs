@@ -92,7 +92,8 @@ pub(crate) struct NodeCondition {
 
 impl StatusReport {
     pub(crate) async fn gather(dir: &Path) -> Result<Self, Failure> {
-        let (state, machine) = (DataDirState::read(dir)?, MachineConfig::stored(dir)?);
+        let state = DataDirState::read(dir)?;
+        let machine = MachineConfig::stored(dir)?;
         let (process, reported) = process(dir, state).await;
         let (mut facts, client) = facts(&machine).await;
         if process.state == ProcessState::Stopped {
@@ -160,8 +161,10 @@ impl StatusReport {
     }
 
     fn add_machine(&mut self, node: &DynamicObject, health: Option<MachineHealth>) {
-        let (name, status) = (node.name_any(), &node.data["status"]);
-        let (mut conditions, mut build) = (checks::node(status), None);
+        let name = node.name_any();
+        let status = &node.data["status"];
+        let mut conditions = checks::node(status);
+        let mut build = None;
         let ready = !conditions.iter().any(|condition| condition.is(Reason::NodeNotReady));
         if name == self.node {
             build = Some(self.process.build.clone());
@@ -180,8 +183,8 @@ impl StatusReport {
 
 /// Returns the state of the machine's process, and the conditions that only it knows.
 async fn process(dir: &Path, state: DataDirState) -> (ProcessStatus, Vec<Condition>) {
-    let (mut build, not_ready) =
-        (state.version, |cause: String| vec![Reason::ProcessNotReady.because(cause)]);
+    let mut build = state.version;
+    let not_ready = |cause: String| vec![Reason::ProcessNotReady.because(cause)];
     let (state, conditions) = match (state_dir::holder(dir), socket::read(dir).await) {
         (None, _) => {
             let cause = format!("no `cluster` runs with {}", dir.display());

@@ -66,8 +66,8 @@ fn store(store: &StoreFacts) -> String {
     let quota = (store.size_bytes * 100)
         .checked_div(store.quota_bytes)
         .map(|percent| format!(" of {} ({percent} %)", format_bytes(store.quota_bytes)));
-    let (size, table) =
-        (format_bytes(store.size_bytes), format_table(["MEMBER", "ID", "PEER URL", "STATE"], rows));
+    let size = format_bytes(store.size_bytes);
+    let table = format_table(["MEMBER", "ID", "PEER URL", "STATE"], rows);
     format!("revision {}, {size}{}\n{table}", store.revision, quota.unwrap_or_default())
 }
 

@@ -83,7 +83,8 @@ impl Redactor {
 
     /// Returns the arguments of a command line, with only the values of public settings.
     pub(super) fn command_line(&mut self, words: &[String]) -> String {
-        let (mut flag, mut shown) = ("", Vec::new());
+        let mut flag = "";
+        let mut shown = Vec::new();
         for word in words.iter().skip(1) {
             let is_value = flag.ends_with("-arg");
             let (name, value) = match word.strip_prefix("--").filter(|_| !is_value) {
@@ -110,7 +111,8 @@ impl Redactor {
         let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
         let mut secrets = Vec::from_iter(by_form.chain(known.map(|(at, secret)| at..at + secret.len())));
         secrets.sort_by_key(|secret| secret.start);
-        let (mut redacted, mut done) = (String::new(), 0);
+        let mut redacted = String::new();
+        let mut done = 0;
         for secret in secrets {
             if secret.start >= done {
                 redacted.extend([&text[done..secret.start], REDACTED]);

@@ -81,8 +81,8 @@ mod tests {
 
     #[test]
     fn member_address_changes_only_when_new_ip_is_detected_or_configured() {
-        let (stay, follow) =
-            (|is_node_ip| AddressChangeDecision::Stay { is_node_ip }, || AddressChangeDecision::Follow(NEW));
+        let stay = |is_node_ip| AddressChangeDecision::Stay { is_node_ip };
+        let follow = || AddressChangeDecision::Follow(NEW);
         let unchanged = || ObservedNodeAddresses { is_on_interface: true, detected: Some(OLD), ..moved() };
         for (case, facts, expected) in [
             ("moved", moved(), follow()),

@@ -158,8 +158,9 @@ mod tests {
 
     #[test]
     fn removal_grace_period_resets_when_member_responds() {
-        let (facts, start, mut grace) =
-            (facts(&["c u - down"]), Instant::now(), RemovalGraceTimer::default());
+        let facts = facts(&["c u - down"]);
+        let start = Instant::now();
+        let mut grace = RemovalGraceTimer::default();
         let mut expired = |is_candidate: bool, seconds| {
             grace
                 .expired(facts.members.first().filter(|_| is_candidate), start + Duration::from_secs(seconds))

@@ -26,7 +26,8 @@ pub(super) async fn observe(
     machine: &MachineConfig,
     request: &JoinRequest,
 ) -> Result<(JoinPlanInput, Option<DiscoveredJoinData>), Failure> {
-    let (records, mut machine) = (PersistedJoinState::read(&machine.data_dir)?, machine.clone());
+    let records = PersistedJoinState::read(&machine.data_dir)?;
+    let mut machine = machine.clone();
     if records.joined.is_none() {
         // A machine that created a cluster and later left it keeps its node name, because its volumes are
         // bound to that name.
@@ -54,8 +55,8 @@ pub(super) async fn observe(
     if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
         match observe_control_plane(&machine, &enrollment.joined, request, key).await {
             Ok((found, conflicts)) => {
-                (enrollment.control_plane, facts.control_plane) =
-                    (Some(found), ControlPlaneJoinOutcome::Available(conflicts));
+                enrollment.control_plane = Some(found);
+                facts.control_plane = ControlPlaneJoinOutcome::Available(conflicts);
             }
             Err(error) => facts.control_plane = ControlPlaneJoinOutcome::Failed(reach::explained(&*error)),
         }
@@ -125,7 +126,8 @@ async fn observe_joined_cluster(
         && !is_current
         && let Some(DiscoveredCluster { info, .. }) = run_discovery(facts, Some(&joined), request).await
     {
-        (joined.server, joined.ca) = (info.server, info.ca_pem);
+        joined.server = info.server;
+        joined.ca = info.ca_pem;
         return Ok(joined);
     }
     let Some(requested) = request.address.as_deref().map(discover::url).transpose()? else {
@@ -160,7 +162,8 @@ async fn run_discovery(
                 )
             }),
             has_other_ranges: joined.is_some_and(|joined| {
-                let (before, now) = (joined.settings.ranges(), settings.ranges());
+                let before = joined.settings.ranges();
+                let now = settings.ranges();
                 (before.pods, before.services) != (now.pods, now.services)
             }),
         },
@@ -216,7 +219,8 @@ async fn find_conflict(
     let Some(address) = member.address().filter(collides).filter(|_| !member.name.is_empty()) else {
         return Ok(None);
     };
-    let (id, name) = (member.id.clone(), member.name.clone());
+    let id = member.id.clone();
+    let name = member.name.clone();
     let has_node = name != own.node && objects::all::<Node>(client).get_metadata_opt(&name).await?.is_some();
     Ok(Some(ConflictingEtcdMember { id, name, address, is_listening: member.is_listening().await, has_node }))
 }

@@ -138,7 +138,8 @@ fn interrupted(facts: &JoinPlanInput) -> String {
 }
 
 fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
-    let (dir, name) = (facts.dir.display(), &facts.node);
+    let dir = facts.dir.display();
+    let name = &facts.node;
     match &facts.discovery {
         DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => Err(interrupted(facts)),
         DiscoveryOutcome::Skipped => Err(format!(
@@ -182,7 +183,8 @@ fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, S
             ". {server} has another CA and no record of this node: use --force if it is the same cluster after a rotation of its CA"
         ),
     };
-    let (dir, name) = (facts.dir.display(), &facts.node);
+    let dir = facts.dir.display();
+    let name = &facts.node;
     Err(format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}"))
 }
 

@@ -194,8 +194,8 @@ async fn join(dir: &Path, target: MachineRole, limit: usize) -> bool {
         let membership = ControlPlaneMembership::example().for_joining_node("two", [192, 0, 2, 2].into());
         ControlPlaneJoinData { keys: SharedKeys::default(), membership, epochs: Vec::new() }
     });
-    let (steps, enrollment) =
-        (plan(&facts).unwrap(), DiscoveredJoinData { joined: JoinRecord::example(), control_plane });
+    let steps = plan(&facts).unwrap();
+    let enrollment = DiscoveredJoinData { joined: JoinRecord::example(), control_plane };
     let executor =
         JoinExecutor { machine: &MachineConfig::new(dir), request: &JoinRequest::default(), enrollment };
     for step in steps.iter().take(limit).filter(|step| **step != JoinStep::RequestCertificate) {
@@ -212,11 +212,12 @@ async fn interrupted_join_resumes_and_never_starts_as_wrong_node_type() {
         (MachineRole::Worker, MachineRole::Learner),
     ] {
         for limit in 0.. {
-            let (temp_dir, case) =
-                (before.example_dir(), format!("{before:?} to {target:?} after {limit} steps"));
-            let (dir, is_done) = (temp_dir.path(), join(temp_dir.path(), target, limit).await);
-            let (role, has_keys) =
-                (PersistedJoinState::read(dir).unwrap().role, dir.join("pki/ca.key").exists());
+            let temp_dir = before.example_dir();
+            let case = format!("{before:?} to {target:?} after {limit} steps");
+            let dir = temp_dir.path();
+            let is_done = join(temp_dir.path(), target, limit).await;
+            let role = PersistedJoinState::read(dir).unwrap().role;
+            let has_keys = dir.join("pki/ca.key").exists();
             assert_eq!(refuse_joined(dir).is_ok(), role == MachineRole::New, "{case}");
             match plan(&observed_facts(dir)).ok().and_then(|mut steps| steps.pop()) {
                 Some(start) => {
@@ -255,10 +256,11 @@ async fn worker_join_removes_leftover_ca_keys_and_stale_cluster_files() {
 
 #[tokio::test]
 async fn join_dry_run_changes_nothing() {
-    let (dir, request) =
-        (MachineRole::Worker.example_dir(), JoinRequest { dry_run: true, ..JoinRequest::default() });
+    let dir = MachineRole::Worker.example_dir();
+    let request = JoinRequest { dry_run: true, ..JoinRequest::default() };
     let saved = || std::fs::read(dir.path().join("joined.json")).unwrap();
-    let (before, mut machine) = (saved(), MachineConfig::new(dir.path()));
+    let before = saved();
+    let mut machine = MachineConfig::new(dir.path());
     machine.node.kubelet_port = Some(1);
     assert!(matches!(super::run(&machine, &request).await, Ok(super::JoinOutcome::Nothing)));
     assert!(saved() == before && !dir.path().join("lock").exists());

@@ -111,7 +111,8 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
     }
 
     async fn drain(&self, server: &str) -> Result<(), Failure> {
-        let (node, mut progress) = (&self.facts.node, Progress::new());
+        let node = &self.facts.node;
+        let mut progress = Progress::new();
         progress.say(&format!("draining node {node}"));
         drain(&self.client(server).await?, node, Duration::from_secs(self.leave.timeout)).await?;
         progress.ready("pods", "none is left");

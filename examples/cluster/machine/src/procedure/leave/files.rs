@@ -40,7 +40,8 @@ fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
     let PersistedJoinState { joined, membership, .. } = PersistedJoinState::read(dir)?;
     match (membership, joined) {
         (Some(mut membership), _) => {
-            (membership.departure, membership.votes) = (Some(departure), false);
+            membership.departure = Some(departure);
+            membership.votes = false;
             membership.write(dir)
         }
         (None, Some(mut joined)) => {

@@ -75,8 +75,8 @@ async fn observe_members(
     own: &ControlPlaneMembership,
 ) -> Result<Vec<ObservedEtcdMember>, Failure> {
     // Ignore a read error, because a corrupt store is a valid reason to leave.
-    let (etcd, local) =
-        (EtcdMembershipClient::new(dir, own)?, LocalMemberList::read(dir).await.unwrap_or_default());
+    let etcd = EtcdMembershipClient::new(dir, own)?;
+    let local = LocalMemberList::read(dir).await.unwrap_or_default();
     let voters = local.iter().flat_map(LocalMemberList::other_voters).filter_map(EtcdMember::address);
     let candidates = Vec::from_iter(voters.chain(own.sponsor).chain([own.address]));
     let (members, has_quorum) = match (etcd.quorum_view(&candidates).await, &local) {

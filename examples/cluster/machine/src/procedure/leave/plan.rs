@@ -162,7 +162,8 @@ fn leave_control_plane(
             return Ok((steps.concat(), departure(&facts.server, true)));
         }
     };
-    let (own, server) = (members.iter().find(|member| member.is_own), Some(successor.server.as_str()));
+    let own = members.iter().find(|member| member.is_own);
+    let server = Some(successor.server.as_str());
     // The Node with this name may already belong to a replacement machine.
     let is_replaced = members.iter().any(|member| !member.is_own && member.name == facts.node);
     let through = server.filter(|_| !is_replaced);

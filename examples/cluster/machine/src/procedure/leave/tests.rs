@@ -155,9 +155,10 @@ async fn interrupted_leave_resumes_and_never_starts_as_wrong_node_type() {
         [MachineRole::Worker, MachineRole::FirstMember, MachineRole::Learner, MachineRole::ControlPlane];
     for (role, is_reachable) in roles.into_iter().flat_map(|role| [(role, true), (role, false)]) {
         for limit in 0.. {
-            let (temp_dir, case) = (role.example_dir(), format!("{role:?} after {limit} steps"));
-            let (dir, mut model) =
-                (temp_dir.path(), FakeCluster { is_reachable, has_member: true, has_service: true });
+            let temp_dir = role.example_dir();
+            let case = format!("{role:?} after {limit} steps");
+            let dir = temp_dir.path();
+            let mut model = FakeCluster { is_reachable, has_member: true, has_service: true };
             let is_done = model.leave(dir, limit).await;
             let mut keeps_data = !is_reachable;
             if !is_done {

@@ -25,7 +25,8 @@ impl RecoverExecutor {
     }
 
     pub(super) async fn apply(&self, step: RecoverStep) -> Result<(), Failure> {
-        let (machine, dir) = (&self.machine, &self.machine.data_dir);
+        let machine = &self.machine;
+        let dir = &self.machine.data_dir;
         match step {
             RecoverStep::StopEtcd => stop_static_pods(machine, &["etcd"]).await?,
             RecoverStep::RemoveEtcdManifest => {

@@ -52,13 +52,16 @@ fn recover_advances_fencing_epoch_unless_resuming_interrupted_run() {
 /// Creates a stopped member of a three-member control plane, whose API server would listen on `port`.
 async fn survivor(dir: &Path, has_joined: bool, port: u16) -> MachineConfig {
     let mut machine = MachineConfig::new(dir);
-    (machine.node.name, machine.node.ip) = (Some("one".into()), Some([192, 0, 2, 1].into()));
+    machine.node.name = Some("one".into());
+    machine.node.ip = Some([192, 0, 2, 1].into());
     machine.control_plane.secure_port = port;
     pki::write_all(&machine).unwrap();
     let mut membership = ControlPlaneMembership::first("one".into(), &machine);
-    (membership.votes, membership.sponsor) = (true, has_joined.then_some([192, 0, 2, 2].into()));
+    membership.votes = true;
+    membership.sponsor = has_joined.then_some([192, 0, 2, 2].into());
     membership.write(dir).unwrap();
-    let (engine, network) = (store::open(dir).await.unwrap(), LocalNetwork::default());
+    let engine = store::open(dir).await.unwrap();
+    let network = LocalNetwork::default();
     drop(RaftStore::open(engine, RaftConfig::member(1, 3), network.transport(1)).await.unwrap());
     std::fs::create_dir(machine.manifests()).unwrap();
     machine
@@ -90,7 +93,8 @@ async fn interrupted_recovery_resumes_and_keeps_old_nodes_fenced() {
             let machine = survivor(dir, has_joined, socket.local_addr().unwrap().port()).await;
             let manifest = machine.manifests().join("etcd.yaml");
             is_running.then(|| std::fs::write(&manifest, "").unwrap());
-            let (executor, first) = (RecoverExecutor::new(machine), steps(dir, is_running).await);
+            let executor = RecoverExecutor::new(machine);
+            let first = steps(dir, is_running).await;
             assert_eq!(first.len(), 7);
             for step in first.into_iter().take(done) {
                 executor.apply(step).await.unwrap();

@@ -30,7 +30,8 @@ impl RestoreExecutor {
     }
 
     pub(super) async fn apply(&mut self, step: RestoreStep) -> Result<(), Failure> {
-        let (machine, dir) = (&self.machine, &self.machine.data_dir);
+        let machine = &self.machine;
+        let dir = &self.machine.data_dir;
         let staged = self.staged.as_mut().ok_or("the backup is installed already");
         match step {
             RestoreStep::ExpectStore => expect_store(machine)?,
@@ -72,7 +73,8 @@ fn expect_store(machine: &MachineConfig) -> Result<(), Failure> {
 
 fn reset_state(machine: &MachineConfig) -> Result<(), Failure> {
     let mut state = DataDirState::default();
-    (state.has_store, state.program) = (true, state::binary_fingerprint());
+    state.has_store = true;
+    state.program = state::binary_fingerprint();
     state.write(&machine.data_dir)
 }
 

@@ -40,7 +40,8 @@ pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
 
 /// Reads the restore plan's input from local files, which covers everything except the [`preflight`] checks.
 pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force: bool) -> RestorePlanInput {
-    let (dir, role) = (&machine.data_dir, role(&machine.data_dir));
+    let dir = &machine.data_dir;
+    let role = role(&machine.data_dir);
     let is_node = role != RestoreTargetKind::Founder
         || ["kubelet", NODE_FILE].iter().any(|name| dir.join(name).exists());
     let [own_ca, restored_ca] = [dir, staged.dir()].map(|dir| read_ca(dir).map(|pem| TrustedKeys::cas(&pem)));

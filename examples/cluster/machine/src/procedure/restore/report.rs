@@ -109,9 +109,11 @@ fn former_control_plane<'a>(
 
 /// Reports PersistentVolumes whose node or data is missing, and data that no PersistentVolume refers to.
 pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInventory) -> Vec<String> {
-    let (node_name, dir) = (facts.future_node_name(), inventory.volumes_dir());
-    let (former, mut lost, mut empty) =
-        (former_control_plane(facts, inventory), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let node_name = facts.future_node_name();
+    let dir = inventory.volumes_dir();
+    let former = former_control_plane(facts, inventory);
+    let mut lost = BTreeMap::<_, Vec<_>>::new();
+    let mut empty = Vec::new();
     for (name, volume) in &inventory.persistent_volumes {
         let is_missing =
             || inventory.entry_of(volume).is_some_and(|entry| !inventory.on_disk.contains(entry));
@@ -170,7 +172,8 @@ fn pinned_node<'v>(volume: &'v Value, inventory: &'v NodeAndVolumeInventory) -> 
 }
 
 fn describe(name: &str, volume: &Value) -> String {
-    let (spec, claim) = (&volume["spec"], &volume["spec"]["claimRef"]);
+    let spec = &volume["spec"];
+    let claim = &volume["spec"]["claimRef"];
     let claim = claim["namespace"].as_str().zip(claim["name"].as_str());
     let claim = claim.map(|(namespace, name)| format!("  claim {namespace}/{name}")).unwrap_or_default();
     let sized =

@@ -72,10 +72,8 @@ fn restore_refuses_custom_store_and_external_ca_change() {
 #[test]
 fn restore_does_not_apply_another_machines_config() {
     let config = |text| Some(ConfigFileSummary::parse(text, Path::new("/data")));
-    let (theirs, joined) = (
-        "node-name: one\nnode-ip: 203.0.113.77\ntoken: a.b\ndata-dir: /data",
-        Some(RestoreTargetKind::JoinedControlPlane),
-    );
+    let theirs = "node-name: one\nnode-ip: 203.0.113.77\ntoken: a.b\ndata-dir: /data";
+    let joined = Some(RestoreTargetKind::JoinedControlPlane);
     let filtered = |keys: &[&'static str]| vec![RestoreStep::CommentOutBackupKeys(keys.to_vec())];
     for (role, own, taken_on, expected, name) in [
         (None, None, "one", filtered(&["token", "node-ip"]), "one"),

@@ -49,7 +49,8 @@ fn ca_rotation_phase_requires_previous_phase_on_local_node() {
 
 #[test]
 fn ca_rotation_phase_requires_force_if_other_nodes_are_in_wrong_phase() {
-    let (two, down) = (|| Ok(vec!["two".to_owned()]), || Err("refused".to_owned()));
+    let two = || Ok(vec!["two".to_owned()]);
+    let down = || Err("refused".to_owned());
     for (phase, taken, expected) in [
         (RotationPhase::Switch, Trusted, "have not taken the step before: two"),
         (RotationPhase::Finish, Switched, "have not taken the step before: two"),
@@ -79,7 +80,8 @@ fn machine(dir: &Path) -> CaRotationProcedure {
 async fn rotation_abort_undoes_trust_of_wrong_key_file() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path();
-    let (rotate, before) = (CaRotationProcedure { force: false, ..machine(dir) }, keys::digest(dir));
+    let rotate = CaRotationProcedure { force: false, ..machine(dir) };
+    let before = keys::digest(dir);
     let dry_run = CaRotationProcedure { data_dir: dir.to_owned(), force: false, dry_run: true };
     dry_run.trust(&dir.join("wrong")).await.unwrap();
     assert_eq!(keys::digest(dir), before);
@@ -105,7 +107,8 @@ async fn rotation_is_refused_without_ca() {
 async fn rotation_resumes_after_interruption_at_any_file() {
     for file in [".ca.crt", "etcd/.ca.crt", "front-proxy/.ca.crt", ".sa.key"] {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (dir, rotate) = (temp_dir.path(), machine(temp_dir.path()));
+        let dir = temp_dir.path();
+        let rotate = machine(temp_dir.path());
         let [right, wrong] = ["right", "wrong"]
             .map(|name| RotationPhase::Trust(json_file::read(&dir.join(name)).unwrap().unwrap()));
         let old = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();

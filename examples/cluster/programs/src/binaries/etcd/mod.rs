@@ -21,7 +21,8 @@ const USAGE_EXIT_CODE: u8 = 2;
 
 /// Runs `etcd` with default limits sized for a control plane, and with Unix sockets accessible only to their owner.
 pub fn main() -> ExitCode {
-    let (max_request_bytes, quota_backend_bytes) = (crate::etcd_member::MAX_REQUEST_BYTES, 8 << 30);
+    let max_request_bytes = crate::etcd_member::MAX_REQUEST_BYTES;
+    let quota_backend_bytes = 8 << 30;
     run(EtcdSettings {
         max_request_bytes,
         quota_backend_bytes,

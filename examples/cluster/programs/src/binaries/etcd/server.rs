@@ -138,7 +138,8 @@ fn json_web_tokens(flags: &JwtFlags) -> Result<Arc<JsonWebTokens>, Failure> {
 }
 
 pub(crate) fn server_config(settings: &EtcdSettings) -> Result<ServerConfig, Failure> {
-    let (idle, timeout) = (settings.grpc_keepalive_interval, settings.grpc_keepalive_timeout);
+    let idle = settings.grpc_keepalive_interval;
+    let timeout = settings.grpc_keepalive_timeout;
     Ok(ServerConfig {
         member: Member {
             name: settings.name.clone(),
@@ -170,7 +171,8 @@ pub(crate) async fn serve_clients(
     let mut files = Vec::new();
     for ListenerWithTls { listener, tls, file } in listeners.clients {
         files.extend(file);
-        let (server, shutdown) = (server.clone(), shutdown.clone());
+        let server = server.clone();
+        let shutdown = shutdown.clone();
         serving.spawn(async move {
             match tls {
                 Some(tls) => server.serve_tls(listener, tls, shutdown).await,

@@ -88,7 +88,8 @@ impl TlsFiles {
 
     /// Returns each file's modification time.
     fn modification_times(&self) -> Vec<Option<SystemTime>> {
-        let ((server_cert, key), (client_cert, client_key)) = (&self.server, &self.client);
+        let (server_cert, key) = &self.server;
+        let (client_cert, client_key) = &self.client;
         let optional = [self.trusted_ca.as_ref(), self.crl.as_ref()];
         let files =
             [server_cert, key, client_cert, client_key].into_iter().chain(optional.into_iter().flatten());

@@ -90,7 +90,8 @@ impl AdmissionFlags {
     /// Fails if the file is invalid or has a setting that is not supported, because ignoring that would allow what
     /// the setting forbids.
     pub(crate) fn config(&self) -> Result<(AdmissionConfig, PodSecurityConfig), Failure> {
-        let (mut config, mut standards) = (self.flag_config(), PodSecurityConfig::default());
+        let mut config = self.flag_config();
+        let mut standards = PodSecurityConfig::default();
         let Some(path) = &self.admission_control_config_file else { return Ok((config, standards)) };
         for plugin in read::<AdmissionConfiguration>(path)?.plugins {
             match plugin.name.as_str() {
@@ -176,7 +177,8 @@ mod tests {
 
     #[test]
     fn admission_configuration_takes_manifest_directories_and_refuses_other_settings() {
-        let (name, kind) = ("ValidatingAdmissionWebhook", "WebhookAdmissionConfiguration");
+        let name = "ValidatingAdmissionWebhook";
+        let kind = "WebhookAdmissionConfiguration";
         let manifests =
             json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": kind, "staticManifestsDir": "/a"});
         assert_eq!(config(name, &manifests).unwrap().static_manifests[name], Path::new("/a"));

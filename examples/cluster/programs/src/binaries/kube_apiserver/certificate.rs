@@ -33,7 +33,8 @@ impl ServingCertFlags {
             return Ok(given);
         }
         let dir = self.cert_dir.as_ref().ok_or("--tls-cert-file or --cert-dir is required")?;
-        let (certificate, key) = (dir.join("apiserver.crt"), dir.join("apiserver.key"));
+        let certificate = dir.join("apiserver.crt");
+        let key = dir.join("apiserver.key");
         if !certificate.exists() && !key.exists() {
             let names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
             let pki = Pki::open(dir, jiff::Timestamp::now())?;

@@ -74,8 +74,8 @@ impl ControllerManagerFlags {
         let _runtime_guard = runtime.enter();
         let root_ca =
             self.root_ca_file.as_ref().map(kube_api_compat::text::read).transpose()?.unwrap_or_default();
-        let (client, config) =
-            (multiplex::client(cluster.clone())?, Config { root_ca, ..self.settings.config()? });
+        let client = multiplex::client(cluster.clone())?;
+        let config = Config { root_ca, ..self.settings.config()? };
         let mut manager = ControllerManager::new(client.clone(), config).evicting(self.settings.rates());
         if self.use_service_account_credentials {
             let mut anonymous = cluster.clone();

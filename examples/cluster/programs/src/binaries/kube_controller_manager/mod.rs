@@ -50,13 +50,16 @@ pub fn main() -> ExitCode {
 
 async fn run(flags: ControllerManagerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
     let config = flags.client_config().await?;
-    let (client, metrics, mut registry) =
-        (reach::client(config.clone())?, Metrics::default(), Registry::default());
+    let client = reach::client(config.clone())?;
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
     metrics.register(&mut registry);
-    let (lease, thread) = (flags.election.lease(), thread::ControllerThread::start()?);
+    let lease = flags.election.lease();
+    let thread = thread::ControllerThread::start()?;
     let leader = lease.as_ref().map(|_| master(&mut registry, NAME));
     let manager = flags.manager(&config, &thread.runtime)?.counting(metrics).decoding_on(Handle::current());
-    let (ready, leading) = (manager.ready(), Arc::new(AtomicBool::new(false)));
+    let ready = manager.ready();
+    let leading = Arc::new(AtomicBool::new(false));
     let is_leader = Arc::clone(&leading);
     // A standby that is waiting for the leader lease counts as ready.
     let ready = Check::new("controllers", move || !is_leader.load(Ordering::Relaxed) || *ready.borrow());

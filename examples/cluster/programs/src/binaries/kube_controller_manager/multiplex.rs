@@ -42,8 +42,8 @@ pub(crate) fn client(config: Config) -> Result<Client, Failure> {
     if !is_direct || config.auth_info.exec.is_some() || config.auth_layer()?.is_some() {
         return Ok(http1);
     }
-    let (namespace, layers) =
-        (config.default_namespace.clone(), (config.base_uri_layer(), config.extra_headers_layer()?));
+    let namespace = config.default_namespace.clone();
+    let layers = (config.base_uri_layer(), config.extra_headers_layer()?);
     let multiplexed =
         Arc::new(MultiplexedClient { config, layers, http1, shared: Mutex::new((None, Instant::now())) });
     Ok(Client::new(service_fn(move |request| Arc::clone(&multiplexed).send(request)), namespace))
@@ -115,8 +115,8 @@ mod tests {
         let version = service_fn(|request: Request<Incoming>| async move {
             Ok::<_, Infallible>(Response::new(format!("{:?}", request.version())))
         });
-        let (dir, listener) =
-            (tempfile::tempdir().unwrap(), tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let path = crate::served::on(listener, "user", version, dir.path(), Default::default()).unwrap();
         let mut config = crate::client::config(Kubeconfig::read_from(path).unwrap()).await.unwrap();
         config.proxy_url = None;

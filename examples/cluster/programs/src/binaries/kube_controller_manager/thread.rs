@@ -24,7 +24,8 @@ impl ControllerThread {
         #[expect(clippy::disallowed_methods, reason = "tokio's sleep would be woken by each message")]
         let batch_delay = || std::thread::sleep(BATCH_DELAY);
         let runtime = Builder::new_current_thread().enable_all().on_thread_park(batch_delay).build()?;
-        let (handle, stop) = (runtime.handle().clone(), CancellationToken::new());
+        let handle = runtime.handle().clone();
+        let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         std::thread::Builder::new().name("controllers".into()).spawn(move || runtime.block_on(stopped))?;
         Ok(Self { runtime: handle, _stop_guard: stop.drop_guard() })

@@ -63,7 +63,8 @@ async fn run(flags: &KubeProxyFlags, settings: Settings, shutdown: CancellationT
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);
     let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
-    let (mut status, limits) = (proxy.status(), settings.tracking.clone());
+    let mut status = proxy.status();
+    let limits = settings.tracking.clone();
     tokio::spawn(async move {
         // The conntrack sysctls may not exist until the first rules are installed.
         if status.wait_for(|status| status.ready).await.is_ok() {

@@ -63,7 +63,8 @@ impl HealthAndMetricsServers {
         status: watch::Receiver<ProxySyncStatus>,
         mut registry: Registry,
     ) -> Self {
-        let (healthz, livez) = (StatusCodeCounters::default(), StatusCodeCounters::default());
+        let healthz = StatusCodeCounters::default();
+        let livez = StatusCodeCounters::default();
         let sub_registry = registry.sub_registry_with_prefix("kubeproxy");
         sub_registry.register("proxy_healthz", "Cumulative proxy healthz HTTP status", healthz.clone());
         sub_registry.register("proxy_livez", "Cumulative proxy livez HTTP status", livez.clone());
@@ -125,7 +126,8 @@ async fn listen(
             tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
             continue;
         };
-        let (state, pages) = (state.clone(), pages.clone());
+        let state = state.clone();
+        let pages = pages.clone();
         tokio::spawn(async move {
             let service = service_fn(|request: Request<hyper::body::Incoming>| {
                 let page = pages.as_deref().and_then(|pages| state.handle_page(pages, &request));

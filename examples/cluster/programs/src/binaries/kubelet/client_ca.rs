@@ -60,7 +60,8 @@ mod tests {
         let ca = |name: &str| {
             Pki::open(dir.path().join(name), jiff::Timestamp::now()).unwrap().ca_pem().to_owned()
         };
-        let (path, mut config) = (dir.path().join("ca.crt"), ServeConfig::default());
+        let path = dir.path().join("ca.crt");
+        let mut config = ServeConfig::default();
         std::fs::write(&path, ca("old")).unwrap();
         let document = "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, tlsCurvePreferences: [24]}";
         let limits =

@@ -52,8 +52,10 @@ pub(crate) async fn listen(
     let Some(address) = settings.address else { return Ok(node) };
     let node = node.host_pages(crate::node_role::kubelet_pages());
     let ca = required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
-    let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
-    let (mut config, limits) = (ServeConfig::default(), crate::tls_flags::kubelet_limits(&settings.agent));
+    let cert = settings.tls_cert_file.as_deref();
+    let key = settings.tls_private_key_file.as_deref();
+    let mut config = ServeConfig::default();
+    let limits = crate::tls_flags::kubelet_limits(&settings.agent);
     let tls = if cert.or(key).is_some() || !settings.rotate_server_certificates {
         let cert = required(cert, "--tls-cert-file or --rotate-server-certificates")?;
         let mut files = TlsFiles::new(cert, required(key, "--tls-private-key-file")?, ca);

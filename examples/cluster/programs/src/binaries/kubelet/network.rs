@@ -18,9 +18,11 @@ use crate::node_role::pod_network_with;
 fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> {
     let mode = flags.pod_network.filter(|_| !flags.fake_runtime)?;
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
-    (config.mode, config.cluster_cidrs) = (mode, flags.cluster_cidr.clone());
+    config.mode = mode;
+    config.cluster_cidrs = flags.cluster_cidr.clone();
     let has_cni = settings.runtime_endpoint.is_some() || flags.network.is_on();
-    (config.masquerade, config.probes) = (has_cni, !has_cni);
+    config.masquerade = has_cni;
+    config.probes = !has_cni;
     config.state_dir = Some(flags.root_dir.join("network"));
     Some(config)
 }

@@ -80,8 +80,8 @@ impl ImageRequestHandler {
                 )
                 .await;
             }
-            let ((extracted, layers), received) =
-                (self.progress.bytes(), self.received.load(Ordering::Relaxed));
+            let (extracted, layers) = self.progress.bytes();
+            let received = self.received.load(Ordering::Relaxed);
             send(&mut output, &ImageReply::Progress { received, extracted, layers }).await?;
         }
     }

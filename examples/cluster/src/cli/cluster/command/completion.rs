@@ -24,7 +24,8 @@ impl CompletionCommand {
     fn script(&self) -> Result<String, Failure> {
         let program = std::path::PathBuf::from(std::env::args_os().next().unwrap_or_default());
         let name = program.file_name().and_then(|name| name.to_str()).unwrap_or("cluster");
-        let (mut command, mut script) = (config_file::with_config(Command::command()), Vec::new());
+        let mut command = config_file::with_config(Command::command());
+        let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut command, name, &mut script);
         Ok(String::from_utf8(script)?)
     }

@@ -44,7 +44,8 @@ pub(super) struct StartArguments {
 impl ConfigCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let (Self::Validate(arguments) | Self::Show(arguments)) = &self;
-        let (root, terminal) = (config_file::with_config(super::Command::command()), Progress::new());
+        let root = config_file::with_config(super::Command::command());
+        let terminal = Progress::new();
         let start = StartCommandLine::parse(&root, arguments.command_line(&root)?)?;
         let (config, request) = start.config()?;
         let config = assign!(config; backends);
@@ -169,7 +170,8 @@ impl<'c> StartCommandLine<'c> {
     }
 
     fn row(&self, arg: &Arg, setting: Option<EffectiveSetting>) -> SettingRow {
-        let (key, id) = (config_file::key(arg).to_owned(), arg.get_id().as_str());
+        let key = config_file::key(arg).to_owned();
+        let id = arg.get_id().as_str();
         let is_on_command_line = self.matches.value_source(id) == Some(ValueSource::CommandLine);
         let explicit_source =
             self.locations.get(&key).cloned().or(is_on_command_line.then(|| "command line".to_owned()));

@@ -38,7 +38,8 @@ impl ConsoleCommand {
         let context = kubeconfig.current_context.clone().unwrap_or_default();
         let config = client::config(kubeconfig).await?;
         let title = format!("{context} at {}", config.cluster_url.to_string().trim_end_matches('/'));
-        let (token, port) = (uuid::Uuid::new_v4().simple().to_string(), self.port.unwrap_or(0));
+        let token = uuid::Uuid::new_v4().simple().to_string();
+        let port = self.port.unwrap_or(0);
         let console = Console::new(reach::client(config)?, Access::token(&token))
             .titled(&title)
             .with_editor()

@@ -28,7 +28,8 @@ impl EnvtestCommand {
     }
 
     fn install_binaries(&self) -> Result<(), Failure> {
-        let (dir, libexec) = (&self.dir, self.dir.join(LIBEXEC_DIR));
+        let dir = &self.dir;
+        let libexec = self.dir.join(LIBEXEC_DIR);
         let own_binary = Path::new(LIBEXEC_DIR).join("kube-apiserver");
         let is_installed = dir.join("etcd").read_link().is_ok_and(|target| target == own_binary);
         if !is_installed && ["etcd", "kube-apiserver"].iter().any(|name| dir.join(name).exists()) {

@@ -124,7 +124,10 @@ impl JoinFlags {
         let second_ip = second_family.node_ip;
         let node = assign!(NodeConfig::default();
             name, ip, second_ip, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
-        let (roles, maintenance, cluster, explicit) = (options.into(), maintenance.into(), cluster.into(), typed.names());
+        let roles = options.into();
+        let maintenance = maintenance.into();
+        let cluster = cluster.into();
+        let explicit = typed.names();
         let config = assign!(MachineConfig::new(data_dir); node, roles, maintenance, cluster, explicit);
         (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, dry_run, force))
     }

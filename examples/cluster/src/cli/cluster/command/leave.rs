@@ -28,7 +28,8 @@ pub(super) struct LeaveFlags {
 
 impl LeaveFlags {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (dir, Self { data_dir, timeout, force, dry_run }) = (self.data_dir.clone(), self);
+        let dir = self.data_dir.clone();
+        let Self { data_dir, timeout, force, dry_run } = self;
         assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run)
             .run_with(async || service::uninstall_for(&dir).await)
             .await

@@ -34,7 +34,8 @@ pub(super) struct RuntimeCommand {
 impl RuntimeCommand {
     /// Serves CRI until `shutdown` is cancelled. Containers keep running afterwards.
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        let (dir, mut progress) = (&self.data_dir, Progress::new());
+        let dir = &self.data_dir;
+        let mut progress = Progress::new();
         kube_cluster_machine::refuse_copy_of_running(dir)?;
         let _state_dir_lock = DataDir::inspect(dir)?.open()?;
         let mut images = ImageFlags::default();

@@ -31,8 +31,8 @@ fn entry_arguments(
     arg: &Arg,
     ConfigEntry { key, value, .. }: &ConfigEntry,
 ) -> Result<Vec<String>, &'static str> {
-    let (items, flag) =
-        (flatten_value(value, &|text| normalize_scalar(arg, text)), |item: String| format!("--{key}={item}"));
+    let items = flatten_value(value, &|text| normalize_scalar(arg, text));
+    let flag = |item: String| format!("--{key}={item}");
     Ok(match arg.get_action() {
         _ if value.is_null() || items.is_empty() => Vec::new(),
         _ if arg.is_positional() => items,

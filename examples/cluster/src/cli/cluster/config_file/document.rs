@@ -62,7 +62,8 @@ pub(super) fn parse_entries(text: &str) -> Result<Vec<ConfigEntry>, YamlSyntaxEr
 
 fn parse(text: &str) -> Result<Vec<ConfigEntry>, YamlSyntaxError> {
     let events = Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false });
-    let (mut reader, mut found) = (YamlReader { text, events, anchors: HashMap::new(), size: 0 }, None);
+    let mut reader = YamlReader { text, events, anchors: HashMap::new(), size: 0 };
+    let mut found = None;
     while let Some((line, value)) = reader.read_value(0)? {
         match value {
             _ if value.is_null() => {}
@@ -96,7 +97,8 @@ impl<'t> YamlReader<'t> {
 
     /// Reads the next value and its line number. Returns `None` at the end of a collection or of the input.
     fn read_value(&mut self, depth: usize) -> Result<Option<(usize, YamlValue)>, YamlSyntaxError> {
-        let ((event, span), size_before) = (self.next_event()?, self.size);
+        let (event, span) = self.next_event()?;
+        let size_before = self.size;
         let line = span.start.line();
         self.size += 1;
         if self.size > MAX_EVENTS || depth > MAX_DEPTH {

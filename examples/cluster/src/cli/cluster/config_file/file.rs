@@ -51,7 +51,8 @@ struct SubcommandInvocation<'a> {
 }
 
 pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<ConfigFileArgs, String> {
-    let (invocation, mut additions) = (SubcommandInvocation::new(root, matches), ConfigFileArgs::default());
+    let invocation = SubcommandInvocation::new(root, matches);
+    let mut additions = ConfigFileArgs::default();
     if find_arg(invocation.command, DATA_DIR).is_none() {
         return Ok(additions);
     }
@@ -93,7 +94,8 @@ impl<'a> SubcommandInvocation<'a> {
     fn new(root: &'a Command, mut matches: &'a ArgMatches) -> Self {
         let mut command = root;
         while let Some((name, inner)) = matches.subcommand() {
-            (command, matches) = (command.find_subcommand(name).unwrap_or(command), inner);
+            command = command.find_subcommand(name).unwrap_or(command);
+            matches = inner;
         }
         Self { root, command, matches }
     }
@@ -104,8 +106,8 @@ impl<'a> SubcommandInvocation<'a> {
 
     /// Checks that `cluster` or `cluster join` accepts an entry.
     fn check_for_start(&self, entry: &ConfigEntry) -> Result<(), String> {
-        let (key, mut commands) =
-            (entry.key.as_str(), [self.root].into_iter().chain(self.root.find_subcommand("join")));
+        let key = entry.key.as_str();
+        let mut commands = [self.root].into_iter().chain(self.root.find_subcommand("join"));
         match commands.find_map(|command| Some((command, find_arg(command, key)?))) {
             None => Err(format!("unknown key {key:?}{}", nearest(self.root, key))),
             Some(_) if COMMAND_LINE_ONLY_FLAGS.contains(&key) => {
@@ -136,8 +138,8 @@ fn explicit_path<'m>(matches: &'m ArgMatches, id: &str) -> Option<&'m PathBuf> {
 impl ConfigFile {
     /// Reads the file given by `--config`, or `config.yaml` in the data directory.
     pub(crate) fn read(matches: &ArgMatches) -> Result<Self, String> {
-        let (explicit_file, explicit_dir) =
-            (explicit_path(matches, CONFIG), explicit_path(matches, "data_dir"));
+        let explicit_file = explicit_path(matches, CONFIG);
+        let explicit_dir = explicit_path(matches, "data_dir");
         let default_dir = explicit_dir.cloned().unwrap_or_else(host::default_data_dir);
         let path = explicit_file.cloned().unwrap_or_else(|| default_dir.join(CONFIG_FILE_NAME));
         // A dangling symlink is an error, because the disk that it points to may be missing.
@@ -185,7 +187,8 @@ impl ConfigFile {
         entry: &ConfigEntry,
         invocation: &SubcommandInvocation<'_>,
     ) -> Result<ConfigEntryOutcome, String> {
-        let (key, scope) = (entry.key.as_str(), invocation.scope());
+        let key = entry.key.as_str();
+        let scope = invocation.scope();
         let arg = find_arg(invocation.command, key);
         if COMMAND_LINE_ONLY_FLAGS.contains(&key) && (arg.is_some() || scope == ConfigScope::All) {
             return Err(format!("{key} is only for the command line"));

@@ -100,7 +100,8 @@ pub(super) fn config_without_encryption(flags: Flags) -> MachineConfig {
     let kubelet_port = Some(kubelet_port).filter(|port| *port != NodeConfig::KUBELET_PORT);
     let runtime = runtime.filter(|_| runtime_selection == RuntimeSelection::Configured);
     let cgroup_driver = Some(cgroup_driver).filter(|driver| *driver != CgroupDriver::Cgroupfs);
-    let (no_firewall_rules, demo) = (no_firewall_rules.then_some(true), !no_demo);
+    let no_firewall_rules = no_firewall_rules.then_some(true);
+    let demo = !no_demo;
 
     let node = assign!(NodeConfig::default();
         name, ip, second_ip, cni, kubelet_port, runtime, runtime_selection, cgroup_driver, images, no_firewall_rules);
@@ -109,6 +110,8 @@ pub(super) fn config_without_encryption(flags: Flags) -> MachineConfig {
         simulated_nodes, demo);
     let ranges = assign!(ClusterCidrs::default(); services, pods, load_balancers, second_services, second_pods);
     let cluster = ClusterFlags { features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet }.into();
-    let (roles, maintenance, explicit) = (options.into(), maintenance.into(), typed_ranges.names());
+    let roles = options.into();
+    let maintenance = maintenance.into();
+    let explicit = typed_ranges.names();
     assign!(MachineConfig::new(data_dir); node, control_plane, roles, ranges, cluster, explicit, maintenance)
 }

@@ -75,7 +75,8 @@ impl From<BackupFlags> for BackupTarget {
 }
 
 fn parse_san(text: &str) -> Result<String, &'static str> {
-    let (name, text) = (text.trim().trim_start_matches("*."), text.trim().to_lowercase());
+    let name = text.trim().trim_start_matches("*.");
+    let text = text.trim().to_lowercase();
     let is_valid = name.parse::<IpAddr>().is_ok() || rustls::pki_types::DnsName::try_from(name).is_ok();
     is_valid.then_some(text).ok_or("expected a DNS name or an IP address, without a scheme or port")
 }

@@ -21,7 +21,8 @@ pub(super) struct MergedFlags {
 }
 
 pub(super) fn merge(command: &Command, installed_args: &[String], new_args: &[String]) -> MergedFlags {
-    let (new_args, mut merged) = (split_flags(command, new_args), MergedFlags::default());
+    let new_args = split_flags(command, new_args);
+    let mut merged = MergedFlags::default();
     for flag in split_flags(command, installed_args) {
         let is_replaced = new_args.iter().any(|new| new.key == flag.key);
         if !is_replaced {
@@ -82,7 +83,8 @@ fn find_arg<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
 }
 
 fn split_flags(command: &Command, args: &[String]) -> Vec<RawFlag> {
-    let (mut rest, mut flags) = (args.iter().cloned(), Vec::new());
+    let mut rest = args.iter().cloned();
+    let mut flags = Vec::new();
     while let Some(first) = rest.next() {
         let arg = find_arg(command, first.trim_start_matches('-').split('=').next().unwrap_or_default());
         let takes_next = |arg: &Arg| {

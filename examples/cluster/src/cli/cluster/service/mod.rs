@@ -76,7 +76,8 @@ fn read_installed_unit() -> Result<Option<String>, Failure> {
 /// Returns the installed unit's flags that are not overridden, followed by the new flags. Changes to the
 /// directory that their paths are relative to.
 fn merge_installed_flags(mut args: Vec<String>, unit: &str) -> Result<Vec<String>, Failure> {
-    let (command, terminal) = (config_file::cluster_command(), Progress::new());
+    let command = config_file::cluster_command();
+    let terminal = Progress::new();
     let installed_args = unit::parse_arguments(unit);
     let installed_args = installed_args.strip_prefix(&["join".to_owned()]).unwrap_or(&installed_args);
     let merge::MergedFlags { kept, replaced } = merge::merge(&command, installed_args, &args);
@@ -85,7 +86,8 @@ fn merge_installed_flags(mut args: Vec<String>, unit: &str) -> Result<Vec<String
     }
     if !kept.is_empty() {
         terminal.say(&format!("keeping {} (--reset-flags drops them)", kept.join(" ")));
-        let (cwd, unit_dir) = (std::env::current_dir()?, unit::working_directory(unit));
+        let cwd = std::env::current_dir()?;
+        let unit_dir = unit::working_directory(unit);
         if cwd != unit_dir {
             args = merge::with_absolute_paths(&command, &args, &cwd);
             // Falls back to `/` if the working directory is missing, as the systemd unit does.

@@ -49,7 +49,9 @@ pub(super) fn parse_arguments(unit: &str) -> Vec<String> {
 
 /// Splits a setting's value into at least one word, and reverses [`quote`].
 fn split_words(line: &str) -> Vec<String> {
-    let (mut words, mut chars, mut is_quoted) = (vec![String::new()], line.chars(), false);
+    let mut words = vec![String::new()];
+    let mut chars = line.chars();
+    let mut is_quoted = false;
     while let (Some(next), Some(word)) = (chars.next(), words.last_mut()) {
         match next {
             '"' => is_quoted = !is_quoted,

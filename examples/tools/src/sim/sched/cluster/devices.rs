@@ -96,7 +96,8 @@ fn request(rng: &mut SeededRng, index: usize) -> Value {
     if rng.chance(20) {
         let mut first = exact_request(rng);
         let mut second = exact_request(rng);
-        (first["name"], second["name"]) = ("s0".into(), "s1".into());
+        first["name"] = "s0".into();
+        second["name"] = "s1".into();
         return json!({"name": name, "firstAvailable": [first, second]});
     }
     let mut exactly = exact_request(rng);

@@ -101,8 +101,8 @@ fn available_volume(rng: &mut SeededRng, index: usize) -> InitialObject {
 
 /// Generates a PVC and, if it is bound, its PV. Either is occasionally omitted to simulate a missing object.
 fn claim(rng: &mut SeededRng, namespace: &str, index: usize) -> Vec<InitialObject> {
-    let (name, path) =
-        (format!("claim-{index}"), format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims"));
+    let name = format!("claim-{index}");
+    let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims");
     let mode = rng.choose(&["ReadWriteOnce", "ReadWriteOnce", "ReadWriteMany", "ReadWriteOncePod"]);
     let mut spec = json!({"accessModes": [mode], "resources": {"requests": {"storage": rng.choose(&["1Gi", "4Gi", "10Gi"])}}});
     let mut metadata = json!({"name": name, "namespace": namespace});
@@ -126,7 +126,8 @@ fn claim(rng: &mut SeededRng, namespace: &str, index: usize) -> Vec<InitialObjec
     volume["spec"]["claimRef"] =
         json!({"kind": "PersistentVolumeClaim", "namespace": namespace, "name": name});
     volume["spec"]["accessModes"] = json!([mode]);
-    (spec["storageClassName"], spec["volumeName"]) = (class.into(), bound.into());
+    spec["storageClassName"] = class.into();
+    spec["volumeName"] = bound.into();
     metadata["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
     let phase = if rng.chance(4) { "Lost" } else { "Bound" };
     let claim = InitialObject::new(path, json!({"metadata": metadata, "spec": spec}))

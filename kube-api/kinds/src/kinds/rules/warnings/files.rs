@@ -19,7 +19,8 @@ const MAX_FILES: usize = 64;
 type ProjectedFile<'v> = (&'v str, &'static str, &'v Value);
 
 pub(super) fn warn_overlapping_paths(warnings: &mut Vec<String>, volume: &Value) {
-    let (name, projected) = (text(volume, "name"), items(&volume["projected"], "sources"));
+    let name = text(volume, "name");
+    let projected = items(&volume["projected"], "sources");
     if projected.iter().any(|source| source.as_object().is_some_and(Map::is_empty)) {
         warnings.push(format!("volume {name:?} (Projected) has no sources provided"));
     }
@@ -32,7 +33,9 @@ pub(super) fn warn_overlapping_paths(warnings: &mut Vec<String>, volume: &Value)
         else {
             continue;
         };
-        let (one, two, of) = (file.0, other.0, describe_source(file));
+        let one = file.0;
+        let two = other.0;
+        let of = describe_source(file);
         warnings.push(match projected {
             [] => format!("volume {name:?} ({of}): overlapping paths: {one:?} with {two:?}"),
             _ => format!(

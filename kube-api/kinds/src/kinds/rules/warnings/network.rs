@@ -50,7 +50,8 @@ fn ip_warning(given: &str) -> Option<String> {
 
 fn cidr_warning(given: &str) -> Option<String> {
     let cidr = parse_cidr(given)?;
-    let (network, one) = (cidr.trunc(), ipnet::IpNet::from(cidr.addr()));
+    let network = cidr.trunc();
+    let one = ipnet::IpNet::from(cidr.addr());
     if cidr != network {
         return Some(format!(
             "CIDR value {given:?} is ambiguous in this context (should be \"{network}\" or \"{one}\"?)"
@@ -101,7 +102,8 @@ pub(in crate::kinds::rules) fn service(object: &Value) -> Vec<String> {
     let spec = object.field("spec").unwrap_or(&Value::Null);
     let given = |key: &str| spec[key].as_str().is_some_and(|given| !given.is_empty());
     let has_external_ips = !list(spec, "/externalIPs").is_empty();
-    let (ty, headless) = (text(spec, "/type"), text(spec, "/clusterIP") == "None");
+    let ty = text(spec, "/type");
+    let headless = text(spec, "/clusterIP") == "None";
     let headless = headless && ty == "ClusterIP";
     let is_external_name = ty == "ExternalName";
     let cases = [

@@ -163,10 +163,8 @@ fn security_profile_warnings(pod: &Value, spec: &Value, prefix: &str) -> Vec<Str
         } else if let Some(container) = key.strip_prefix(SECCOMP_ANNOTATION_PREFIX).and_then(of) {
             field(container, "seccompProfile").is_none().then_some(SECCOMP_WARNING)
         } else if let Some(container) = key.strip_prefix(APP_ARMOR_ANNOTATION_PREFIX).and_then(of) {
-            let (named, own) = (
-                app_armor_profile_from_annotation(value.as_str().unwrap_or_default()),
-                field(container, "appArmorProfile"),
-            );
+            let named = app_armor_profile_from_annotation(value.as_str().unwrap_or_default());
+            let own = field(container, "appArmorProfile");
             let of_pod = named.is_some() && named == field(spec, "appArmorProfile");
             // On a pod, the server has just copied the AppArmor annotation into `appArmorProfile`, so an
             // equal profile does not count as set by the user.
@@ -204,7 +202,8 @@ fn warn_container(warnings: &mut Vec<String>, container: &Value, path: &dyn Fn()
         if seen.insert(name) {
             continue;
         }
-        let (value, before) = (text(variable, "/value"), format!("$({name})"));
+        let value = text(variable, "/value");
+        let before = format!("$({name})");
         if variable.field("valueFrom").is_some() || value == before || !value.contains(&before) {
             warnings.push(format!(
                 "{}.env[{at}]: hides previous definition of {name:?}, which may be dropped when using apply",
@@ -235,7 +234,8 @@ fn warn_duplicate_ports(warnings: &mut Vec<String>, spec: &Value, path: &str) {
     let at = |(_, container_path, at): &(&Value, ContainerFieldPath, usize)| {
         format!("{path}.{container_path}.ports[{at}]")
     };
-    let (mut by_number_and_protocol, mut names) = (BTreeMap::new(), BTreeMap::new());
+    let mut by_number_and_protocol = BTreeMap::new();
+    let mut names = BTreeMap::new();
     for (index, here) in ports.iter().enumerate() {
         if warnings.len() >= MAX_PORT_WARNINGS {
             return;
@@ -257,7 +257,8 @@ fn warn_duplicate_ports(warnings: &mut Vec<String>, spec: &Value, path: &str) {
         }
         let first = *names.entry(name).or_insert(index);
         if let Some(first) = ports.get(first).filter(|_| first != index) {
-            let (here, first) = (at(here), at(first));
+            let here = at(here);
+            let first = at(first);
             warnings.push(format!(
                 "{here}: duplicate port name {name:?} with {first}, services and probes that select ports by name will \
                  use {first}"

@@ -31,7 +31,8 @@ fn terminal_condition(status: &Value) -> &str {
 }
 
 fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    let (new_status, old_status) = (&new["status"], &old["status"]);
+    let new_status = &new["status"];
+    let old_status = &old["status"];
     let has_more = new_status.as_object().is_some_and(|status| status.keys().any(|key| key != "conditions"));
     let detail = match (terminal_condition(old_status), terminal_condition(new_status)) {
         _ if new_status == old_status => return Vec::new(),
@@ -47,7 +48,8 @@ fn validate_status_update(new: &Value, old: &Value) -> Vec<FieldError> {
 }
 
 fn validate_issued(status: &Value, spec: &Value) -> ErrorList {
-    let (mut errors, chain) = (ErrorList::default(), text(status, "certificateChain"));
+    let mut errors = ErrorList::default();
+    let chain = text(status, "certificateChain");
     let blocks: Option<Vec<Pem>> = Pem::iter_from_buffer(chain.as_bytes()).map(Result::ok).collect();
     let parsed = blocks.iter().flatten().map(|it| it.parse_x509().ok().filter(|_| it.label == "CERTIFICATE"));
     let message = match parsed.collect::<Option<Vec<_>>>().unwrap_or_default().first() {
@@ -67,8 +69,8 @@ fn validate_issued(status: &Value, spec: &Value) -> ErrorList {
 
 /// Returns the reason why a certificate's key or lifetime does not match the request, if any.
 fn request_mismatch(leaf: &X509Certificate<'_>, spec: &Value) -> Option<String> {
-    let (bytes, max_seconds) =
-        (decode_stub_csr(spec), number(spec, "maxExpirationSeconds").unwrap_or(24 * HOUR));
+    let bytes = decode_stub_csr(spec);
+    let max_seconds = number(spec, "maxExpirationSeconds").unwrap_or(24 * HOUR);
     let key =
         X509CertificationRequest::from_der(&bytes).map(|(_, it)| it.certification_request_info.subject_pki);
     if !key.is_ok_and(|key| key.subject_public_key == leaf.public_key().subject_public_key) {
@@ -82,7 +84,8 @@ fn request_mismatch(leaf: &X509Certificate<'_>, spec: &Value) -> Option<String> 
 }
 
 fn validate_times(errors: &mut ErrorList, status: &Value, leaf: &X509Certificate<'_>) {
-    let (from, to) = (leaf.validity().not_before.timestamp(), leaf.validity().not_after.timestamp());
+    let from = leaf.validity().not_before.timestamp();
+    let to = leaf.validity().not_after.timestamp();
     for (key, allowed, detail) in [
         ("notBefore", from..=from, "must be set to the NotBefore time encoded in the leaf certificate"),
         ("notAfter", to..=to, "must be set to the NotAfter time encoded in the leaf certificate"),

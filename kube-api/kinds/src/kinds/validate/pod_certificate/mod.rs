@@ -82,7 +82,8 @@ fn decode_stub_csr(spec: &Value) -> Vec<u8> {
 
 /// Validates `stubPKCS10Request`, whose signature proves that the kubelet holds the private key.
 fn validate_stub_csr(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    let (bytes, path) = (decode_stub_csr(spec), &path.child("stubPKCS10Request"));
+    let bytes = decode_stub_csr(spec);
+    let path = &path.child("stubPKCS10Request");
     if bytes.len() > MAX_STUB_BYTES {
         return errors.add(FieldError::too_long(path, MAX_STUB_BYTES));
     }

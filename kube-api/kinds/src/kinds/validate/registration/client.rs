@@ -44,7 +44,8 @@ fn validate_webhook_service(errors: &mut ErrorList, service: &Value, path: &Fiel
         let detail = format!("port is not valid: {}", messages.join(", "));
         errors.add(FieldError::invalid(path.child("port"), port, detail));
     }
-    let (path, url_path) = (path.child("path"), text(service, "path"));
+    let path = path.child("path");
+    let url_path = text(service, "path");
     if matches!(url_path, "" | "/") {
         return;
     }

@@ -68,7 +68,8 @@ fn validate_review_versions(errors: &mut ErrorList, versions: &Value, path: &Fie
     let list = versions.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut seen = BTreeSet::new();
     for (at, version) in list.iter().enumerate() {
-        let (path, version) = (path.index(at), version.as_str().unwrap_or_default());
+        let path = path.index(at);
+        let version = version.as_str().unwrap_or_default();
         if !seen.insert(version) {
             errors.add(FieldError::invalid(path, version, "duplicate version"));
             continue;
@@ -89,7 +90,8 @@ fn validate_match_conditions(errors: &mut ErrorList, conditions: &Value, path: &
     }
     let mut seen = BTreeSet::new();
     for (at, condition) in list.iter().enumerate() {
-        let (path, name) = (path.index(at), text(condition, "name"));
+        let path = path.index(at);
+        let name = text(condition, "name");
         if text(condition, "expression").trim().is_empty() {
             errors.add(FieldError::required(path.child("expression"), ""));
         }

@@ -91,7 +91,8 @@ fn validate_mutating_operations(errors: &mut ErrorList, resources: &Value, path:
 
 fn validate_param_kind(errors: &mut ErrorList, param_kind: &Value, path: &FieldPath<'_>) {
     if errors.required(param_kind, path, "apiVersion") {
-        let (api_version, at) = (text(param_kind, "apiVersion"), path.child("apiVersion"));
+        let api_version = text(param_kind, "apiVersion");
+        let at = path.child("apiVersion");
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         if version.contains('/') {
             let detail = format!("unexpected GroupVersion string: {api_version}");
@@ -110,8 +111,8 @@ fn validate_param_kind(errors: &mut ErrorList, param_kind: &Value, path: &FieldP
         }
     }
     if errors.required(param_kind, path, "kind") {
-        let (kind, messages) =
-            (text(param_kind, "kind"), names::dns1035_label(&text(param_kind, "kind").to_lowercase()));
+        let kind = text(param_kind, "kind");
+        let messages = names::dns1035_label(&text(param_kind, "kind").to_lowercase());
         if !messages.is_empty() {
             let detail = format!("may have mixed case, but should otherwise match: {}", messages.join(","));
             errors.add(FieldError::invalid(path.child("kind"), kind, detail));
@@ -127,7 +128,8 @@ fn require_expression(errors: &mut ErrorList, parent: &Value, path: &FieldPath<'
 }
 
 fn validate_variable(errors: &mut ErrorList, variable: &Value, path: &FieldPath<'_>) {
-    let (name, at) = (text(variable, "name"), path.child("name"));
+    let name = text(variable, "name");
+    let at = path.child("name");
     if name.trim().is_empty() {
         errors.add(FieldError::required(at, "name is not specified"));
     } else if !is_identifier(name) {
@@ -195,7 +197,8 @@ fn validate_audit_annotations(errors: &mut ErrorList, policy: &Value, _: &FieldP
     let name = policy.at("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let mut seen = BTreeSet::new();
     for (path, annotation) in each(spec, SPEC, "auditAnnotations") {
-        let (key, at) = (text(annotation, "key"), path.child("key"));
+        let key = text(annotation, "key");
+        let at = path.child("key");
         let full = format!("{name}/{key}");
         errors.add_invalid(&at, &full, names::label_key(&full));
         let value = text(annotation, "valueExpression").trim();
@@ -238,7 +241,8 @@ fn validate_mutation(errors: &mut ErrorList, mutation: &Value, path: &FieldPath<
 
 fn validate_param_ref(errors: &mut ErrorList, param_ref: &Value, path: &FieldPath<'_>) {
     const MUTUALLY_EXCLUSIVE: &str = "name and selector are mutually exclusive";
-    let (name, selector) = (text(param_ref, "name"), param_ref.get("selector"));
+    let name = text(param_ref, "name");
+    let selector = param_ref.get("selector");
     if !name.is_empty() {
         errors.add_invalid(&path.child("name"), name, names::path_segment(name, false));
     }
@@ -258,7 +262,8 @@ fn validate_validation_actions(errors: &mut ErrorList, actions: &Value, path: &F
     const VALIDATION_ACTIONS: &[&str] = &["Audit", "Deny", "Warn"];
     let mut seen = BTreeSet::new();
     for (at, action) in actions.as_array().into_iter().flatten().enumerate() {
-        let (path, action) = (path.index(at), action.as_str().unwrap_or_default());
+        let path = path.index(at);
+        let action = action.as_str().unwrap_or_default();
         if !VALIDATION_ACTIONS.contains(&action) {
             errors.add(FieldError::not_supported(path, action, VALIDATION_ACTIONS));
         }

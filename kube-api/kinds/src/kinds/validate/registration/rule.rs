@@ -69,7 +69,8 @@ fn validate_wildcard_is_alone(
 fn validate_rule_resources(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
     require_non_empty(errors, rule, path, "resources");
     let list = items(rule, "resources");
-    let (mut wildcard_subresource_of, mut wildcard_resource_for) = (BTreeSet::new(), BTreeSet::new());
+    let mut wildcard_subresource_of = BTreeSet::new();
+    let mut wildcard_resource_for = BTreeSet::new();
     let mut has_plain_resource = false;
     for (path, resource) in each(rule, path, "resources") {
         let resource = resource.as_str().unwrap_or_default();

@@ -65,7 +65,8 @@ fn pod_sysctls_and_fs_group_are_validated() {
 fn seccomp_and_app_armor_profiles_are_validated() {
     let seccomp = |profile: Value| with_context(json!({"seccompProfile": profile}));
     let app_armor = |profile: Value| with_context(json!({"appArmorProfile": profile}));
-    let (one, other) = ("spec.securityContext.seccompProfile", "spec.securityContext.appArmorProfile");
+    let one = "spec.securityContext.seccompProfile";
+    let other = "spec.securityContext.appArmorProfile";
     assert_first_errors(
         "",
         "pods",

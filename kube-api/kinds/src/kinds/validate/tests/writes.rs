@@ -32,10 +32,8 @@ fn simulate_write(kind: &Kind, base: &str, verb: &str, patch: &str) -> (Value, V
     }
     status.iter().for_each(|status| json_patch::merge(&mut old, status));
     let old = patch_and_default(kind, old, "{metadata: {resourceVersion: '1'}}");
-    let (mut new, part) = (
-        patch_and_default(kind, old.clone(), patch),
-        ResourceOrSubresource::from_subresource(verb).unwrap_or(ResourceOrSubresource::MainResource),
-    );
+    let mut new = patch_and_default(kind, old.clone(), patch);
+    let part = ResourceOrSubresource::from_subresource(verb).unwrap_or(ResourceOrSubresource::MainResource);
     part.prepare(kind, &mut new, &old);
     (new.clone(), part.validate(kind, &new, &old).iter().map(ToString::to_string).collect())
 }

@@ -41,7 +41,8 @@ fn fifo_with_blank_header_fields_keeps_mode() {
 
 #[test]
 fn tar_sizes_and_checksums_are_parsed_like_go() {
-    let (mut dir, mut empty) = (header(EntryType::Directory, 4096), header(EntryType::Regular, 0));
+    let mut dir = header(EntryType::Directory, 4096);
+    let mut empty = header(EntryType::Regular, 0);
     dir.set_path("short").unwrap();
     dir.set_mode(0o750);
     dir.set_cksum();

@@ -58,7 +58,8 @@ fn endpoint_uses_auth_and_tls_of_its_own_host() {
     let registries = RegistriesConfig::parse(FILE).unwrap();
     let found = endpoints(&registries, "nginx").into_iter().map(|endpoint| {
         let RegistryHostConfig { auth, tls } = registries.host(&endpoint);
-        let (auth, tls) = (auth.unwrap_or_default(), tls.unwrap_or_default());
+        let auth = auth.unwrap_or_default();
+        let tls = tls.unwrap_or_default();
         format!("{} {} {}", auth.username, auth.password, tls.ca_file.unwrap_or_default().display())
     });
     assert_eq!(Vec::from_iter(found), ["me 0123 ca.pem", "  /all.pem", "  /all.pem", "hub p:w "]);

@@ -20,7 +20,8 @@ fn require_bearer_token(server: &FakeRegistry, token_response: &Value) {
 #[tokio::test]
 async fn bearer_token_is_fetched_once_and_reused() {
     for token_response in [json!({"token": "secret"}), json!({"access_token": "secret", "expires_in": 300})] {
-        let (server, client) = (registry().await, client());
+        let server = registry().await;
+        let client = client();
         require_bearer_token(&server, &token_response);
         let reference = demo_reference(&server, ":v1");
         for _ in 0..2 {
@@ -47,9 +48,11 @@ async fn token_request_uses_scope_from_challenge() {
 
 #[tokio::test]
 async fn bearer_auth_sends_password_only_to_token_service() {
-    let (server, client) = (registry().await, client());
+    let server = registry().await;
+    let client = client();
     require_bearer_token(&server, &json!({"token": "secret"}));
-    let (reference, credentials) = (demo_reference(&server, ":v1"), basic_auth("me", "pass:word"));
+    let reference = demo_reference(&server, ":v1");
+    let credentials = basic_auth("me", "pass:word");
     pull(&client, &reference, Some(&credentials)).await.unwrap();
     let basic = "Basic bWU6cGFzczp3b3Jk";
     assert_eq!(server.requests_to("/token")[0].authorization.as_deref(), Some(basic));
@@ -73,7 +76,8 @@ async fn identity_token_is_exchanged_for_access_token() {
 
 #[tokio::test]
 async fn rejected_bearer_token_is_refreshed() {
-    let (server, client) = (registry().await, client());
+    let server = registry().await;
+    let client = client();
     require_bearer_token(&server, &json!({"token": "secret"}));
     let reference = demo_reference(&server, ":v1");
     pull(&client, &reference, None).await.unwrap();
@@ -86,7 +90,8 @@ async fn rejected_bearer_token_is_refreshed() {
 
 #[tokio::test]
 async fn expired_bearer_token_is_not_reused() {
-    let (server, client) = (registry().await, client());
+    let server = registry().await;
+    let client = client();
     require_bearer_token(&server, &json!({"token": "secret", "expires_in": 0}));
     let reference = demo_reference(&server, ":v1");
     client.sources(&reference, None).await.unwrap().resolve().await.unwrap();
@@ -96,7 +101,8 @@ async fn expired_bearer_token_is_not_reused() {
 
 #[tokio::test]
 async fn basic_auth_challenge_is_answered_with_password() {
-    let (server, client) = (registry().await, client());
+    let server = registry().await;
+    let client = client();
     server.require_auth("Basic bWU6cHc=", r#"Basic realm="here""#);
     let reference = demo_reference(&server, ":v1");
     pull(&client, &reference, Some(&basic_auth("me", "pw"))).await.unwrap();
@@ -152,7 +158,8 @@ async fn denied_pull_reports_registry_message() {
 
 #[tokio::test]
 async fn cross_origin_redirect_drops_authorization_header() {
-    let (server, storage) = (registry().await, FakeRegistry::start().await);
+    let server = registry().await;
+    let storage = FakeRegistry::start().await;
     require_bearer_token(&server, &json!({"token": "secret"}));
     storage.add_file("/stored", b"layer");
     let path = format!("/v2/demo/blobs/{}", digest(b"layer"));
@@ -229,7 +236,8 @@ async fn remote_registry_requires_verified_tls() {
 
 #[tokio::test]
 async fn redirect_to_another_registry_uses_an_anonymous_token() {
-    let (vanity, server) = (FakeRegistry::start().await, registry().await);
+    let vanity = FakeRegistry::start().await;
+    let server = registry().await;
     require_bearer_token(&server, &json!({"token": "secret"}));
     for target in [
         "manifests/v1".to_owned(),

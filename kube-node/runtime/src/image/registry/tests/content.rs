@@ -133,7 +133,8 @@ async fn invalid_manifests_are_rejected() {
 async fn tag_is_resolved_with_head_request_only() {
     let server = registry().await;
     server.enable_head();
-    let (client, v1) = (client(), demo_reference(&server, ":v1"));
+    let client = client();
+    let v1 = demo_reference(&server, ":v1");
     let repository = client.sources(&v1, None).await.unwrap();
     let resolved = repository.resolve().await.unwrap();
     assert_eq!(resolved.digest, digest(manifest(b"config", b"layer").to_string().as_bytes()));
@@ -184,7 +185,8 @@ async fn pull_of_cached_image_sends_one_head_request() {
     let mut first_id = None;
     for (tag, requests) in [("v1", 4), ("v1", 1), ("latest", 1)] {
         server.add_manifest(tag, &manifest(config.as_bytes(), &layer));
-        let (name, before) = (format!("127.0.0.1:{}/demo:{tag}", server.port), server.requests().len());
+        let name = format!("127.0.0.1:{}/demo:{tag}", server.port);
+        let before = server.requests().len();
         let id = store.pull(&name, None).await.unwrap();
         assert_eq!(*first_id.get_or_insert(id.clone()), id);
         let request = server.requests().split_off(before);

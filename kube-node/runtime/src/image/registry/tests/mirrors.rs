@@ -12,9 +12,13 @@ use server::InjectedFault;
 
 #[tokio::test]
 async fn mirrors_are_tried_in_order_with_own_credentials() {
-    let (empty, mirror, origin) = (FakeRegistry::start().await, registry().await, registry().await);
+    let empty = FakeRegistry::start().await;
+    let mirror = registry().await;
+    let origin = registry().await;
     mirror.require_auth("Basic bWU6cHc=", "Basic realm=x");
-    let (reference, first, second) = (demo_reference(&origin, ":v1"), empty.port, mirror.port);
+    let reference = demo_reference(&origin, ":v1");
+    let first = empty.port;
+    let second = mirror.port;
     let (client, dir) = client_with_config(
         &format!(
             "mirrors: {{'*': {{endpoint: ['http://localhost:{first}', 'http://localhost:{second}']}}}}\n\
@@ -51,14 +55,14 @@ async fn mirrors_are_tried_in_order_with_own_credentials() {
 /// of `openssl req -x509`. Also returns the CA, certificate and key files.
 async fn mtls_registry() -> (FakeRegistry, [(&'static str, String); 3]) {
     let key = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-    let (server_key, client_key, mut params) =
-        (key(), key(), CertificateParams::new(["127.0.0.1".into()]).unwrap());
+    let server_key = key();
+    let client_key = key();
+    let mut params = CertificateParams::new(["127.0.0.1".into()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let (server_cert, client) = (
-        params.self_signed(&server_key).unwrap(),
-        CertificateParams::default().self_signed(&client_key).unwrap(),
-    );
-    let (mut roots, provider) = (rustls::RootCertStore::empty(), Arc::new(kube_api_dial::crypto_provider()));
+    let server_cert = params.self_signed(&server_key).unwrap();
+    let client = CertificateParams::default().self_signed(&client_key).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    let provider = Arc::new(kube_api_dial::crypto_provider());
     roots.add(client.der().clone()).unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

@@ -76,7 +76,8 @@ async fn blob(server: &FakeRegistry, digest: &str, size: u64) -> Result<Vec<u8>,
 
 /// Creates a client with the given `registries.yaml` and extra files in the same directory.
 fn client_with_config(text: &str, files: &[(&str, &str)]) -> (RegistryClient, tempfile::TempDir) {
-    let (client, dir) = (client(), tempfile::tempdir().unwrap());
+    let client = client();
+    let dir = tempfile::tempdir().unwrap();
     for (name, content) in files.iter().chain([&("registries.yaml", text)]) {
         std::fs::write(dir.path().join(name), content).unwrap();
     }

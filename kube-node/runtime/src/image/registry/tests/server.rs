@@ -77,7 +77,8 @@ impl FakeRegistry {
         let server = this.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (server, tls) = (server.clone(), tls.clone());
+                let server = server.clone();
+                let tls = tls.clone();
                 tokio::spawn(async move {
                     match tls {
                         None => server.serve(stream).await,

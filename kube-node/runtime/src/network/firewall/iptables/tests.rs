@@ -36,7 +36,8 @@ fn pod_rules_are_inserted_after_admin_rules() {
 
 #[test]
 fn pod_accept_rule_is_moved_after_admin_rules_idempotently() {
-    let (before, after) = ("-A INPUT -j ufw-before-input", "-A INPUT -j ufw-after-input");
+    let before = "-A INPUT -j ufw-before-input";
+    let after = "-A INPUT -j ufw-after-input";
     check(
         &["-P INPUT DROP", "-A INPUT <in>", before, after],
         FirewallAction::Open,

@@ -109,7 +109,8 @@ fn mesh_names_the_cause_for_an_unreachable_ready_node() {
 #[test]
 fn wireguard_routes_every_node_into_the_tunnel_and_a_copied_key_does_not_cut_off_its_owner() {
     let others = "a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 10.1.2.0/24\nc 198.51.100.7 10.1.3.0/24";
-    let (mut peers, key) = (parse_peers(&format!("{LOCAL_NODE}{others}")), PublicKey([1; 32]));
+    let mut peers = parse_peers(&format!("{LOCAL_NODE}{others}"));
+    let key = PublicKey([1; 32]);
     for name in ["a", "b"] {
         peers.get_mut(name).unwrap().annotations.public_key = Some(key);
     }

@@ -30,8 +30,8 @@ impl WireGuardClient {
     pub(in crate::network::mesh) fn open(netns: Option<&Path>) -> Result<Self> {
         let socket = NetnsSocket::open(netns, NetlinkSubsystem::Generic)
             .map_err(Error::io("open a generic netlink socket"))?;
-        let (lookup, mut id) =
-            (request(CONTROLLER, GET_FAMILY, 0, |out| out.string(FAMILY_NAME, "wireguard")), None);
+        let lookup = request(CONTROLLER, GET_FAMILY, 0, |out| out.string(FAMILY_NAME, "wireguard"));
+        let mut id = None;
         match (socket.request(lookup, |reply| id = message::array(reply.attributes(), FAMILY_ID)), id) {
             (Ok(()), Some(id)) => Ok(Self { socket, family_id: u16::from_ne_bytes(id) }),
             (Err(error), _) if error.kind() != io::ErrorKind::NotFound => {

@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn wireguard_dump_is_merged_from_several_messages() {
-        let (mut device, mut first) = (Device::default(), Vec::new());
+        let mut device = Device::default();
+        let mut first = Vec::new();
         write_identity(&mut AttributeWriter::new(&mut first), &PrivateKey([9; 32]), 51871);
         device.merge(&first);
         for (key, part) in [

@@ -67,7 +67,8 @@ fn mount(from: v1::Mount, users: Option<IdRange>) -> Result<Mount> {
         v1::MountPropagation::PropagationHostToContainer => MountPropagation::HostToContainer,
         v1::MountPropagation::PropagationBidirectional => MountPropagation::Bidirectional,
     };
-    let (ids, is_image) = (linux::id_range(&from.uid_mappings, &from.gid_mappings)?, from.image.is_some());
+    let ids = linux::id_range(&from.uid_mappings, &from.gid_mappings)?;
+    let is_image = from.image.is_some();
     let rule =
         |condition, message: &str| require(condition, &format!("mount {}: {message}", from.container_path));
     rule(is_image == from.host_path.is_empty(), "it needs either a host path or an image")?;

@@ -17,7 +17,8 @@ pub(in super::super) fn resources(mut from: v1::LinuxContainerResources) -> Resu
     // Move `pids.max` from `unified` to the typed field, which also works with cgroup v1.
     let pids =
         from.unified.remove("pids.max").map(|limit| if limit == "max" { Ok(-1) } else { limit.parse() });
-    let (common, huge) = (resources_from_cri(&from), from.hugepage_limits.into_iter());
+    let common = resources_from_cri(&from);
+    let huge = from.hugepage_limits.into_iter();
     Ok(Resources {
         oom_score_adj: Some(score).filter(|score| *score != 0),
         cpuset_cpus: from.cpuset_cpus,
@@ -134,6 +135,9 @@ pub(super) fn profile(
 
 pub(super) fn selinux(from: v1::SeLinuxOption) -> SeLinuxLabel {
     let mut label = SeLinuxLabel::default();
-    (label.user, label.role, label.kind, label.level) = (from.user, from.role, from.r#type, from.level);
+    label.user = from.user;
+    label.role = from.role;
+    label.kind = from.r#type;
+    label.level = from.level;
     label
 }

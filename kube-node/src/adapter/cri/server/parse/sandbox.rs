@@ -60,7 +60,8 @@ fn sandbox_linux(from: v1::LinuxPodSandboxConfig) -> Result<SandboxLinux> {
 /// Returns a cgroup path dedicated to the pod. A runtime may kill every process in the pod's cgroup, and a
 /// client may have passed a shared one such as `/system.slice`.
 pub(super) fn pod_cgroup(parent: &str, uid: &str, driver: Option<CgroupDriver>) -> String {
-    let (parent, pod_dir) = (parent.trim_end_matches('/'), format!("pod{uid}"));
+    let parent = parent.trim_end_matches('/');
+    let pod_dir = format!("pod{uid}");
     let slice = parent.rsplit('/').next().and_then(|name| name.strip_suffix(".slice"));
     let path = match slice.filter(|_| driver == Some(CgroupDriver::Systemd)) {
         Some(slice) => slice.split('-').map(|part| format!("/{}", part.replace('_', "-"))).collect(),

@@ -10,7 +10,8 @@ use crate::seam::{
 fn pod() -> SandboxConfig {
     let mut pod =
         SandboxConfig { attempt: 2, hostname: "h".into(), log_dir: "/logs".into(), ..Default::default() };
-    (pod.pod.name, pod.pod.uid) = ("web".into(), "a-b".into());
+    pod.pod.name = "web".into();
+    pod.pod.uid = "a-b".into();
     pod.dns.servers.push("10.96.0.10".into());
     pod.port_mappings.push(PortMapping {
         container_port: 80,
@@ -42,13 +43,17 @@ fn web_container() -> ContainerConfig {
         container_path: "/dev/b".into(),
         permissions: "r".into(),
     });
-    let (resources, security) = (&mut config.linux.resources, &mut config.linux.security);
-    (resources.pids_limit, resources.memory_limit, resources.oom_score_adj) =
-        (Some(7), Some(1 << 20), Some(-997));
+    let resources = &mut config.linux.resources;
+    let security = &mut config.linux.security;
+    resources.pids_limit = Some(7);
+    resources.memory_limit = Some(1 << 20);
+    resources.oom_score_adj = Some(-997);
     resources.hugepage_limits.insert("2Mi".into(), 0);
-    (security.run_as_user, security.run_as_group, security.strict_groups) = (Some(1), Some(2), true);
-    (security.seccomp, security.apparmor) =
-        (SecurityProfile::RuntimeDefault, SecurityProfile::Localhost("p".into()));
+    security.run_as_user = Some(1);
+    security.run_as_group = Some(2);
+    security.strict_groups = true;
+    security.seccomp = SecurityProfile::RuntimeDefault;
+    security.apparmor = SecurityProfile::Localhost("p".into());
     security.namespaces.pid = NamespaceMode::Target("other".into());
     config
 }

@@ -238,7 +238,8 @@ fn cel_selector_enforces_cost_and_recursion_limits() {
 #[test]
 fn selector_cache_reuses_compilations_and_is_bounded() {
     let selectors = SelectorCache::new(Arc::new(BuiltinSelectors));
-    let (first, again) = (selectors.get("1 == 1").unwrap(), selectors.get("1 == 1").unwrap());
+    let first = selectors.get("1 == 1").unwrap();
+    let again = selectors.get("1 == 1").unwrap();
     assert!(Arc::ptr_eq(&first, &again));
     assert!(selectors.get(&" ".repeat(MAX_SELECTOR_LENGTH + 1)).unwrap_err().contains("longer than"));
     for number in 0..3 * MAX_CACHED_SELECTORS {

@@ -88,7 +88,8 @@ impl JsonWebTokens {
         if !self.keys.verify(signed.as_bytes(), &BASE64.decode(tag).ok()?) {
             return None;
         }
-        let (header, claims) = (decode_json_part(header)?, decode_json_part(claims)?);
+        let header = decode_json_part(header)?;
+        let claims = decode_json_part(claims)?;
         if header.get("alg")?.as_str()? != self.method || !are_time_claims_valid(&claims, now) {
             return None;
         }

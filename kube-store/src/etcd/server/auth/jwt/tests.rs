@@ -117,7 +117,8 @@ fn jwt_with_other_algorithm_is_rejected() {
 #[test]
 fn jwt_keys_must_match_signing_method() {
     let error = |method, private, public| tokens(method, private, public).unwrap_err();
-    let (private, public) = (TokenKeyError::Private, TokenKeyError::Public);
+    let private = TokenKeyError::Private;
+    let public = TokenKeyError::Public;
     assert_eq!(error("none", None, None), TokenKeyError::Method("none".into()));
     assert_eq!(error("ES512", Some(P256_SEC1), None), TokenKeyError::Method("ES512".into()));
     assert_eq!(error("HS256", None, Some(RSA_PUBLIC)), TokenKeyError::Missing);

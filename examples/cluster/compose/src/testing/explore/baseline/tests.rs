@@ -6,7 +6,8 @@ use super::*;
 fn state(objects: &[(&str, Value)]) -> State {
     let mut state = State::default();
     for (key, object) in objects {
-        let ((resource, name), mut object) = (key.split_once('/').unwrap(), object.clone());
+        let (resource, name) = key.split_once('/').unwrap();
+        let mut object = object.clone();
         let json = (!object.is_null()).then(|| {
             object["metadata"]["name"] = name.into();
             object.to_string().into()

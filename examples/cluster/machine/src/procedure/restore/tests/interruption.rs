@@ -29,7 +29,8 @@ enum MachineKind {
 async fn create(dir: &Path, kind: MachineKind, name: &str) {
     make_private(dir).unwrap();
     let mut machine = MachineConfig::new(dir);
-    (machine.node.name, machine.node.ip) = (Some(name.into()), Some([192, 0, 2, 1].into()));
+    machine.node.name = Some(name.into());
+    machine.node.ip = Some([192, 0, 2, 1].into());
     if matches!(kind, MachineKind::Joined | MachineKind::Worker) {
         fs::write(dir.join("joined.json"), JOINED).unwrap();
         fs::write(dir.join("config.yaml"), "token: a.b\nnode-label: [own=file]\n").unwrap();
@@ -42,8 +43,9 @@ async fn create(dir: &Path, kind: MachineKind, name: &str) {
     ranges::resolve_and_save(&machine, Some(&store), &Progress::new()).await.unwrap();
     store.put(KEY, name.to_owned()).await.unwrap();
     let mut state = DataDirState::default();
-    (state.has_store, state.is_ready, state.external_store) =
-        (true, true, kind == MachineKind::ExternalStore);
+    state.has_store = true;
+    state.is_ready = true;
+    state.external_store = kind == MachineKind::ExternalStore;
     state.write(dir).unwrap();
     match kind {
         MachineKind::Joined => ControlPlaneMembership::first(name.into(), &machine).write(dir).unwrap(),
@@ -57,7 +59,8 @@ async fn with_backup() -> TempDir {
     let dir = root.path().join("one");
     create(&dir, MachineKind::First, "one").await;
     fs::write(dir.join("config.yaml"), "token: c.d\nnode-label: [from=backup]\n").unwrap();
-    let (reason, file) = (kube_cluster_backup::BackupReason::Manual, root.path().join("backup"));
+    let reason = kube_cluster_backup::BackupReason::Manual;
+    let file = root.path().join("backup");
     backups::take(&dir, &Default::default(), reason, Some(file)).await.unwrap();
     root
 }
@@ -83,9 +86,11 @@ async fn starts_as(dir: &Path) -> Option<String> {
     if join::has_joined(dir) && ControlPlaneMembership::read(dir).ok()?.is_none() {
         return Some("worker".into());
     }
-    let (mut machine, file) = (MachineConfig::new(dir), dir.join(state::FILE));
+    let mut machine = MachineConfig::new(dir);
+    let file = dir.join(state::FILE);
     machine.maintenance.backup_retention = Some(0);
-    let (state, checked) = (fs::read(&file), maintenance::prepare(&machine).await);
+    let state = fs::read(&file);
+    let checked = maintenance::prepare(&machine).await;
     // Revert the state file that the startup checks wrote.
     state.map_or_else(|_| json_file::remove(&file), |state| Ok(fs::write(&file, state)?)).unwrap();
     checked.ok()?;

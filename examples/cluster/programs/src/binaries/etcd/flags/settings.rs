@@ -230,7 +230,8 @@ pub(crate) enum CompactionMode {
 impl EtcdSettings {
     /// Rejects conflicting settings and values that the server cannot use.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        let (heartbeat, election) = (self.heartbeat_interval, self.election_timeout);
+        let heartbeat = self.heartbeat_interval;
+        let election = self.election_timeout;
         if heartbeat == 0 {
             return Err("--heartbeat-interval must be >0 (set to 0ms)".into());
         }

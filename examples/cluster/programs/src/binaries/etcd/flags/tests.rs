@@ -132,7 +132,8 @@ fn flag_env_var_and_config_key_are_equivalent() {
     for (name, value, change) in SETTING_CASES {
         let mut expected = EtcdSettings::default();
         change(&mut expected);
-        let (one, two) = (format!("--{name}={value}"), format!("-{name}"));
+        let one = format!("--{name}={value}");
+        let two = format!("-{name}");
         assert_eq!(settings(&[&one]), expected, "{one}");
         // A boolean flag takes no separate argument, so `false` needs the `=` form.
         let separate_args = match *value {

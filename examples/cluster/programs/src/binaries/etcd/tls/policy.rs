@@ -48,7 +48,8 @@ impl TlsPolicy {
         if let (Some(min), Some(max)) = (self.min_version, self.max_version)
             && u16::from(min) > u16::from(max)
         {
-            let (min, max) = (version_name(min), version_name(max));
+            let min = version_name(min);
+            let max = version_name(max);
             return Err(format!("min version ({min}) is greater than max version ({max})"));
         }
         if self.min_version == Some(ProtocolVersion::TLSv1_3) && !self.suites.is_empty() {

@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn self_signed_cert_is_generated_once_with_hosts_and_validity() {
         let dir = tempfile::tempdir().unwrap();
-        let (dir, now) = (dir.path().join("fixtures/client"), SystemTime::UNIX_EPOCH + 30 * YEAR);
+        let dir = dir.path().join("fixtures/client");
+        let now = SystemTime::UNIX_EPOCH + 30 * YEAR;
         generate(&dir, vec!["127.0.0.1".into(), "localhost".into()], 2, now).unwrap();
         let (certificate, key) = cert_key_paths(&dir);
         let generated = fs::read(&certificate).unwrap();

@@ -49,8 +49,8 @@ fn progress_line(label: &str, done: u64, total: Option<u64>, columns: usize) -> 
     let text = match total.filter(|total| *total > 0) {
         None => format!("{label:<10} {}", format_size(done)),
         Some(total) => {
-            let (fraction, width) =
-                ((done as f64 / total as f64).min(1.0), columns.saturating_sub(40).min(MAX_BAR_WIDTH));
+            let fraction = (done as f64 / total as f64).min(1.0);
+            let width = columns.saturating_sub(40).min(MAX_BAR_WIDTH);
             let bar = "=".repeat((fraction * width as f64) as usize);
             format!(
                 "{label:<10} [{bar:<width$}] {:>3}% {} / {}",
