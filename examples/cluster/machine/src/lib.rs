@@ -21,76 +21,65 @@
 //! | [`ClusterSettings`] | the settings that all machines share, and their ownership |
 //! | [`procedure`] | leave, recover, restore and other destructive operations |
 //! | [`admin`] | status, backups, certificates, tokens and encryption, for a machine that is running |
+//!
+//! # Layers
+//! The source has seven layers. Each uses only those above it.
+//!
+//! | layer | holds |
+//! |---|---|
+//! | `config` | the caller's settings, and their validation |
+//! | `state` | the data directory and its records |
+//! | `host` | facts about the host, and changes to it |
+//! | `resolve` | the merge of those three into the values that a machine runs with |
+//! | `components` | store, control plane, node, DNS, ingress and addons |
+//! | `procedures` | join, leave, restore and the admin commands |
+//! | `machine` | start, restart and stop |
 
-mod addons;
-pub mod admin;
-mod api_server_names;
-mod clean;
-mod cni_plugin;
+mod components;
 mod config;
-mod control_plane;
-mod data_dir;
-mod demo_app;
-mod disabled;
-mod dns;
-mod doctor;
-mod encryption;
-mod fence;
-mod ha;
-mod health;
-mod health_endpoint;
-mod host_setup;
-mod in_process;
-mod ingress;
-mod join;
-mod lifecycle;
-mod maintenance;
-mod mesh;
-mod metrics;
-mod node;
-mod node_name;
-mod pki;
-mod pod_network;
-pub mod procedure;
-mod proxy;
-mod ranges;
-mod readiness;
-mod rootless;
-mod self_check;
-mod settings;
-mod start;
-mod static_pods;
-mod storage;
-mod store;
-mod summary;
-mod version;
-mod virtual_ips;
+mod host;
+mod machine;
+mod procedures;
+mod resolve;
+mod state;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `BuiltinComponent`")]
 pub use self::BuiltinComponent as Part;
-pub use clean::clean;
+#[doc(hidden)]
+pub use components::health::set_build;
 pub use config::{
-    BackupTarget, ComponentOptions, ControlPlaneConfig, CustomBackends, MachineConfig, MaintenanceConfig,
-    NodeConfig, Runtime, RuntimeSelection, Store,
+    BackupTarget, BuiltinComponent, CertificateKey, ClusterCidrs, ClusterSettings, ComponentOptions,
+    ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig, MaintenanceConfig, NodeConfig, Runtime,
+    RuntimeSelection, Store,
 };
 #[doc(hidden)]
-pub use data_dir::refuse_copy_of_running;
-pub use doctor::{DoctorOptions, doctor, doctor_with};
-pub use ha::CertificateKey;
-#[doc(hidden)]
-pub use health::set_build;
-pub use join::{JoinRequest, has_joined, join, saved_log_flags};
-pub use lifecycle::{main, main_with};
-pub use ranges::ClusterCidrs;
-pub use settings::{BuiltinComponent, ClusterSettings};
-pub use start::{run, write_certificates};
+pub use host::neighbors::refuse_copy_of_running;
+pub use machine::join::join;
+pub use machine::lifecycle::{main, main_with};
+pub use machine::start::{run, write_certificates};
+pub use procedures::admin;
+pub use procedures::clean::clean;
+pub use procedures::doctor::{DoctorOptions, doctor, doctor_with};
+pub use state::joined::{has_joined, saved_log_flags};
+
+/// Procedures that change a machine's cluster membership or replace its data.
+///
+/// Each procedure reads the current state, plans its steps with a pure function that may refuse, and applies
+/// the steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call
+/// completes the procedure.
+pub mod procedure {
+    pub use crate::procedures::{
+        CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore, UninstallProcedure,
+        VersionUpgradeProcedure,
+    };
+}
 
 /// Parsers for individual configuration values. Their errors describe the expected format.
 pub mod parse {
+    pub use crate::config::domain::parse as cluster_domain;
     pub use crate::config::labels::{label, taint};
-    pub use crate::maintenance::quota::parse as store_quota;
-    pub use crate::maintenance::s3::url as s3_url;
-    pub use crate::node_name::parse as node_name;
-    pub use crate::settings::domain::parse as cluster_domain;
+    pub use crate::config::maintenance::url as s3_url;
+    pub use crate::config::node_name::parse as node_name;
+    pub use crate::config::store_quota::parse as store_quota;
 }

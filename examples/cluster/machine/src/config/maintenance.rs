@@ -3,14 +3,9 @@ use std::path::{Path, PathBuf};
 
 use jiff::SignedDuration;
 use kube_cluster_backup::{Recipient, Schedule};
-use kube_cluster_compose::Failure;
-use kube_cluster_programs::json_file;
-use kube_cluster_programs::state_dir::make_private;
 use serde::{Deserialize, Serialize};
 
-/// The file that persists the effective maintenance settings, for admin commands and for restarts of a joined
-/// machine.
-const MAINTENANCE_FILE: &str = "maintenance.json";
+pub(crate) const S3_DISABLED_MESSAGE: &str = "built without S3: add --features s3 to cargo's command line";
 
 /// Settings for certificates and backups.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -51,55 +46,7 @@ pub struct BackupTarget {
     pub backup_s3_region: Option<String>,
 }
 
-impl BackupTarget {
-    /// Returns these settings, with unset fields taken from the last start.
-    pub(crate) fn or_stored(self, dir: &Path) -> Result<MaintenanceConfig, Failure> {
-        MaintenanceConfig { target: self, ..MaintenanceConfig::default() }.or_stored(dir)
-    }
-
-    fn or(self, stored: Self) -> Self {
-        Self {
-            backup_dir: self.backup_dir.or(stored.backup_dir),
-            backup_recipient: non_empty_or(self.backup_recipient, stored.backup_recipient),
-            backup_s3_url: self.backup_s3_url.or(stored.backup_s3_url),
-            backup_s3_region: self.backup_s3_region.or(stored.backup_s3_region),
-        }
-    }
-}
-
-fn non_empty_or<T>(configured: Vec<T>, stored: Vec<T>) -> Vec<T> {
-    if configured.is_empty() { stored } else { configured }
-}
-
 impl MaintenanceConfig {
-    /// Loads the maintenance settings of the last start.
-    pub(crate) fn stored(dir: &Path) -> Result<Self, Failure> {
-        Ok(json_file::read(&dir.join(MAINTENANCE_FILE))?.unwrap_or_default())
-    }
-
-    pub(crate) fn store(&self, dir: &Path) -> Result<(), Failure> {
-        crate::maintenance::s3::check(self)?;
-        if *self == Self::stored(dir)? {
-            return Ok(());
-        }
-        make_private(dir)?;
-        json_file::write(&dir.join(MAINTENANCE_FILE), self)
-    }
-
-    pub(crate) fn or_stored(self, dir: &Path) -> Result<Self, Failure> {
-        let stored = Self::stored(dir)?;
-        Ok(Self {
-            addons_dir: stored.addons_dir,
-            tls_san: non_empty_or(self.tls_san, stored.tls_san),
-            target: self.target.or(stored.target),
-            backup_interval: self.backup_interval.or(stored.backup_interval),
-            backup_retention: self.backup_retention.or(stored.backup_retention),
-            maintenance_metrics_address: self
-                .maintenance_metrics_address
-                .or(stored.maintenance_metrics_address),
-        })
-    }
-
     /// Splits `--tls-san` into DNS names and IP addresses.
     pub(crate) fn sans(&self) -> (Vec<&str>, Vec<IpAddr>) {
         let names = self.tls_san.iter().map(String::as_str);
@@ -121,4 +68,9 @@ impl MaintenanceConfig {
     pub(crate) fn metrics_address(&self) -> SocketAddr {
         self.maintenance_metrics_address.unwrap_or((Ipv4Addr::LOCALHOST, 10263).into())
     }
+}
+
+/// Parses `--backup-s3-url`. Rejects every URL in a build without the `s3` feature.
+pub fn url(text: &str) -> Result<String, &'static str> {
+    if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(S3_DISABLED_MESSAGE) }
 }

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::{CustomBackends, MachineConfig, MaintenanceConfig, Runtime, Store};
+use crate::components::host_setup;
 
 type MachineConfigMutator = fn(&mut MachineConfig);
 
@@ -10,7 +11,7 @@ fn kubelet_config(change: MachineConfigMutator) -> Result<kube_node::Config, Str
     let mut config = kube_node::Config { node_name: "one".into(), ..Default::default() };
     machine
         .validate()
-        .and_then(|()| crate::host_setup::configure(&mut config, &machine))
+        .and_then(|()| host_setup::configure(&mut config, &machine))
         .map_err(|error| error.to_string())?;
     Ok(config)
 }

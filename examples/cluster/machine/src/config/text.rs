@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serializer};
 
 pub(crate) fn serialize<S: Serializer>(value: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(value)
@@ -17,7 +17,11 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
 }
 
 pub(crate) mod optional {
-    use super::{Deserialize, Deserializer, Display, Error, FromStr, Serialize, Serializer};
+    use std::fmt::Display;
+    use std::str::FromStr;
+
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(
         value: &Option<impl Display>,

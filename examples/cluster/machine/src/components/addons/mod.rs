@@ -1,0 +1,187 @@
+//! The addon manager, which keeps a directory of manifests applied to the cluster.
+//!
+//! The applied objects are recorded in an inventory in the data directory, so that removing a manifest prunes
+//! its objects, even across a restart. An object is pruned only if it was applied from the same directory: a
+//! missing, recreated or different directory never causes deletions. Neither does a file that is empty or
+//! still changing.
+
+mod apply;
+mod directory;
+mod writers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kube::Client;
+use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::{host, json_file, reach};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::health::{HealthBoard, Reason};
+use crate::config::MachineConfig;
+use apply::{AddonApplier, AppliedObject};
+use directory::ManifestListing;
+
+const INVENTORY_FILE: &str = "addons.json";
+/// The resync period, after which modified or deleted addon objects are repaired.
+const RESYNC_PERIOD: Duration = Duration::from_secs(30);
+/// The retry interval after a failed apply. A missing CRD, namespace or webhook may have become available by then.
+const RETRY_INTERVAL: Duration = Duration::from_secs(4);
+/// How long all files must be unchanged before objects are pruned. A script may append to a file in steps.
+const PRUNE_DELAY: Duration = Duration::from_secs(10);
+
+/// The applied objects by UID, each with the name of its manifest file.
+type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
+
+pub(crate) fn start(
+    machine: &MachineConfig,
+    admin: Client,
+    supervisor: &TaskSupervisor,
+) -> Result<(), Failure> {
+    let dir = machine.control_plane.addons_dir.clone().unwrap_or_else(|| machine.data_dir.join("addons"));
+    if machine.control_plane.addons_dir.is_some() && !dir.exists() {
+        tracing::warn!("--addons-dir {} does not exist, and is created empty", dir.display());
+    }
+    // Ignores the error, because the listing reports a missing directory, which may also appear later.
+    let _ = std::fs::create_dir_all(&dir);
+    let inventory_path = machine.data_dir.join(INVENTORY_FILE);
+    let addons = AddonManager {
+        admin,
+        health: machine.health.clone(),
+        applied: json_file::read(&inventory_path)?.unwrap_or_default(),
+        dir,
+        inventory_path,
+        changed_at: Instant::now(),
+    };
+    supervisor.spawn_until_shutdown("addons", addons.run());
+    Ok(())
+}
+
+/// Returns the manifests in `--addons-dir` by relative path, for a backup. Returns `None` if there are none.
+pub(super) fn files_for_backup(dir: &Path) -> Option<BTreeMap<String, PathBuf>> {
+    let listing = directory::list(dir)
+        .inspect_err(|error| tracing::warn!("the backup lacks the addons of {}: {error}", dir.display()));
+    let paths = listing.ok()?.files.into_keys().map(|name| (name.clone(), dir.join(name)));
+    Some(BTreeMap::from_iter(paths.filter(|(_, path)| path.is_file()))).filter(|files| !files.is_empty())
+}
+
+struct AddonManager {
+    admin: Client,
+    health: HealthBoard,
+    dir: PathBuf,
+    inventory_path: PathBuf,
+    applied: AddonInventory,
+    /// The time at which the current listing was first seen.
+    changed_at: Instant,
+}
+
+impl AddonManager {
+    async fn run(mut self) {
+        let mut last_listing = None;
+        let mut next_sync = Instant::now();
+        let mut logged = BTreeSet::new();
+        loop {
+            let listing = directory::list(&self.dir).map_err(|error| error.to_string());
+            // Syncs only after two identical listings in a row, because a file may be in the middle of a save.
+            if last_listing.as_ref() != Some(&listing) {
+                last_listing = Some(listing);
+                self.changed_at = Instant::now();
+                next_sync = self.changed_at;
+            } else if Instant::now() >= next_sync {
+                let mut problems = BTreeSet::new();
+                let mut is_in_sync = false;
+                match listing {
+                    Ok(listing) => is_in_sync = self.sync(&listing, &mut problems).await,
+                    Err(error) => _ = problems.insert(error),
+                }
+                next_sync = Instant::now() + if is_in_sync { RESYNC_PERIOD } else { RETRY_INTERVAL };
+
+                for problem in problems.difference(&logged) {
+                    tracing::warn!("{}: {problem}", self.dir.display());
+                }
+                self.health
+                    .report(Reason::AddonFailed, problems.iter().map(|problem| format!("addon {problem}")));
+                logged = problems;
+            }
+            sleep(host::POLL).await;
+        }
+    }
+
+    /// Applies all manifests and prunes the objects that are no longer in any. Returns whether nothing is left to do.
+    async fn sync(&mut self, listing: &ManifestListing, problems: &mut BTreeSet<String>) -> bool {
+        let mut applier = AddonApplier::new(&self.admin, &listing.identity);
+        let mut current = AddonInventory::new();
+        for file in listing.files.keys() {
+            let objects =
+                self.read_objects(file).map_err(|error| problems.insert(format!("{file}: {error}")));
+            for object in objects.unwrap_or_default() {
+                match applier.apply(&object).await {
+                    Ok((uid, applied)) => _ = current.insert(uid, (file.clone(), applied)),
+                    Err(error) => {
+                        let name = directory::describe(&object);
+                        problems.insert(format!("{file}: {name}: {}", reach::explained(&*error)));
+                    }
+                }
+            }
+        }
+
+        let mut obsolete = self.applied.clone();
+        obsolete.retain(|uid, _| !current.contains_key(uid));
+        // Prunes only if there were no errors, because an object may have moved to a file that failed.
+        if !obsolete.is_empty() && problems.is_empty() {
+            let would_delete = obsolete.values().any(|(_, applied)| applied.directory == listing.identity);
+            if !would_delete || self.is_settled(listing, problems).await {
+                prune(&applier, &mut obsolete, problems).await;
+            }
+        }
+
+        let is_pruned = obsolete.is_empty();
+        current.append(&mut obsolete);
+        if current != self.applied {
+            problems.extend(
+                json_file::write(&self.inventory_path, &current).err().map(|error| error.to_string()),
+            );
+            self.applied = current;
+        }
+        is_pruned && problems.is_empty()
+    }
+
+    fn read_objects(&self, file: &str) -> Result<Vec<Value>, Failure> {
+        match directory::read_objects(&self.dir.join(file))? {
+            // A generator may have failed after printing its header.
+            None if self.applied.values().any(|(source, _)| source == file) => {
+                Err("the file has no document left: delete it to prune its objects".into())
+            }
+            objects => Ok(objects.unwrap_or_default()),
+        }
+    }
+
+    /// Returns whether the files in `listing` are completely written, and have not changed since.
+    async fn is_settled(&self, listing: &ManifestListing, problems: &mut BTreeSet<String>) -> bool {
+        let dir = self.dir.clone();
+        let listed = listing.clone();
+        let search = tokio::task::spawn_blocking(move || writers::find_open_file(&dir, &listed));
+        let Ok(open_file) = search.await else { return false };
+        if let Some(file) = open_file {
+            problems.insert(format!(
+                "{file}: the file is open for writing: no addon is pruned until it is closed"
+            ));
+            return false;
+        }
+
+        self.changed_at.elapsed() >= PRUNE_DELAY
+            && directory::list(&self.dir).is_ok_and(|now| now == *listing)
+    }
+}
+
+/// Prunes objects, and leaves in `obsolete` those for which that failed.
+async fn prune(applier: &AddonApplier<'_>, obsolete: &mut AddonInventory, problems: &mut BTreeSet<String>) {
+    for (uid, (file, applied)) in std::mem::take(obsolete) {
+        if let Err(error) = applier.prune(&uid, &file, &applied).await {
+            problems.insert(format!("{file}: {error}"));
+            obsolete.insert(uid, (file, applied));
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Token discovery and TLS bootstrapping: obtains a node's identity from a server address, a bootstrap token
+//! and a CA hash.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use k8s_openapi::api::core::v1::Node;
+use kube::api::DynamicObject;
+use kube::client::Body;
+use kube::{Client, Config};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::{client, json_file, kubeconfig, node_identity, reach};
+use kube_node::identity::{
+    BootstrapToken, ClientIdentity, ClusterInfo, DiscoveryError, IdentityConfig, KeyHash,
+};
+use serde_json::{Value, json};
+
+use super::failover::ApiServerFailover;
+use crate::config::{JoinRequest, MachineConfig, cidrs};
+use crate::host::addresses;
+use crate::resolve::ranges;
+use crate::state::joined::JoinRecord;
+use crate::state::settings::PublishedSettings;
+
+pub(crate) const ADVICE: &str =
+    "run `cluster token create --print-join-command` on a control plane node to get the command";
+const FIREWALL_HINT: &str = "Is the cluster running there, and is its port open in the firewall?";
+const CLUSTER_INFO_PATH: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
+/// The size limit for the `cluster-info` response, which comes from a server that is not verified yet.
+const MAX_INFO_BYTES: usize = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The server address, bootstrap token and CA hash of a join command.
+pub(crate) struct DiscoveryParams<'a> {
+    pub(super) address: &'a str,
+    pub(super) token: &'a BootstrapToken,
+    pub(super) ca_hash: KeyHash,
+}
+
+/// A cluster that has been verified with the bootstrap token and the CA hash.
+pub(crate) struct DiscoveredCluster {
+    pub(crate) info: ClusterInfo,
+    pub(crate) settings: PublishedSettings,
+    /// The existing Node with the joining machine's name, if any.
+    pub(crate) node: Option<DynamicObject>,
+}
+
+/// Performs token discovery, without changing anything.
+pub(crate) async fn discover(
+    invitation: &DiscoveryParams<'_>,
+    node: &str,
+) -> Result<DiscoveredCluster, Failure> {
+    let server = url(invitation.address)?;
+    let DiscoveryParams { token, ca_hash, .. } = invitation;
+    // The server is not verified yet, so send no credentials and validate the response.
+    let mut anonymous = Config::new(server.parse()?);
+    anonymous.accept_invalid_certs = true;
+    anonymous.root_cert = Some(Vec::new());
+    let published = fetch_cluster_info(&server, anonymous).await?;
+    let info = ClusterInfo::verified(&published, token, ca_hash)
+        .map_err(|reason| verification_error(&server, &reason))?;
+    let client = bootstrap_client(&info.server, &info.ca_pem, token).await?;
+    let read = async {
+        Ok::<_, Failure>((
+            PublishedSettings::fetch(&client).await?,
+            objects::all::<Node>(&client).get_opt(node).await?,
+        ))
+    };
+    let (settings, node) = read.await.map_err(|error| discovery_failed(&info.server, &error))?;
+    Ok(DiscoveredCluster { info, settings, node })
+}
+
+/// Rejects a cluster whose CIDRs overlap this machine's networks.
+pub(crate) fn check_ranges(joined: &JoinRecord, machine: &MachineConfig) -> Result<(), Failure> {
+    let config = joined.apply(machine.clone());
+    let server =
+        joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
+    ranges::refuse_overlap(
+        cidrs::primary_cidrs(&config),
+        &addresses::host_networks(&config)?,
+        server.map(|server| server.ip()),
+    )?;
+    ranges::refuse_second_overlap(&config)
+}
+
+/// Fetches `cluster-info` from a server, verifying its certificate against the CA `ca`.
+pub(crate) async fn fetch_cluster_info_with_ca(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
+    let config = client::config(JoinRecord::kubeconfig((server, ca), &json!({}))?).await?;
+    Ok(ClusterInfo::read(&fetch_cluster_info(server, config).await?)?)
+}
+
+/// Requests a client certificate with the bootstrap token. Existing certificates are kept until the new one
+/// is issued.
+pub(crate) async fn request_certificate(
+    joined: &JoinRecord,
+    dir: &Path,
+    token: &BootstrapToken,
+) -> Result<(), Failure> {
+    let credentials = client::config(bootstrap(&joined.server, &joined.ca, token)?).await?;
+    let client = joined.servers().await?.client(credentials);
+    let config = config(joined, dir);
+    let unused = client.clone();
+    let requested = ClientIdentity::request(&config, &client, move |_| Ok(unused.clone())).await;
+    requested.map_err(|error| certificate_request_error(joined, &error.into()))?;
+    json_file::remove(&config.dir.join("kubelet-server-current.pem"))
+}
+
+fn certificate_request_error(joined: &JoinRecord, error: &Failure) -> Failure {
+    let node = &joined.node_name;
+    let server = &joined.server;
+    let reason = reach::explained(&**error);
+    format!("node {node} failed to get a client certificate from {server}: {reason}. {ADVICE}").into()
+}
+
+/// Fetches the cluster's current settings, or returns the saved ones if the API server does not respond.
+pub(crate) async fn settings(joined: &JoinRecord, node: &Client) -> PublishedSettings {
+    let fetched = tokio::time::timeout(TIMEOUT, PublishedSettings::fetch(node)).await;
+    fetched.ok().and_then(Result::ok).unwrap_or_else(|| joined.settings.clone())
+}
+
+/// Loads the node's client certificate, or requests one with the bootstrap token.
+pub(crate) async fn identity(
+    joined: &JoinRecord,
+    machine: &MachineConfig,
+    request: &JoinRequest,
+    servers: &ApiServerFailover,
+) -> Result<ClientIdentity, Failure> {
+    let config = config(joined, &machine.data_dir);
+    let kubeconfig_path = machine.data_dir.join("kubelet.kubeconfig");
+    let kubeconfig = serde_json::to_string_pretty(&joined.node_kubeconfig(&machine.data_dir)?)?;
+    kubeconfig::replace(&kubeconfig_path, &kubeconfig)
+        .map_err(|error| format!("{}: {error}", kubeconfig_path.display()))?;
+    let bootstrap = match &request.token {
+        Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
+        None => None,
+    };
+    let servers = servers.clone();
+    let connect = move |config| Ok(servers.client(config));
+    node_identity::obtain_with(&kubeconfig_path, bootstrap, &config, connect)
+        .await
+        .map_err(|error| certificate_request_error(joined, &error))
+}
+
+/// Returns the subject names and the directory of the node's certificates.
+pub(crate) fn config(joined: &JoinRecord, dir: &Path) -> IdentityConfig {
+    let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
+    config.ips = joined.apply(MachineConfig::new(dir)).node_ips();
+    config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
+    config
+}
+
+/// Normalizes a user-supplied address to an `https://HOST:PORT` URL. The port defaults to 6443.
+pub(crate) fn url(address: &str) -> Result<String, Failure> {
+    let host = address.trim_start_matches("https://").trim_end_matches('/');
+    let uri = format!("https://{host}").parse::<http::Uri>().ok().filter(|uri| uri.path() == "/");
+    let uri = uri.filter(|uri| uri.host().is_some_and(|host| !host.is_empty()));
+    // Reject an invalid port, which `Uri` would treat as absent.
+    let has_valid_port =
+        |uri: &http::Uri| uri.port_u16().is_some() || uri.authority().map(|all| all.as_str()) == uri.host();
+    let uri = uri.filter(has_valid_port);
+    let uri = uri.ok_or_else(|| format!("{address:?} is not a valid address, such as 192.0.2.1:6443"))?;
+    let port = uri.port_u16().unwrap_or(6443);
+    Ok(format!("https://{}:{port}", uri.host().unwrap_or_default()))
+}
+
+/// Validates a node name up front, so that no certificate is issued for a name that the API server would reject.
+pub(crate) fn check_name(name: &str) -> Result<(), Failure> {
+    if kube_api_schema::names::dns1123_subdomain(name).is_empty() {
+        return Ok(());
+    }
+    Err(format!("{name:?} is not a valid node name (lowercase letters, digits, - and dots): set --node-name")
+        .into())
+}
+
+/// Reads the `cluster-info` ConfigMap anonymously, with a timeout.
+async fn fetch_cluster_info(server: &str, config: Config) -> Result<BTreeMap<String, String>, Failure> {
+    let response = tokio::time::timeout(TIMEOUT, get_cluster_info(server, config)).await;
+    response
+        .map_err(|_| format!("no answer from {server} within {} s. {FIREWALL_HINT}", TIMEOUT.as_secs()))?
+}
+
+async fn get_cluster_info(server: &str, config: Config) -> Result<BTreeMap<String, String>, Failure> {
+    let result = reach::client(config)?.send(Request::get(CLUSTER_INFO_PATH).body(Body::empty())?).await;
+    let response = result.map_err(|error| format!("{}. {FIREWALL_HINT}", reach::explained(&error)))?;
+    if response.status() != StatusCode::OK {
+        return Err(
+            format!("{server} does not publish the cluster-info ConfigMap ({})", response.status()).into()
+        );
+    }
+    let body = Limited::new(response.into_body(), MAX_INFO_BYTES).collect().await?.to_bytes();
+    let map: Value = serde_json::from_slice(&body).map_err(|_| format!("{server} is not an API server"))?;
+    Ok(serde_json::from_value(map["data"].clone()).unwrap_or_default())
+}
+
+fn verification_error(server: &str, reason: &DiscoveryError) -> Failure {
+    let advice = match reason {
+        DiscoveryError::WrongAuthority { .. } => {
+            "Either the CA hash belongs to another cluster, or the connection is being intercepted"
+        }
+        _ => ADVICE,
+    };
+    format!("{server}: {reason}. {advice}").into()
+}
+
+fn bootstrap(server: &str, ca: &str, token: &BootstrapToken) -> Result<kube::config::Kubeconfig, Failure> {
+    let token = format!("{}.{}", token.id(), token.secret());
+    JoinRecord::kubeconfig((server, ca), &json!({"token": token}))
+}
+
+pub(crate) async fn bootstrap_client(
+    server: &str,
+    ca: &str,
+    token: &BootstrapToken,
+) -> Result<Client, Failure> {
+    Ok(reach::client(client::config(bootstrap(server, ca, token)?).await?)?)
+}
+
+fn discovery_failed(server: &str, error: &Failure) -> Failure {
+    format!("token discovery at {server} failed: {}. {ADVICE}", reach::explained(&**error)).into()
+}
+
+impl JoinRequest {
+    pub(crate) fn discovery_params(&self) -> Option<DiscoveryParams<'_>> {
+        Some(DiscoveryParams {
+            address: self.address.as_deref()?,
+            token: self.token.as_ref()?,
+            ca_hash: self.ca_hash?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_name_must_be_dns_subdomain() {
+        for good in ["two", "2", "two.example.org", "ip-192-0-2-1"] {
+            check_name(good).unwrap();
+        }
+        for wrong in ["", "Two", "my_node", "-two", "two-", "a..b", &"a".repeat(254)] {
+            assert!(check_name(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn server_address_is_normalized_to_https_url() {
+        for (typed, expected) in [
+            ("192.0.2.1", "https://192.0.2.1:6443"),
+            ("192.0.2.1:7443", "https://192.0.2.1:7443"),
+            ("https://first.example:443/", "https://first.example:443"),
+            ("[2001:db8::1]:6443", "https://[2001:db8::1]:6443"),
+        ] {
+            assert_eq!(url(typed).unwrap(), expected);
+        }
+        for wrong in ["", ":6443", "a b", "192.0.2.1/api", "a:99999"] {
+            assert!(url(wrong).is_err(), "{wrong}");
+        }
+    }
+}

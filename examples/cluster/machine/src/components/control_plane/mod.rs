@@ -1,0 +1,289 @@
+//! Starts the in-process control plane through [`Cluster::builder`]. Also holds the setup that it shares with
+//! the static pod control plane.
+
+pub(crate) mod api_server_names;
+pub(crate) mod metrics_api;
+mod options;
+pub(crate) mod version;
+
+use std::sync::Arc;
+
+use kube_api::auth::RequestHeaders;
+use kube_api::pki::Pki;
+use kube_api::serve::{FrontProxies, ServeConfig, serve};
+use kube_cluster_compose::{
+    BackgroundRuntime, Builder, Cluster, ComponentAssembler, Failure, StartingCluster, TaskSupervisor, rbac,
+};
+use kube_cluster_programs::node_role::{bind, wildcard_address};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::scheduler;
+use kube_ctrl::ControllerManager;
+use kube_ctrl::cloud::{LocalBalancers, ServiceController};
+use prometheus_client::registry::Registry;
+use rustix::process::{getpriority_process, setpriority_process};
+
+use super::node::{self, ControlPlaneHosting, simulated};
+use super::readiness::is_ready_in_time;
+use super::store::{OpenedStore, quota, server};
+use super::{bootstrap, encryption, health_endpoint, storage};
+use crate::config::{BuiltinComponent, MachineConfig};
+use crate::state::pki;
+
+/// A handle to this machine's API server (in-process or static pod) and the cluster CA.
+pub(crate) struct ControlPlaneHandle {
+    pub(crate) assembly: ComponentAssembler,
+    pub(crate) pki: Pki,
+}
+
+/// Runs the setup that precedes the control plane, whether it runs in-process or as static pods.
+pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<(), Failure> {
+    encryption::prepare(machine)?;
+    version::prepare(machine)?;
+    if !machine.has_external_store() {
+        supervisor.spawn_until_shutdown("store quota", quota::run(machine.data_dir.clone()));
+    }
+    if machine.control_plane.static_pods { machine.check_options().await } else { Ok(()) }
+}
+
+/// Starts the in-process control plane, then the node.
+pub(crate) async fn start(
+    machine: &MachineConfig,
+    store: OpenedStore,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<ControlPlaneHandle, Failure> {
+    if !machine.has_external_store() {
+        supervisor.spawn("etcd", server::serve(machine, store.inner, supervisor.shutdown(), progress).await?);
+    }
+    let pki = pki::open(machine)?;
+    let mut scheduler_metrics = Registry::default();
+    let (proxies, builder) =
+        with_api_server(Cluster::builder().store(store.wrapped.clone()), machine, &pki, supervisor)?;
+    let builder =
+        with_scheduler(with_controllers(builder, machine, &pki)?, machine, &mut scheduler_metrics).await?;
+    let builder =
+        if machine.cluster.has(BuiltinComponent::MetricsServer) { builder.metrics_api() } else { builder };
+    // The built-in stores and an external etcd have their own compaction settings.
+    let builder = if machine.backends.has_store() {
+        builder
+    } else {
+        builder.compaction_interval(std::time::Duration::ZERO)
+    };
+    let builder = machine.backends.cluster.apply(builder).supervisor(with_controller_threads(supervisor)?);
+    let mut startup = builder.start_api_server().await?;
+    if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {
+        return Err(
+            "Backends::cluster has replaced the store, which backups would miss: use Backends::store".into(),
+        );
+    }
+    let control_plane = ControlPlaneHandle { assembly: startup.cluster().assembly().clone(), pki };
+    listen(machine, &control_plane, proxies, startup.cluster().api()).await?;
+    progress.ready("kube-apiserver", &machine.server());
+
+    install_objects(machine, &control_plane.assembly).await;
+    startup.spawn_scheduler()?;
+    start_controllers(&mut startup, &control_plane, progress).await?;
+    if let Some(ready) = startup.start_scheduler().await? {
+        health_endpoint::serve(
+            ("kube-scheduler", scheduler::PORT),
+            ready,
+            scheduler_metrics,
+            &control_plane.assembly,
+            control_plane.pki.ca_pem(),
+        );
+        progress.ready("kube-scheduler", "default-scheduler");
+    }
+    let cluster = startup.finish().await?;
+    node::start_and_wait(
+        machine,
+        &control_plane.assembly,
+        ControlPlaneHosting::InProcess(&control_plane.pki),
+        progress,
+    )
+    .await?;
+    simulated::start(machine, cluster, progress).await?;
+    Ok(control_plane)
+}
+
+/// Gives the controllers and the scheduler threads that get about a quarter of the CPU time while the API server
+/// needs it. After a restart, the nodes' connections and Leases are more urgent than the controllers' lists.
+fn with_controller_threads(supervisor: &TaskSupervisor) -> std::io::Result<TaskSupervisor> {
+    const NICE_INCREMENT: i32 = 5;
+    // On Linux, both calls apply to the calling thread. A thread whose priority stays as it is still works.
+    let nice = getpriority_process(None)? + NICE_INCREMENT;
+    let runtime = BackgroundRuntime::start("controllers", move || _ = setpriority_process(None, nice))?;
+    runtime.handle().spawn(kube_cluster_programs::collect_periodically());
+    Ok(supervisor.with_background_runtime(runtime))
+}
+
+fn with_api_server(
+    builder: Builder,
+    machine: &MachineConfig,
+    pki: &Pki,
+    supervisor: &TaskSupervisor,
+) -> Result<(FrontProxies, Builder), Failure> {
+    let (proxies, proxy_client) = pki::front_proxy(pki)?;
+    let mut headers = RequestHeaders::default();
+    let options = machine.api_server_options()?;
+    headers.allowed_names.push(pki::FRONT_PROXY.into());
+    let config = kube_api::Config {
+        service_cidr: machine.ranges.services,
+        secondary_service_cidr: machine.ranges.second_services,
+        pack_objects: true,
+        advertise_address: machine.advertise_address(),
+        advertise_port: machine.control_plane.secure_port,
+        service_account_key: Some(pki.service_account_key().into()),
+        ..options.config()?
+    };
+    let ca = pki.ca_pem().to_owned();
+    let trusted = proxies.clone();
+    let supervisor = supervisor.clone();
+    let builder = builder.api_config(|api| *api = config).try_api_server(|api| async move {
+        let applied = options.apply(api).await?;
+        let api = applied.builder;
+        let audit = applied.audit;
+        if let Some((sink, shutdown)) = audit.zip(Some(supervisor.shutdown())) {
+            supervisor.spawn_infallible("audit", async move {
+                shutdown.cancelled().await;
+                sink.flush().await;
+            });
+        }
+        Ok(api.client_authority(ca).front_proxies(&trusted, headers).proxy_client_files(proxy_client))
+    });
+    Ok((proxies, builder.node_connector(Arc::new(pki::kubelet_connector(pki)?))))
+}
+
+fn with_controllers(builder: Builder, machine: &MachineConfig, pki: &Pki) -> Result<Builder, Failure> {
+    let settings = machine.controller_options()?.settings;
+    let config = kube_ctrl::Config { root_ca: pki.ca_pem().into(), ..settings.config()? };
+    let signer = pki::signer(pki)?;
+    let rates = settings.rates();
+    let machine = machine.clone();
+    Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(move |manager| {
+        let manager =
+            with_local_provisioners(&machine, with_cluster_controllers(&machine, manager)).evicting(rates);
+        signer.into_iter().fold(manager, ControllerManager::signing)
+    }))
+}
+
+async fn with_scheduler(
+    builder: Builder,
+    machine: &MachineConfig,
+    metrics: &mut Registry,
+) -> Result<Builder, Failure> {
+    let settings = machine.roles.scheduler()?.settings(Default::default())?;
+    let mut config = settings.scheduler;
+    for extender in settings.extenders {
+        config.extenders.push(kube_sched::Extender::connect(extender).await?);
+    }
+    config.metrics.register(metrics);
+    Ok(builder.scheduler_config(|scheduler| *scheduler = config))
+}
+
+/// Serves the API over TLS and writes the admin kubeconfig.
+async fn listen(
+    machine: &MachineConfig,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    proxies: FrontProxies,
+    api: &kube_api::ApiServer,
+) -> Result<(), Failure> {
+    let tls = proxies.tls_config(&pki::api_server(machine, pki)?)?;
+    let mut config = ServeConfig::default();
+    pki::reload_api_server_certificate(pki, &mut config)?;
+    let listener = bind(wildcard_address(machine.control_plane.secure_port)).await?;
+    let supervisor = assembly.supervisor();
+    let serving = serve(listener, tls, api.clone(), config, supervisor.shutdown());
+    let api = api.clone();
+    supervisor.spawn_infallible("kube-apiserver", async move {
+        serving.await;
+        api.flush_traces().await;
+    });
+    pki::write_admin(machine, pki)
+}
+
+async fn install_objects(machine: &MachineConfig, assembly: &ComponentAssembler) {
+    if machine.has_rbac() {
+        assembly.grant_addon_roles().await;
+        // Revokes the shared controller role that an earlier release granted. Each controller uses its own
+        // ServiceAccount instead.
+        assembly
+            .reconcile_once("the controllers' former role", |admin| async move {
+                rbac::revoke_controllers(&admin).await
+            })
+            .await;
+    }
+    ensure_storage_classes(machine, assembly).await;
+}
+
+async fn start_controllers(
+    startup: &mut StartingCluster,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let controller_metrics = kube_ctrl::Metrics::default();
+    let mut metrics = Registry::default();
+    controller_metrics.register(&mut metrics);
+    let observe = |manager: ControllerManager| {
+        health_endpoint::serve(
+            ("kube-controller-manager", 10257),
+            manager.ready(),
+            metrics,
+            assembly,
+            pki.ca_pem(),
+        );
+        manager.counting(controller_metrics)
+    };
+    if is_ready_in_time("kube-controller-manager", startup.start_controllers(observe)).await? {
+        progress.ready("kube-controllers", &format!("{} controllers", kube_ctrl::controllers().len()));
+    }
+    Ok(())
+}
+
+/// Adds the cluster-wide controllers that a cluster without a cloud provider needs: load balancer IP
+/// allocation, and CSR approval and volume provisioning for joined nodes.
+pub(crate) fn with_cluster_controllers(
+    machine: &MachineConfig,
+    mut manager: ControllerManager,
+) -> ControllerManager {
+    let range = machine.ranges.load_balancers;
+    let explicit_range = machine.cluster.load_balancer_range;
+    if machine.cluster.has(BuiltinComponent::LoadBalancer) {
+        manager = manager.with_account("service-controller", move |informers| {
+            let balancers = match explicit_range {
+                Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
+                None => LocalBalancers::new(informers.get(), range),
+            };
+            ServiceController::new(informers, Arc::new(balancers))
+        });
+    }
+    let manager = manager.with_account(bootstrap::rbac::APPROVER, api_server_names::approver(machine));
+    if machine.cluster.has(BuiltinComponent::LocalStorage) {
+        storage::with_worker_provisioner(manager)
+    } else {
+        manager
+    }
+}
+
+/// Adds this machine's local volume provisioners, unless local storage is disabled.
+pub(crate) fn with_local_provisioners(
+    machine: &MachineConfig,
+    manager: ControllerManager,
+) -> ControllerManager {
+    if machine.cluster.has(BuiltinComponent::LocalStorage) {
+        storage::with_local_provisioners(machine, manager)
+    } else {
+        manager
+    }
+}
+
+/// Creates the built-in StorageClasses, unless local storage is disabled.
+pub(crate) async fn ensure_storage_classes(machine: &MachineConfig, assembly: &ComponentAssembler) {
+    if machine.cluster.has(BuiltinComponent::LocalStorage) {
+        assembly
+            .reconcile(
+                "the StorageClasses",
+                |admin| async move { storage::ensure_storage_classes(&admin).await },
+            )
+            .await;
+    }
+}

@@ -1,0 +1,109 @@
+//! Keeps a control plane node at the emulated Kubernetes version recorded in the store, which another machine
+//! may upgrade.
+//!
+//! The components read the emulated version only at startup. Until they restart, they drop newer fields from
+//! the objects that they write.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kube::Client;
+use kube_api::Level;
+use kube_api_storage::level::ClusterVersionRecord;
+use kube_cluster_compose::{ComponentAssembler, Failure};
+use kube_cluster_programs::kubeconfig;
+use kube_store::{EtcdConfig, EtcdStore};
+use tokio::time::{sleep, timeout};
+
+use crate::components::restart::RestartRequest;
+use crate::components::store::local_store::StoreSocket;
+use crate::components::{settings, static_pods};
+use crate::config::MachineConfig;
+
+/// The file that holds the target version of this machine's static pods. Changing it replaces the pods.
+pub(crate) const FILE: &str = "version";
+const STORED_PREFIX: &str = "stored ";
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A client for the machine's store, connected through its Unix socket.
+pub(crate) struct LocalStoreClient {
+    pub(crate) store: EtcdStore,
+    _socket: StoreSocket,
+}
+
+impl LocalStoreClient {
+    pub(crate) async fn open(dir: &Path) -> Result<Self, Failure> {
+        let socket = StoreSocket::open(dir)?;
+        Ok(Self { store: EtcdStore::open(EtcdConfig::new([socket.url()])).await?, _socket: socket })
+    }
+}
+
+/// Returns the Kubernetes version that an API server serves.
+pub(crate) async fn served_version(client: &Client) -> Result<Level, Failure> {
+    let version = client.apiserver_version().await?;
+    Ok(format!("{}.{}", version.major, version.minor).parse()?)
+}
+
+/// Keeps the static pods at the emulated Kubernetes version recorded in the store. For an in-process control
+/// plane, returns a [`RestartRequest`] when that version is upgraded.
+pub(crate) async fn follow(machine: &MachineConfig, assembly: &ComponentAssembler) -> Failure {
+    if !assembly.is_control_plane() || !machine.has_store_on_disk() {
+        return std::future::pending().await;
+    }
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let Ok(Ok((served, Some(stored)))) =
+            timeout(TIMEOUT, served_and_stored_versions(machine, assembly)).await
+        else {
+            continue;
+        };
+        if stored <= served {
+            continue;
+        }
+        sleep(settings::restart_delay(machine)).await;
+        if !machine.control_plane.static_pods {
+            return RestartRequest::because(format!("the cluster's version is now {stored}"));
+        }
+        if let Err(error) = replace_static_pods(machine, stored) {
+            tracing::warn!(%error, "failed to move the control plane to {stored}, retrying");
+        }
+    }
+}
+
+/// Replaces the static pods by changing the version file. The file may already hold this version, from a flag
+/// that the API server rejected, so this adds a prefix that [`prepare`] never writes.
+fn replace_static_pods(machine: &MachineConfig, stored: Level) -> Result<(), Failure> {
+    kubeconfig::replace(&machine.data_dir.join(FILE), &format!("{STORED_PREFIX}{stored}"))?;
+    static_pods::refresh(machine)
+}
+
+/// Returns the served version and the stored version.
+async fn served_and_stored_versions(
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+) -> Result<(Level, Option<Level>), Failure> {
+    let local = LocalStoreClient::open(&machine.data_dir).await?;
+    Ok((
+        served_version(&assembly.admin_without_retries()).await?,
+        ClusterVersionRecord::read(&local.store).await?.level(),
+    ))
+}
+
+fn target(machine: &MachineConfig) -> Option<Level> {
+    std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.trim_start_matches(STORED_PREFIX).parse().ok()
+}
+
+/// Saves `--emulated-version` to the version file before the manifests are written, so that a change also
+/// replaces the static pods of the controller manager and the scheduler.
+pub(crate) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
+    let requested = machine.roles.emulated_version.as_deref().filter(|_| machine.control_plane.static_pods);
+    requested.map_or(Ok(()), |version| set_target(machine, version.trim_start_matches("kube=").parse()?))
+}
+
+fn set_target(machine: &MachineConfig, level: Level) -> Result<(), Failure> {
+    if target(machine) < Some(level) {
+        kubeconfig::replace(&machine.data_dir.join(FILE), &level.to_string())?;
+    }
+    Ok(())
+}

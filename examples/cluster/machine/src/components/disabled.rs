@@ -1,0 +1,105 @@
+//! Cleans up after disabled components. Removes only rules and objects that this binary created.
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::ingress::remove_classes;
+use kube_cluster_compose::{ComponentAssembler, Failure, objects};
+use kube_cluster_programs::json_file;
+use kube_netproxy::{Dataplane, Nftables};
+use serde_json::json;
+
+use crate::config::{BuiltinComponent, MachineConfig};
+
+const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
+/// A marker file that records that the Service rules were removed. The cleanup also removes the NetworkPolicy
+/// rules, so it must not run at every start.
+const KUBE_PROXY_DISABLED_MARKER: &str = "kube-proxy.disabled";
+
+/// Removes the nftables rules of disabled components from this host.
+pub(super) async fn clean_up_host(machine: &MachineConfig) -> Result<(), Failure> {
+    let marker = machine.data_dir.join(KUBE_PROXY_DISABLED_MARKER);
+    let rules = || Nftables::new(kube_netproxy::Config::default());
+    if machine.cluster.has(BuiltinComponent::KubeProxy) {
+        json_file::remove(&marker)?;
+    } else if !marker.exists() {
+        rules()?.cleanup().await?;
+        std::fs::write(marker, "")?;
+    }
+    if !machine.cluster.has(BuiltinComponent::NetworkPolicy) {
+        rules()?.apply_policies(&Default::default()).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the API objects of disabled components, in the background.
+pub(crate) async fn clean_up_cluster(machine: &MachineConfig, assembly: &ComponentAssembler) {
+    for &part in &machine.cluster.disable {
+        let machine = machine.clone();
+        assembly
+            .reconcile_once("the objects of a disabled part", move |admin| {
+                remove_objects(part, machine.clone(), admin)
+            })
+            .await;
+    }
+}
+
+async fn remove_objects(
+    part: BuiltinComponent,
+    machine: MachineConfig,
+    admin: Client,
+) -> Result<(), Failure> {
+    match part {
+        BuiltinComponent::Dns => remove_dns_objects(&admin).await,
+        BuiltinComponent::Ingress => remove_classes(admin, Vec::new()).await,
+        BuiltinComponent::LocalStorage => remove_storage_classes(&admin).await,
+        BuiltinComponent::LoadBalancer => release_load_balancers(&machine, &admin).await,
+        _ => Ok(()),
+    }
+}
+
+async fn remove_dns_objects(admin: &Client) -> Result<(), Failure> {
+    let services = objects::namespaced::<Service>(admin, "kube-system");
+    let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
+    if slices.get_opt("kube-dns-node").await?.is_some() {
+        objects::delete_if(&services, "kube-dns", |service| service.data["spec"]["selector"].is_null())
+            .await?;
+    }
+    objects::delete_if(&slices, "kube-dns-node", |_| true).await
+}
+
+async fn remove_storage_classes(admin: &Client) -> Result<(), Failure> {
+    for name in ["local-path", "local-sized"] {
+        let is_managed =
+            |class: &kube::api::DynamicObject| class.data["provisioner"] == kube_ctrl::localpath::PROVISIONER;
+        objects::delete_if(&objects::all::<StorageClass>(admin), name, is_managed).await?;
+    }
+    Ok(())
+}
+
+/// Releases the load balancer IPs, and removes the Service finalizers that no controller would handle any more.
+async fn release_load_balancers(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
+    let is_in_range =
+        |ip| machine.ranges.load_balancers.contains(&ip) || machine.cluster.is_in_load_balancer_range(ip);
+    for service in objects::all::<Service>(admin).list(&ListParams::default()).await? {
+        let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str();
+        let has_managed_ip =
+            address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_in_range);
+        if has_managed_ip && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
+            let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
+            let name = service.name_any();
+            let params = PatchParams::default();
+            api.patch_status(
+                &name,
+                &params,
+                &Patch::Merge(json!({"status": {"loadBalancer": {"ingress": null}}})),
+            )
+            .await?;
+            let finalizers = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
+            api.patch(&name, &params, &Patch::Strategic(finalizers)).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! The cluster DNS server that runs on this node.
+
+mod handover;
+mod sockets;
+pub(crate) mod standby;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use ipnet::{IpNet, Ipv4Net};
+use kube_cluster_compose::{ClusterDnsServer, Failure, Node};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::{host, reach};
+use kube_netproxy::dns::{Config, Upstreams};
+use tokio::sync::watch;
+
+use crate::config::{BuiltinComponent, MachineConfig, Runtime};
+use crate::host::privileges;
+use crate::resolve::cluster_dns::{address, unavailable_reason};
+use handover::Handover;
+
+pub(crate) use handover::{has_standby, stop_standby};
+
+/// The DNS server's port on the node. Port 53 may be in use by another process.
+pub(crate) const PORT: u16 = 10053;
+const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::LOCALHOST, 8));
+
+/// Adds the DNS server to the node. Queries from pods on nodes without their own DNS server arrive from the
+/// addresses in `other_nodes`.
+pub(crate) async fn add(
+    node: Node,
+    machine: &MachineConfig,
+    other_nodes: watch::Receiver<Vec<IpAddr>>,
+    progress: &Progress,
+) -> Result<Node, Failure> {
+    reach::proxy::bypass_domain(&machine.cluster.cluster_domain);
+    let is_enabled = machine.cluster.has(BuiltinComponent::Dns);
+    let reason = unavailable_reason(machine);
+    if let Some(reason) = reason.filter(|_| is_enabled) {
+        progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
+    }
+    if !is_enabled || reason.is_some() {
+        if privileges::runs_pods(machine) {
+            stop_standby().await?;
+        }
+        return Ok(node);
+    }
+    let service_ip = address(machine).ok_or("the Service CIDR is too small for cluster DNS")?;
+    // Answer only cluster clients, so that the node is not an open resolver for the whole network.
+    let clients = [machine.cluster_cidrs(), vec![machine.node_ip().into(), LOOPBACK]].concat();
+    let config =
+        Config { clients, cluster_domain: machine.cluster.cluster_domain.clone(), ..Config::default() };
+    let dns = bind(machine, config).await?;
+    let upstreams = host::follow(move || Some(host_upstreams(service_ip)));
+    Ok(node.dns(
+        dns.service_ip(service_ip)
+            .configure(|server| server.with_clients(other_nodes).with_upstreams(upstreams)),
+    ))
+}
+
+/// Opens the server's sockets. Where pods outlive this process, a standby shares them.
+async fn bind(machine: &MachineConfig, config: Config) -> Result<ClusterDnsServer, Failure> {
+    if machine.runtime() == Runtime::Fake {
+        // Simulated containers send no queries, so the port stays with the real pods of a stopped cluster.
+        let port = if has_standby() { 0 } else { PORT };
+        return Ok(ClusterDnsServer::bind(SocketAddr::new(machine.node_ip(), port), config).await?);
+    }
+    let address = SocketAddr::new(machine.node_ip(), PORT);
+    let handover = match privileges::runs_pods(machine) && standby::is_available() {
+        true => Handover::open(address)
+            .await
+            .inspect_err(|error| tracing::warn!(%error, "cluster DNS has no standby"))
+            .ok(),
+        false => stop_standby().await.map(|()| None)?,
+    };
+    let Some(handover) = handover else { return Ok(ClusterDnsServer::bind(address, config).await?) };
+    let (udp, tcp) = handover.sockets.register()?;
+    let (sender, snapshots) = watch::channel(Vec::new());
+    let has_predecessor = handover.predecessor.is_some();
+    tokio::spawn(handover.run(snapshots, machine.data_dir.clone()));
+    Ok(ClusterDnsServer::from_sockets(udp, tcp, config)?.configure(move |server| {
+        let server = server.with_snapshots(sender);
+        if has_predecessor { server.with_deferred_start() } else { server }
+    }))
+}
+
+/// Reads the host's nameservers. A host may list cluster DNS among them, to which queries would loop.
+fn host_upstreams(service_ip: IpAddr) -> Upstreams {
+    let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
+    let mut upstreams = Upstreams::from_resolv_conf(&String::from_utf8_lossy(&text));
+    upstreams.servers.retain(|server| server.ip() != service_ip);
+    upstreams
+}

@@ -1,0 +1,178 @@
+//! The standby: a process that answers DNS queries while `cluster` does not run, as a CoreDNS pod would.
+//!
+//! Its standard input is a socket, on which it receives the DNS sockets and then snapshots of the server's state.
+//! It is idle until that socket closes. From then on it serves the last snapshot, until the next `cluster` has
+//! fetched the sockets and is ready. The sockets are never closed in between, so no query is refused.
+
+use std::ffi::OsStr;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixListener;
+use tokio::time::{Instant, sleep};
+
+use super::sockets::{DnsSockets, check_peer};
+use crate::host::dns_standby::PROGRAM;
+use crate::state::history::DataDirState;
+
+/// The first process only starts the second and exits, so that `cluster` has no child to reap after an `exec`.
+pub(super) const DETACH: &str = "detach";
+const SERVE: &str = "serve";
+/// The message by which a ready server ends the standby, which first completes the queries that it has forwarded.
+pub(super) const RETIRE: u8 = b'r';
+/// The message that ends the standby at once.
+pub(super) const EXIT: u8 = b'x';
+const DRAIN_PERIOD: Duration = Duration::from_secs(1);
+/// How long the standby of a node without pods waits for a restart. Other nodes' pods may be using it.
+const RESTART_PERIOD: Duration = Duration::from_secs(60);
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+static IS_AVAILABLE: AtomicBool = AtomicBool::new(false);
+
+/// Runs the standby, if this process was started as one.
+pub(crate) fn maybe_run() -> Option<ExitCode> {
+    IS_AVAILABLE.store(true, Ordering::Relaxed);
+    let mut arguments = std::env::args_os();
+    arguments.next().filter(|name| name == PROGRAM)?;
+    let stage = arguments.next()?;
+    let data_dir = arguments.next()?;
+    let result = if stage == DETACH { detach(&data_dir) } else { run(data_dir.as_ref()) };
+    Some(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Whether this executable can be started as a standby, because its `main` calls [`maybe_run`].
+pub(super) fn is_available() -> bool {
+    IS_AVAILABLE.load(Ordering::Relaxed)
+}
+
+pub(super) fn command(stage: &str, data_dir: &OsStr) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command
+        .arg0(PROGRAM)
+        .arg(stage)
+        .arg(data_dir)
+        .current_dir("/")
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    command
+}
+
+fn detach(data_dir: &OsStr) -> Result<(), Failure> {
+    rustix::process::setsid()?;
+    Ok(command(SERVE, data_dir).spawn().map(drop)?)
+}
+
+fn run(data_dir: &Path) -> Result<(), Failure> {
+    rustix::thread::set_name(c"cluster-dns")?;
+    let feed = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let sockets = DnsSockets::receive(&feed)?;
+    let snapshot = last_snapshot(&feed).ok_or("no snapshot received")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let connection = runtime.block_on(serve(&snapshot, &sockets, data_dir))?;
+    // The peer binds the port as soon as its connection closes.
+    drop((runtime, sockets));
+    drop(connection);
+    Ok(())
+}
+
+/// Answers queries while that is needed. Returns the connection of the process that has ended the standby, if any.
+async fn serve(
+    snapshot: &[u8],
+    sockets: &DnsSockets,
+    data_dir: &Path,
+) -> Result<Option<UnixStream>, Failure> {
+    let (udp, tcp) = sockets.register()?;
+    let started = Instant::now();
+    let abandoned = async {
+        while is_needed(data_dir, started.elapsed()) {
+            sleep(STATE_POLL_INTERVAL).await;
+        }
+    };
+    let (message, connection) = tokio::select! {
+        () = kube_netproxy::dns::serve_snapshot(snapshot, udp, tcp)? => return Ok(None),
+        () = abandoned => return Ok(None),
+        dismissed = hand_over(sockets) => dismissed?,
+    };
+    if message == RETIRE {
+        sleep(DRAIN_PERIOD).await;
+    }
+    Ok(Some(connection.into_std()?))
+}
+
+fn is_needed(data_dir: &Path, downtime: Duration) -> bool {
+    // An earlier release cannot take over the sockets and needs the port to be free.
+    let is_rolled_back =
+        DataDirState::read(data_dir).is_ok_and(|state| !state.version.is_empty() && !state.takes_over_dns);
+    data_dir.exists() && !is_rolled_back && (downtime < RESTART_PERIOD || has_pods(data_dir))
+}
+
+/// The in-process components have pod directories too, but no sandbox, and UIDs without hyphens like all static pods.
+fn has_pods(data_dir: &Path) -> bool {
+    let entries = |dir| std::fs::read_dir(data_dir.join(dir)).into_iter().flatten().flatten();
+    entries("sandboxes").next().is_some()
+        || entries("kubelet/pods").any(|pod| pod.file_name().as_encoded_bytes().contains(&b'-'))
+}
+
+/// Reads snapshots, each preceded by its length, and returns the last complete one.
+fn last_snapshot(mut feed: impl Read) -> Option<Vec<u8>> {
+    let next = || {
+        let mut length = [0; 4];
+        let mut snapshot = Vec::new();
+        feed.read_exact(&mut length).ok()?;
+        let length = u32::from_be_bytes(length);
+        feed.by_ref().take(length.into()).read_to_end(&mut snapshot).ok()?;
+        (u32::try_from(snapshot.len()) == Ok(length)).then_some(snapshot)
+    };
+    std::iter::from_fn(next).last()
+}
+
+/// Sends the sockets to each process that connects, until one replies. A process that ends without a reply has
+/// failed to start.
+async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStream)> {
+    let listener = UnixListener::from_std(sockets.control.try_clone()?)?;
+    loop {
+        let stream = listener.accept().await?.0.into_std()?;
+        if check_peer(&stream).and_then(|()| sockets.send(&stream)).is_ok() {
+            let mut stream = tokio::net::UnixStream::from_std(stream)?;
+            if let Ok(message) = stream.read_u8().await {
+                return Ok((message, stream));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::history;
+
+    #[test]
+    fn dns_standby_ends_without_pods_or_data_directory_and_for_earlier_release() {
+        let dir = tempfile::tempdir().unwrap();
+        let needed = || [Duration::ZERO, RESTART_PERIOD].map(|downtime| is_needed(dir.path(), downtime));
+        let add_pod = |uid| std::fs::create_dir_all(dir.path().join("kubelet/pods").join(uid)).unwrap();
+        add_pod("20ca2a9bfb0f105b758dae1fe2f86998");
+        assert_eq!(needed(), [true, false]);
+        add_pod("20ca2a9b-fb0f-405b-858d-ae1fe2f86998");
+        DataDirState::default().write(dir.path()).unwrap();
+        assert_eq!(needed(), [true, true]);
+        std::fs::write(dir.path().join(history::FILE), r#"{"format": 3, "version": "0.1.0"}"#).unwrap();
+        assert_eq!(needed(), [false, false]);
+        std::fs::remove_dir_all(dir.path()).unwrap();
+        assert_eq!(needed(), [false, false]);
+    }
+
+    #[test]
+    fn dns_standby_ignores_snapshot_cut_off_by_crash() {
+        assert_eq!(last_snapshot(&b"\0\0\0\x01a\0\0\0\x02bc\0\0\0\x09de"[..]), Some(b"bc".to_vec()));
+        assert_eq!(last_snapshot(&b"\0\0"[..]), None);
+    }
+}

@@ -1,0 +1,146 @@
+//! Handles a change of a control plane node's IP address.
+//!
+//! An address change updates the etcd member's peer URL, saves the new address in the data directory and
+//! restarts the process. The restart issues certificates for the new address and updates the static pod
+//! manifests.
+
+mod plan;
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host::POLL;
+use kube_cluster_programs::progress::Progress;
+use kube_node::network::host::HostNetwork;
+use tokio::time::{Instant, sleep};
+
+use super::member::accepts_connections;
+use super::{EtcdMember, EtcdMembershipClient, LocalMemberList, retry_for};
+use crate::components::restart::RestartRequest;
+use crate::config::MachineConfig;
+use crate::host::addresses;
+use crate::state::membership::{CLIENT_PORT, ControlPlaneMembership};
+use plan::{AddressChangeDecision, ObservedNodeAddresses, decide};
+
+/// How long to wait for etcd quorum. Long enough for the other members to elect a new leader, in case this
+/// member was the leader.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for an address that is on no local interface to be forwarded to this machine.
+const FORWARDING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Updates the node's saved etcd member address, if the machine's IP has changed, before the static pods
+/// start. Returns `Ok` if the address is current, and a [`RestartRequest`] error after a change.
+pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
+    let Some(mut membership) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(()) };
+    let old = membership.address;
+    let started = Instant::now();
+    let mut has_waited = false;
+    loop {
+        match decide(&observe(machine, &membership, started.elapsed())?)? {
+            AddressChangeDecision::Wait if has_waited => {}
+            AddressChangeDecision::Wait => progress.say(&format!(
+                "  waiting for the network: this control plane node has the address {old}, which no interface has now"
+            )),
+            // Restart, because this process resolved the node IP before the wait.
+            AddressChangeDecision::Stay { .. } if has_waited => return Err(RestartRequest::because(format!("{old} is back"))),
+            AddressChangeDecision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
+            AddressChangeDecision::Stay { is_node_ip } => {
+                membership.is_node_ip = is_node_ip;
+                return membership.write(&machine.data_dir);
+            }
+            AddressChangeDecision::Follow(new) => return Err(move_to_address(&machine.data_dir, membership, new).await),
+        }
+        has_waited = true;
+        sleep(POLL).await;
+    }
+}
+
+fn observe(
+    machine: &MachineConfig,
+    membership: &ControlPlaneMembership,
+    waited: Duration,
+) -> Result<ObservedNodeAddresses, Failure> {
+    Ok(ObservedNodeAddresses {
+        recorded: membership.address,
+        is_on_interface: HostNetwork::read()?.has(membership.address),
+        // A joined machine does not accept `--advertise-address`, so its address is the node IP.
+        was_node_ip: membership.is_node_ip || machine.inherited.is_some(),
+        advertised: ControlPlaneMembership::explicit_advertise_address(machine),
+        configured_node_ip: machine.node.ip,
+        detected: addresses::detect_node_ip(machine),
+        waited,
+    })
+}
+
+/// Moves the member to the new address. Returns a [`RestartRequest`], or the error that prevents the move.
+async fn move_to_address(dir: &Path, mut membership: ControlPlaneMembership, new: IpAddr) -> Failure {
+    let change =
+        format!("this control plane node's address has changed from {} to {new}", membership.address);
+    membership.address = new;
+    match update_peer_url_on_peers(dir, &membership).await.and_then(|()| membership.write(dir)) {
+        Ok(()) => RestartRequest::because(change),
+        Err(error) => format!("{change}, which it cannot follow: {error}").into(),
+    }
+}
+
+/// Updates this member's peer URL through the other voters. A sole voter has no peers, so
+/// [`publish_peer_url`] updates its URL once it runs.
+async fn update_peer_url_on_peers(dir: &Path, moved: &ControlPlaneMembership) -> Result<(), Failure> {
+    let Some(view) = LocalMemberList::read(dir).await? else {
+        let unfinished = "it has not finished joining; run `cluster leave`, then join again";
+        return moved.sponsor.map_or(Ok(()), |_| Err(unfinished.into()));
+    };
+    if view.other_voters().next().is_none() {
+        return Ok(());
+    }
+    let etcd = EtcdMembershipClient::new(dir, moved)?;
+    let peers = Vec::from_iter(view.other_voters().filter_map(EtcdMember::address));
+    match retry_for(QUORUM_TIMEOUT, || etcd.update_peer_url(&view.own_id, &peers)).await {
+        Ok(true) => Ok(()),
+        Ok(false) => Err("its etcd member was removed from the cluster: run `cluster leave --force`, then join again".into()),
+        Err(error) => Err(format!(
+            "that needs a quorum of the other etcd members without this one ({error}). Give it its old address back, or start the \
+             others; if they have no quorum without it for good, run `cluster recover` on one machine, and let the others join again"
+        )
+        .into()),
+    }
+}
+
+/// Sets the running etcd member's peer URL to the URL saved in the data directory. This also completes an
+/// interrupted address change.
+pub(crate) async fn publish_peer_url(dir: PathBuf, membership: ControlPlaneMembership) {
+    let publish = async || {
+        let view = LocalMemberList::from_running_member(&dir).await?;
+        let candidates = view.other_voters().filter_map(EtcdMember::address).chain([membership.address]);
+        let candidates = Vec::from_iter(candidates);
+        EtcdMembershipClient::new(&dir, &membership)?.update_peer_url(&view.own_id, &candidates).await
+    };
+    while let Err(error) = publish().await {
+        tracing::debug!(%error, "failed to check this member's peer URL, retrying");
+        sleep(POLL).await;
+    }
+}
+
+/// Resolves with an error if etcd is running locally but the member's address is on no interface and is not
+/// forwarded here. Otherwise startup would hang forever.
+pub(crate) async fn wait_until_unreachable(membership: &ControlPlaneMembership) -> Failure {
+    let address = membership.address;
+    let mut since = Instant::now();
+    while since.elapsed() < FORWARDING_TIMEOUT {
+        sleep(POLL).await;
+        if !HostNetwork::read().is_ok_and(|host| !host.has(address))
+            || !accepts_connections(Ipv4Addr::LOCALHOST.into(), CLIENT_PORT).await
+            || accepts_connections(address, CLIENT_PORT).await
+            || accepts_connections(address, membership.secure_port).await
+        {
+            since = Instant::now();
+        }
+    }
+    format!(
+        "this control plane node has the address {address}, which no interface has and no NAT forwards to it: bring that address \
+         back, or state the new one (--advertise-address for `cluster`, --node-ip for `cluster join`)"
+    )
+    .into()
+}

@@ -1,0 +1,116 @@
+//! Promotes a running single control plane node to the first member of an HA control plane.
+//!
+//! Only the running process knows its flags, so that process converts the node to an HA member. The CLI
+//! requests this by creating an empty file. The process responds by saving its HA membership record, or by
+//! writing the reason for refusing into that file. A signal could not carry a response, and would kill a
+//! process that is still starting.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Node;
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::{json_file, kubeconfig};
+
+use super::{LABEL, retry};
+use crate::config::MachineConfig;
+use crate::resolve::membership::check_ha_supported;
+use crate::state::membership::ControlPlaneMembership;
+
+const REQUEST_FILE: &str = "control-plane.wish";
+
+/// Returns the HA membership record of the machine with this data directory, once its static pods are
+/// working. If there is no record yet, asks the running process to convert its control plane to HA.
+pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<ControlPlaneMembership, Failure> {
+    // Fail fast if the cluster is not running.
+    admin.apiserver_version().await?;
+    let membership = match ControlPlaneMembership::read(dir)? {
+        Some(membership) => membership,
+        None => send_request(dir).await?,
+    };
+    retry(|| async {
+        let node = objects::all::<Node>(admin).get(&membership.node).await?;
+        node.labels()
+            .get(LABEL)
+            .map(drop)
+            .ok_or_else(|| format!("the static pods of {} are not working", membership.node).into())
+    })
+    .await?;
+    Ok(membership)
+}
+
+async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
+    let request = dir.join(REQUEST_FILE);
+    kubeconfig::replace(&request, "")?;
+    let response = retry(|| async {
+        let refusal = fs::read_to_string(&request).ok().filter(|reason| !reason.is_empty());
+        let response = ControlPlaneMembership::read(dir)?.map(Ok).or(refusal.map(Err));
+        response.ok_or_else(|| format!("no `cluster` runs with {}", dir.display()).into())
+    })
+    .await;
+    json_file::remove(&request)?;
+    Ok(response??)
+}
+
+/// Waits for a request to convert the control plane to HA, then saves this machine's HA membership record,
+/// which takes effect at the next start.
+pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failure> {
+    let request = machine.data_dir.join(REQUEST_FILE);
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
+            || ControlPlaneMembership::read(&machine.data_dir)?.is_some()
+        {
+            continue;
+        }
+        match check_ha_supported(machine) {
+            Ok(()) => {
+                return ControlPlaneMembership::first(machine.node_name(), machine).write(&machine.data_dir);
+            }
+            Err(reason) => kubeconfig::replace(&request, &reason)?,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{CustomBackends, Runtime, Store};
+
+    type MachineConfigMutator = fn(&mut MachineConfig);
+
+    /// Requests a promotion from a running machine with this configuration, and returns the response.
+    async fn promote_with(change: MachineConfigMutator) -> Result<ControlPlaneMembership, Failure> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut machine = MachineConfig::new(dir.path());
+        machine.node.runtime = Some(Runtime::Embedded);
+        machine.node.ip = Some([192, 0, 2, 1].into());
+        change(&mut machine);
+        tokio::spawn(async move { await_promotion(&machine).await });
+        let response = send_request(dir.path()).await;
+        assert_eq!(
+            fs::read_dir(dir.path()).unwrap().count(),
+            usize::from(response.is_ok()),
+            "only the membership stays"
+        );
+        response
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn conversion_to_ha_control_plane_succeeds_or_names_obstacle() {
+        let first = promote_with(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
+        let second = first.for_joining_node("two", [192, 0, 2, 2].into());
+        assert_eq!(second.apply(MachineConfig::new("/data")).unwrap().server(), "https://192.0.2.2:7443");
+        let obstacles: [(MachineConfigMutator, &str); 4] = [
+            (|machine| machine.control_plane.store = Store::Memory, "embedded store"),
+            (|machine| machine.control_plane.simulated_nodes = 1, "--nodes"),
+            (|machine| machine.backends = CustomBackends::default().wrap_store(|store| store), "own store"),
+            (|machine| machine.control_plane.advertise_address = Some([127, 0, 0, 1].into()), "an address"),
+        ];
+        for (change, why) in obstacles {
+            assert!(promote_with(change).await.unwrap_err().to_string().contains(why), "{why}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Transfers the keys that all control plane nodes share to a joining node, like `kubeadm init --upload-certs`.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Client;
+use kube_cluster_compose::{Failure, objects};
+use serde_json::json;
+
+use crate::config::{CertificateKey, MachineConfig};
+use crate::resolve::membership;
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::shared_keys::SharedKeys;
+
+const ADVICE: &str = "run `cluster token create --print-join-command --control-plane`; only the latest command it printed is valid";
+
+impl SharedKeys {
+    /// The Secret in `kube-system` that holds the encrypted keys.
+    pub(crate) const SECRET: &str = "kubeadm-certs";
+
+    /// Encrypts the shared CA and service account keys, and this machine's HA membership record, into a
+    /// Secret that is owned by the bootstrap token Secret `token`.
+    pub(crate) async fn upload(
+        &self,
+        admin: &Client,
+        membership: &ControlPlaneMembership,
+        token: &str,
+    ) -> Result<CertificateKey, Failure> {
+        let key = CertificateKey::generate()?;
+        let secrets = objects::namespaced::<Secret>(admin, "kube-system");
+        let sealed = STANDARD.encode(key.seal(serde_json::to_vec(&(self, membership))?)?);
+        let uid = secrets.get(token).await?.metadata.uid;
+        let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": token, "uid": uid});
+        let metadata = json!({"name": Self::SECRET, "ownerReferences": [owner]});
+        objects::put(&secrets, json!({"metadata": metadata, "data": {"sealed": sealed}})).await?;
+        Ok(key)
+    }
+
+    /// Downloads and decrypts the keys, and returns them with the joining node's membership. Writes nothing.
+    pub(crate) async fn download(
+        bootstrap_client: &Client,
+        key: &CertificateKey,
+        node: &str,
+        machine: &MachineConfig,
+    ) -> Result<(Self, ControlPlaneMembership), Failure> {
+        membership::check_ha_supported(machine)?;
+        let secret =
+            objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
+        let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
+        let opened = key.open(STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?);
+        let opened = opened
+            .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
+        let (keys, sponsor): (Self, ControlPlaneMembership) = serde_json::from_slice(&opened)?;
+        Ok((keys, sponsor.for_joining_node(node, machine.node_ip())))
+    }
+}

@@ -1,0 +1,63 @@
+//! The health of the running process, shared between the parts that report and the readers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::condition::build;
+use super::{Condition, MachineHealth, Reason};
+
+/// Holds the conditions that parts report, and the machine's announced conditions. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct HealthBoard(Arc<BoardState>);
+
+#[derive(Default)]
+struct BoardState {
+    reported: Mutex<BTreeMap<Reason, Condition>>,
+    announced: Mutex<Vec<Condition>>,
+    changed: Notify,
+}
+
+impl HealthBoard {
+    /// Reports a part's latest outcome. The condition lasts until the part reports no `causes`.
+    pub(crate) fn report(&self, reason: Reason, causes: impl IntoIterator<Item = String>) {
+        let condition = reason.because_of_any(causes);
+        let mut reported = self.0.reported.lock();
+        let has_changed = match condition {
+            Some(condition) => reported.insert(reason, condition).is_none(),
+            None => reported.remove(&reason).is_some(),
+        };
+        if has_changed {
+            self.0.changed.notify_one();
+        }
+    }
+
+    /// Returns the conditions that parts have reported, including those within their grace period.
+    pub(super) fn reported(&self) -> MachineHealth {
+        let conditions = self.0.reported.lock().values().cloned().collect();
+        MachineHealth { build: build().to_owned(), conditions }
+    }
+
+    /// Returns the machine's health as the cluster sees it.
+    pub(crate) fn announced(&self) -> MachineHealth {
+        MachineHealth { build: build().to_owned(), conditions: self.0.announced.lock().clone() }
+    }
+
+    pub(super) fn announce(&self, conditions: Vec<Condition>) {
+        *self.0.announced.lock() = conditions;
+    }
+
+    /// Waits until a reported condition begins or ends.
+    pub(super) async fn changed(&self) {
+        self.0.changed.notified().await;
+    }
+}
+
+impl fmt::Debug for HealthBoard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HealthBoard").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,48 @@
+//! A machine's health as one value: a list of [`Condition`]s, each with its cause and remedy.
+//!
+//! Most conditions follow from facts that any process can gather, so `cluster status` and `cluster doctor` find them
+//! even if the machine's process is stopped. The others, such as a failed backup, are known only to the part that
+//! failed, which reports them to the [`HealthBoard`]. Reading the value never needs a write to the disk or the store.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `condition`, `reason` | the value, and the table of known faults |
+//! | `facts`, `observe` | what is known about a machine, and the I/O that gathers it |
+//! | `checks` | pure functions from facts to conditions |
+//! | `board`, `tracker`, `monitor` | the running process's value, its transitions, and the loop that updates it |
+//! | `publish`, `socket`, `metrics` | the Node's annotation and Events, the local socket, and the metrics |
+
+mod board;
+pub(crate) mod checks;
+mod condition;
+pub(crate) mod facts;
+mod metrics;
+mod monitor;
+pub(crate) mod observe;
+mod publish;
+mod reason;
+pub(crate) mod socket;
+mod tracker;
+
+pub(crate) use board::HealthBoard;
+pub use condition::set_build;
+pub(crate) use condition::{Condition, MachineHealth, build, printable};
+pub(crate) use monitor::monitor;
+pub(crate) use reason::Reason;
+
+#[cfg(test)]
+mod tests {
+    use crate::config::MachineConfig;
+    use crate::procedures::{admin, doctor};
+
+    #[tokio::test]
+    async fn status_of_empty_directory_fails_in_spawned_task() {
+        fn require_send(_: impl Send) {}
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().to_owned();
+        let machine = MachineConfig::new(dir.path());
+        require_send(doctor::doctor(machine));
+        let status = tokio::spawn(async move { admin::status(&path).await });
+        assert!(status.await.unwrap().unwrap_err().to_string().contains("(ProcessStopped)"));
+    }
+}

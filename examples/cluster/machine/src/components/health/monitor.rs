@@ -1,0 +1,58 @@
+//! The loop that keeps the running process's health up to date.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::Client;
+use tokio::time::{Instant, timeout};
+
+use super::metrics::HealthMetrics;
+use super::publish::HealthPublisher;
+use super::tracker::{Change, ConditionTracker, Transition};
+use super::{checks, observe, socket};
+use crate::config::MachineConfig;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Observes the machine, and serves and publishes its health. `client` has the machine's own credentials.
+pub(crate) async fn monitor(machine: &MachineConfig, client: Client) -> Infallible {
+    let metrics = HealthMetrics::new(machine);
+    tokio::select! {
+        never = socket::serve(&machine.data_dir, &machine.health) => never,
+        never = metrics.serve(machine.maintenance.metrics_address()) => never,
+        never = Box::pin(follow(machine, client, &metrics)) => never,
+    }
+}
+
+async fn follow(machine: &MachineConfig, client: Client, metrics: &HealthMetrics) -> Infallible {
+    let board = &machine.health;
+    let mut tracker = ConditionTracker::default();
+    let mut publisher = HealthPublisher::new(client.clone(), machine.node_name());
+    loop {
+        let facts = observe::machine(machine, Some(&client)).await;
+        let observed = [checks::machine(&facts), board.reported().conditions].concat();
+        metrics.set_store(facts.store.and_then(Result::ok));
+        let transitions = tracker.update(observed, Instant::now(), Timestamp::now());
+        board.announce(tracker.announced());
+        transitions.iter().for_each(log);
+        publisher.enqueue(transitions);
+        let health = board.announced();
+        let published = facts.api.and_then(|api| api.ok()?.published);
+        if let Err(error) =
+            observe::within(POLL_INTERVAL, publisher.publish(&health, published.as_ref())).await
+        {
+            tracing::debug!(%error, "failed to publish the machine's health, retrying");
+        }
+        drop(timeout(POLL_INTERVAL, board.changed()).await);
+    }
+}
+
+fn log(Transition { change, condition, .. }: &Transition) {
+    let reason = condition.reason.as_str();
+    match change {
+        Change::Began => tracing::warn!(reason, "{}", condition.message()),
+        Change::Persists => {}
+        Change::Ended => tracing::info!(reason, "resolved: {}", condition.cause),
+    }
+}

@@ -1,0 +1,99 @@
+//! The table of known faults.
+
+use std::time::Duration;
+
+use crate::host::severity::Severity;
+
+pub(crate) struct ReasonRow {
+    pub(crate) name: &'static str,
+    pub(crate) part: &'static str,
+    pub(crate) severity: Severity,
+    /// How long the fault must last before the process announces it, so that a restart or an upgrade raises no alarm.
+    pub(crate) grace: Duration,
+    pub(crate) remedy: &'static str,
+}
+
+macro_rules! reasons {
+    ($($name:ident: $part:literal, $severity:ident, $grace_seconds:literal, $remedy:literal;)+) => {
+        /// A kind of fault. Its name is the reason of its condition, of its Event and of its metric.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Reason {
+            $($name),+
+        }
+
+        impl Reason {
+            pub(crate) const ALL: &[Self] = &[$(Self::$name),+];
+
+            pub(crate) fn row(self) -> ReasonRow {
+                match self {
+                    $(Self::$name => ReasonRow {
+                        name: stringify!($name),
+                        part: $part,
+                        severity: Severity::$severity,
+                        grace: Duration::from_secs($grace_seconds),
+                        remedy: $remedy,
+                    }),+
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    ProcessStopped: "process", Error, 0, "start it; if it fails, see `journalctl -u cluster` and `cluster doctor`";
+    ProcessNotReady: "process", Error, 0, "wait; if that does not help, see `journalctl -u cluster`";
+    DiskFull: "disk", Error, 0, "free space there, or enlarge the file system; writes resume by themselves";
+    DiskReadOnly: "disk", Error, 0, "look for disk errors in `dmesg`, repair the file system, and restart";
+    StoreUnavailable: "store", Error, 30, "see `journalctl -u cluster` and DATA_DIR/logs/kube-system_etcd-*";
+    StoreWritesFailing: "store", Error, 0, "free space on its disk; after any other disk error, repair the disk and restart";
+    StoreCorrupt: "store", Error, 0,
+        "if other control plane nodes have a quorum, `cluster leave --force` and join again; otherwise `cluster restore` a backup";
+    StoreQuotaExceeded: "store", Error, 10, "delete objects, or raise --store-quota";
+    StoreNearQuota: "store", Warning, 60, "delete objects, or raise --store-quota";
+    QuorumLost: "store", Error, 30, "start the other control plane nodes; if they are lost for good, `cluster recover`";
+    MemberUnreachable: "store", Error, 60,
+        "start that machine, and check its ports 2379 and 2380; if it is gone, `kubectl delete node` removes its member";
+    BackupFailed: "backup", Error, 0, "check --backup-dir, the space there, and any S3 settings; `cluster backup` tests them";
+    BackupExpiryFailed: "backup", Warning, 0, "allow the credentials to list and delete objects in the bucket";
+    BackupStale: "backup", Error, 600, "run `cluster backup` to see why none is taken";
+    CertificateInvalid: "certificates", Error, 10,
+        "check the clock; a running cluster renews what it issued; replace your own, or delete it and restart; restore a CA from a backup";
+    CertificateExpirationWarning: "certificates", Error, 10,
+        "a running cluster renews what it issued, or its log says why it cannot; replace your own, or delete it and restart";
+    CertificateRenewalFailed: "certificates", Error, 0, "make sure that DATA_DIR/pki is writable and has the CAs' keys";
+    CertificateNameMissing: "certificates", Error, 0, "issue it again with these names, or delete it and its key and restart";
+    CertificateUntrusted: "certificates", Error, 0, "sign it with pki/ca.key, or delete it and its key and restart";
+    ApiServerUnreachable: "api-server", Error, 60,
+        "run `cluster status` on a control plane node, and check the route and the firewall to the API server's port";
+    ApiServerNotReady: "api-server", Error, 60, "see `kubectl get --raw '/readyz?verbose'` and the API server's log";
+    CredentialsRejected: "api-server", Error, 10,
+        "check the clock; on a worker, stop `cluster` and run what `cluster token create --print-join-command` prints on a control plane node";
+    // The grace period outlasts the minute for which a component that has recovered still counts as crashing.
+    ComponentCrashing: "control-plane", Error, 120, "see its log under DATA_DIR/logs, and check the flags that it was given";
+    VersionSkew: "control-plane", Error, 90,
+        "run the same build on all control plane nodes, and restart `cluster` on those with the older version";
+    BuildSkew: "control-plane", Warning, 3600, "finish the upgrade: `cluster service install` with the new binary on each";
+    AddonFailed: "addons", Error, 10, "correct or remove the manifest; nothing is pruned until then";
+    NodeNotRegistered: "node", Error, 60, "restart `cluster` on that machine; its log says why it cannot register";
+    NodeNotReady: "node", Error, 120, "run `cluster status` on that machine; if it is gone, `kubectl delete node`";
+    DiskPressure: "node", Error, 0, "free space on the data directory's disk, or lower --eviction-hard";
+    MemoryPressure: "node", Error, 0, "give pods memory limits, move some to other nodes, or add memory";
+    PIDPressure: "node", Error, 0, "find the pod that leaks processes, or raise kernel.pid_max";
+    // This is only a warning, because a host that drops ICMP fails the probes while its pods work.
+    PodNetworkDegraded: "network", Warning, 60, "open the ports that `cluster doctor` prints, or change --pod-network";
+}
+
+impl Reason {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|reason| reason.row().name == name)
+    }
+
+    /// Returns the parts that cannot be observed during this fault.
+    pub(super) fn hidden_parts(self) -> &'static [&'static str] {
+        match self {
+            Self::StoreUnavailable => &["store"],
+            Self::ApiServerUnreachable | Self::CredentialsRejected => &["control-plane", "node", "network"],
+            _ => &[],
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Forwards ports of the host's loopback to the listeners in the node's network namespace.
+
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use kube_api_dial::host_network;
+use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::progress::Progress;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use crate::config::{BuiltinComponent, MachineConfig};
+
+/// The limit of connections for each port. Further ones wait in the listener's backlog.
+const MAX_CONNECTIONS: usize = 4096;
+/// The amount added to a port that only root may bind, so that 80 becomes 8080.
+const PRIVILEGED_PORT_OFFSET: u16 = 8000;
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Publishes the API server, which is required, and the ingress and the kubelet, whose ports may be taken.
+pub(super) async fn publish(
+    machine: &MachineConfig,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let api_port = machine.control_plane.secure_port;
+    let api = bind(api_port).await.map_err(|error| format!("port {api_port}: {error}"))?;
+    supervisor.spawn_until_shutdown("host ports", forward(api, api_port));
+    let mut published = vec![format!("API 127.0.0.1:{api_port}")];
+    for (name, flag, port) in optional_ports(machine) {
+        match bind_or_shift(port).await {
+            Ok(listener) => {
+                published.push(format!("{name} {}", listener.local_addr()?));
+                supervisor.spawn_until_shutdown("host ports", forward(listener, port));
+            }
+            Err(error) => {
+                progress.say(&format!("  the host has no port for the {name}: {error} (see --{flag})"))
+            }
+        }
+    }
+    progress.ready("host ports", &published.join(", "));
+    Ok(())
+}
+
+/// Returns the name, flag and number of each enabled port.
+fn optional_ports(machine: &MachineConfig) -> Vec<(&'static str, &'static str, u16)> {
+    let ingress = |port| if machine.cluster.has(BuiltinComponent::Ingress) { port } else { 0 };
+    let ports = [
+        ("HTTP ingress", "ingress-http-port", ingress(machine.cluster.ingress_http_port)),
+        ("HTTPS ingress", "ingress-https-port", ingress(machine.cluster.ingress_https_port)),
+        ("kubelet", "kubelet-port", machine.kubelet_port()),
+    ];
+    ports.into_iter().filter(|(.., port)| *port != 0).collect()
+}
+
+async fn bind(port: u16) -> io::Result<TcpListener> {
+    host_network::run(TcpListener::bind((Ipv4Addr::LOCALHOST, port))).await
+}
+
+async fn bind_or_shift(port: u16) -> io::Result<TcpListener> {
+    match bind(port).await {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            bind(port.saturating_add(PRIVILEGED_PORT_OFFSET)).await
+        }
+        bound => bound,
+    }
+}
+
+async fn forward(listener: TcpListener, port: u16) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                Ok((client, _)) => _ = connections.spawn(relay(client, port)),
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
+            },
+            Some(_) = connections.join_next() => {}
+        }
+    }
+}
+
+async fn relay(mut client: TcpStream, port: u16) -> io::Result<()> {
+    let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn forwarded_port_answers_after_half_close() {
+        let outer = bind(0).await.unwrap();
+        let inner = bind(0).await.unwrap();
+        let mut client = TcpStream::connect(outer.local_addr().unwrap()).await.unwrap();
+        tokio::spawn(forward(outer, inner.local_addr().unwrap().port()));
+        client.write_all(b"ping").await.unwrap();
+        client.shutdown().await.unwrap();
+        let mut server = inner.accept().await.unwrap().0;
+        let mut text = String::new();
+        server.read_to_string(&mut text).await.unwrap();
+        server.write_all(b" pong").await.unwrap();
+        drop(server);
+        client.read_to_string(&mut text).await.unwrap();
+        assert_eq!(text, "ping pong");
+    }
+}

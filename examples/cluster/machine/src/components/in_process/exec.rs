@@ -1,0 +1,138 @@
+//! `kubectl exec` for in-process containers. Only this binary's own tools can run, just as control plane
+//! images contain no others.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::process::Stdio;
+
+use futures::FutureExt;
+use kube_cluster_programs::{binaries, etcd_member, etcdctl};
+use kube_node::seam::{ExecRequest, ExecSession, OutputStream};
+use kube_node::{Error, Result};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::pipe::Receiver;
+use tokio::process::Command;
+
+use crate::components::store::server;
+use crate::config::MachineConfig;
+
+/// The only arguments allowed for a component's binary, because the component is already running.
+const INFO_FLAGS: [&str; 3] = ["-h", "--help", "--version"];
+/// The number of output bytes buffered for a slow client.
+const BUFFER_SIZE: usize = 16 << 10;
+
+/// Returns the environment for exec commands: the store's endpoint and the certificates for it.
+pub(super) fn environment(machine: &MachineConfig) -> Vec<(String, String)> {
+    let pki = machine.data_dir.join("pki");
+    let file = |name: &str| etcd_member::pki_dir(&pki).join(name).display().to_string();
+    [
+        ("ETCDCTL_ENDPOINTS", server::URL.to_owned()),
+        ("ETCDCTL_CACERT", file("ca.crt")),
+        ("ETCDCTL_CERT", file("server.crt")),
+        ("ETCDCTL_KEY", file("server.key")),
+        (etcdctl::PKI_VARIABLE, pki.display().to_string()),
+    ]
+    .map(|(name, value)| (name.to_owned(), value))
+    .into()
+}
+
+/// Resolves a command to one of the tools built into this binary.
+fn resolve_tool(command: &[String]) -> Result<&str> {
+    let failed =
+        |reason: String| Err(Error::Failed(format!("unable to start container process: exec: {reason}")));
+    let Some((program, arguments)) = command.split_first() else { return failed("no command".to_owned()) };
+    let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    if !binaries::names().any(|known| known == name) {
+        return failed(format!("{program:?}: executable file not found in $PATH"));
+    }
+    let has_only_info_flags =
+        !arguments.is_empty() && arguments.iter().all(|word| INFO_FLAGS.contains(&word.as_str()));
+    if name != "etcdctl" && !has_only_info_flags {
+        return failed(format!("{program:?} is already running inside `cluster`: only --help is supported"));
+    }
+    Ok(name)
+}
+
+/// Runs a tool as a child process, which is killed when the exec session is dropped.
+pub(super) fn run(request: &ExecRequest, environment: &[(String, String)]) -> Result<ExecSession> {
+    let name = resolve_tool(&request.command)?;
+    let failed = || Error::io(format!("run {name}"));
+    let piped_if = |piped_if: bool| if piped_if { Stdio::piped() } else { Stdio::null() };
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0(name).args(request.command.iter().skip(1)).current_dir("/").kill_on_drop(true);
+    command.env_clear().envs(environment.iter().cloned());
+    command.stdin(piped_if(request.stdin)).stdout(piped_if(request.stdout)).stderr(piped_if(request.stderr));
+    let tty_output = if request.tty { Some(merge_output(&mut command).map_err(failed())?) } else { None };
+    let mut child = command.spawn().map_err(failed())?;
+    // Drop the command, because its copies of the pipe ends would keep the pipes open.
+    drop(command);
+    let stdin = child.stdin.take().map(|stdin| Box::new(stdin) as _);
+    let stdout = tty_output.or_else(|| Some(Box::new(child.stdout.take()?) as _));
+    let stderr = child.stderr.take().map(|stderr| Box::new(stderr) as _);
+    let exit = async move {
+        let status = child.wait().await.map_err(Error::io("wait for a command"))?;
+        Ok(status.code().unwrap_or(137))
+    };
+    // Resize events are discarded, since no tool has a full-screen UI.
+    let resize = request.tty.then(|| tokio::sync::mpsc::channel(1).0);
+    Ok(ExecSession { stdin, stdout, stderr, resize, exit: exit.boxed() })
+}
+
+/// Merges a command's stdout and stderr into one stream, as a TTY does.
+fn merge_output(command: &mut Command) -> std::io::Result<OutputStream> {
+    let (reader, writer) = std::io::pipe()?;
+    command.stdout(writer.try_clone()?).stderr(writer);
+    Ok(translate_newlines(Receiver::from_owned_fd(reader.into())?))
+}
+
+/// Translates `\n` to `\r\n` in a process's output, as a TTY does.
+fn translate_newlines(mut from: impl AsyncRead + Send + Unpin + 'static) -> OutputStream {
+    let (reader, mut writer) = tokio::io::duplex(BUFFER_SIZE);
+    tokio::spawn(async move {
+        let mut buffer = vec![0; BUFFER_SIZE];
+        while let Ok(n @ 1..) = from.read(&mut buffer).await {
+            let lines = buffer.get(..n).unwrap_or_default().split_inclusive(|byte| *byte == b'\n');
+            let text = lines.flat_map(|line| match line.strip_suffix(b"\n") {
+                Some(line) => [line, b"\r\n"],
+                None => [line, b""],
+            });
+            match writer.write_all(&text.collect::<Vec<_>>().concat()).await {
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => return,
+                _ => {}
+            }
+        }
+    });
+    Box::new(reader)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exec_allows_only_built_in_tools() {
+        let resolve = |line: &str| {
+            let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            resolve_tool(&words).map(str::to_owned).map_err(|error| error.to_string())
+        };
+        assert_eq!(resolve("etcdctl endpoint health"), Ok("etcdctl".to_owned()));
+        assert_eq!(resolve("/usr/local/bin/etcdctl get x"), Ok("etcdctl".to_owned()));
+        assert_eq!(resolve("kube-apiserver -h"), Ok("kube-apiserver".to_owned()));
+        for (line, why) in [
+            ("sh", "executable file not found in $PATH"),
+            ("", "no command"),
+            ("kube-apiserver", "is already running"),
+            ("kube-scheduler --help --write-config-to=/x", "is already running"),
+        ] {
+            let error = resolve(line).expect_err(line);
+            assert!(error.contains(why), "{line}: {error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn tty_output_translates_newlines_to_crlf() {
+        let mut text = String::new();
+        translate_newlines(std::io::Cursor::new("a\nb\n\nc")).read_to_string(&mut text).await.expect("text");
+        assert_eq!(text, "a\r\nb\r\n\r\nc");
+    }
+}

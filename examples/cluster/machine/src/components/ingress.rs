@@ -1,0 +1,137 @@
+//! The ingress controller that runs on this node.
+
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+
+use kube_api::serve::IdentityFiles;
+use kube_cluster_compose::cores::PerCoreRuntimes;
+use kube_cluster_compose::ingress::{Identity, label_node};
+use kube_cluster_compose::{ComponentAssembler, Failure, IngressController};
+use kube_cluster_programs::host;
+use kube_cluster_programs::progress::Progress;
+use prometheus_client::registry::Registry;
+use tokio::net::TcpListener;
+
+use super::control_plane::ControlPlaneHandle;
+use super::health_endpoint;
+use super::readiness::{is_ready_in_time, wait_until_ready};
+use crate::config::{BuiltinComponent, MachineConfig};
+use crate::state::membership::ControlPlaneMembership;
+
+/// The conventional health and metrics port of ingress controllers.
+const METRICS_PORT: u16 = 10254;
+const MAX_CONNECTIONS: usize = 65_536;
+/// The local ports to which a node forwards traffic for Gateway addresses.
+const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
+
+/// Starts the ingress controller, unless it is disabled. `control_plane` is `None` on a worker.
+pub(crate) async fn start(
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+    control_plane: Option<&ControlPlaneHandle>,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let cluster = &machine.cluster;
+    let node = machine.node_name();
+    if !cluster.has(BuiltinComponent::Ingress)
+        || (control_plane.is_none() && !cluster.has(BuiltinComponent::IngressOnWorkers))
+    {
+        assembly.supervisor().spawn_until_shutdown("ingress", label_node(assembly.admin(), node, false));
+        return Ok(());
+    }
+    let ingress = IngressController::new(
+        listen(cluster.ingress_http_port, progress).await,
+        listen(cluster.ingress_https_port, progress).await,
+    );
+    let listeners = ingress.http.iter().chain(&ingress.https);
+    let ports =
+        Vec::from_iter(listeners.filter_map(|listener| Some(listener.local_addr().ok()?.port().to_string())));
+    let ingress = match control_plane {
+        _ if ports.is_empty() => ingress,
+        Some(control_plane) => {
+            with_control_plane_config(with_common_config(ingress, machine)?, machine, control_plane)?
+        }
+        None => with_worker_config(with_common_config(ingress, machine)?)?,
+    };
+    let Some(ready) = assembly.start_ingress(ingress, &node, machine.node_ips()).await? else {
+        return Ok(());
+    };
+    // A worker does not wait for the routes to sync, because a control plane of an earlier release does not
+    // allow it to read them.
+    if control_plane.is_none() || is_ready_in_time("the ingress", wait_until_ready(ready)).await? {
+        progress.ready("ingress", &format!("port {}", ports.join(" and ")));
+    }
+    Ok(())
+}
+
+fn with_common_config(
+    mut ingress: IngressController,
+    machine: &MachineConfig,
+) -> Result<IngressController, Failure> {
+    // Gateways get their own addresses only on nodes where load balancers work.
+    let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && machine.node_ip_is_primary();
+    ingress.config.network_policies = true;
+    ingress.config.cluster_networks = [machine.cluster_cidrs(), machine.service_cidrs()].concat();
+    ingress.config.gateway_endpoint = Some(machine.node_ip()).filter(is_endpoint);
+    ingress.config.gateway_ports = Some(GATEWAY_PORTS);
+    ingress.config.cluster_domain.clone_from(&machine.cluster.cluster_domain);
+    ingress.config.trusted_proxies.clone_from(&machine.cluster.ingress_trusted_proxies);
+    ingress.config.connections = max_connections();
+    ingress.threads = Some(PerCoreRuntimes::start("ingress")?);
+    Ok(ingress)
+}
+
+/// A client needs up to two file descriptors, and a third of them is left for the rest of this process.
+fn max_connections() -> usize {
+    let open_files =
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    usize::try_from(open_files / 3).unwrap_or(usize::MAX).min(MAX_CONNECTIONS)
+}
+
+fn with_control_plane_config(
+    mut ingress: IngressController,
+    machine: &MachineConfig,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+) -> Result<IngressController, Failure> {
+    let fallback = pki.server("ingress", "ingress", &["localhost"], &machine.node_ips())?;
+    ingress.config.fallback = Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
+    ingress.classes = machine.cluster.ingress_class.clone();
+    ingress.gateway_api = machine.cluster.gateway_api;
+    ingress.share_secrets = machine.cluster.has(BuiltinComponent::IngressOnWorkers);
+    ingress.leader_election = ControlPlaneMembership::read(&machine.data_dir)?.is_some();
+    let renewed = IdentityFiles::open(pki.dir().join("ingress.crt"), pki.dir().join("ingress.key"))?;
+    let assembly = assembly.clone();
+    let ca_pem = pki.ca_pem().to_owned();
+    Ok(ingress.configure(move |proxy| {
+        let mut metrics = Registry::default();
+        proxy.metrics().register(&mut metrics);
+        health_endpoint::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, &assembly, &ca_pem);
+        proxy.default_certificate(renewed)
+    }))
+}
+
+fn with_worker_config(mut ingress: IngressController) -> Result<IngressController, Failure> {
+    let fallback = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+    ingress.config.fallback =
+        Some(Identity { cert_pem: fallback.cert.pem(), key_pem: fallback.signing_key.serialize_pem() });
+    Ok(ingress)
+}
+
+/// Binds an ingress port. A failure is only reported, because another web server on this host should not stop
+/// the cluster from starting.
+async fn listen(port: u16, progress: &mut Progress) -> Option<TcpListener> {
+    if port == 0 {
+        return None;
+    }
+    let listener = match TcpListener::bind(("::", port)).await {
+        // Fall back to IPv4 on a host without IPv6.
+        Err(error) if error.kind() != ErrorKind::AddrInUse => TcpListener::bind(("0.0.0.0", port)).await,
+        bound => bound,
+    };
+    listener
+        .inspect_err(|error| {
+            progress.say(&format!("  no Ingresses on port {port}: {error} (see --ingress-http-port)"))
+        })
+        .ok()
+}

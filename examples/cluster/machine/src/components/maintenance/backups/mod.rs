@@ -1,0 +1,206 @@
+//! Takes on-demand and scheduled backups.
+
+mod staging;
+
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube_cluster_backup::{Backup, BackupFileName, BackupReason, PartialFile, is_backup};
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::activity::Activity;
+use kube_cluster_programs::state_dir::make_private;
+use kube_cluster_programs::{json_file, reach};
+use tokio::time::{sleep, timeout};
+
+use super::s3;
+use crate::components::addons;
+use crate::components::health::Reason;
+use crate::components::store::local_store;
+use crate::config::{MachineConfig, MaintenanceConfig};
+use crate::state::node_name;
+
+/// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
+const POLL_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Writes a backup to `file` or, by default, to the backup directory, then deletes expired backups from that
+/// directory.
+pub(crate) async fn take(
+    dir: &Path,
+    config: &MaintenanceConfig,
+    reason: BackupReason,
+    file: Option<PathBuf>,
+) -> Result<(BackupFileName, PathBuf), Failure> {
+    let backup_dir = config.backup_dir(dir);
+    let mut backup = Backup::new(dir, node_name::stored(dir)?, Timestamp::now());
+    backup.recipients.clone_from(&config.target.backup_recipient);
+    backup.addons = config.addons_dir.as_deref().and_then(addons::files_for_backup);
+    [backup_dir.as_path()]
+        .into_iter()
+        .chain(file.as_deref().and_then(Path::parent))
+        .for_each(PartialFile::remove_abandoned);
+    if file.is_none() && !backup_dir.exists() {
+        make_private(&backup_dir)?;
+    }
+    let name = BackupFileName::of(&backup, reason);
+    let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
+    let staging_dir = staging::directory(dir, &file, name.encrypted);
+    let snapshot = create_temp_file(&staging_dir)?;
+    save_snapshot(dir, &snapshot).await.map_err(|error| staging::with_remedy(error, &staging_dir))?;
+    let _activity = Activity::start("compressing and verifying the backup");
+    let file =
+        tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
+    if reason == BackupReason::Scheduled {
+        tracing::info!(file = %file.display(), "took a scheduled backup");
+    }
+    for expired in config.schedule().expired(&list_local(&backup_dir), &name) {
+        let expired = backup_dir.join(expired.to_string());
+        json_file::remove(&expired)?;
+        tracing::info!(file = %expired.display(), "deleted an expired backup");
+    }
+    Ok((name, file))
+}
+
+async fn save_snapshot(dir: &Path, snapshot: &PartialFile) -> Result<(), Failure> {
+    let activity = Activity::start("saving a snapshot of the store");
+    let mut saving = std::pin::pin!(local_store::save(dir, snapshot.as_file().try_clone()?));
+    loop {
+        match timeout(PROGRESS_INTERVAL, &mut saving).await {
+            Ok(saved) => return saved,
+            Err(_) => activity.set_detail(format!("{} MB", snapshot.as_file().metadata()?.len() / 1_000_000)),
+        }
+    }
+}
+
+/// Creates a temporary file in `dir`. If this process is killed, a later call removes the file.
+pub(crate) fn create_temp_file(dir: &Path) -> Result<PartialFile, Failure> {
+    let with_path = |error| format!("{}: {error}", dir.display()).into();
+    PartialFile::create(dir).map_err(|error| staging::with_remedy(with_path(error), dir))
+}
+
+/// Lists the backups in `dir`, without other entries that are named like one.
+fn list_local(dir: &Path) -> Vec<BackupFileName> {
+    let mut names = BackupFileName::in_folder(dir);
+    names.retain(|name| {
+        let path = dir.join(name.to_string());
+        path.is_file() && is_backup(&path).unwrap_or(false)
+    });
+    names
+}
+
+pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
+    let interval = machine.maintenance.schedule().interval.unsigned_abs();
+    let mut pending_upload = None;
+    loop {
+        sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
+        let mut has_upload = false;
+        let result = match take_if_due(machine).await {
+            Ok(taken) => {
+                pending_upload = taken.or(pending_upload);
+                has_upload = pending_upload.is_some();
+                upload_pending(&machine.maintenance, &mut pending_upload).await
+            }
+            Err(error) => Err(ScheduledBackupError::Backup(error)),
+        };
+        let (failed, expiry_failed) = match result {
+            Ok(()) => (None, None),
+            Err(ScheduledBackupError::Backup(error)) => (Some(error), None),
+            Err(ScheduledBackupError::Expiry(error)) => (None, Some(error)),
+        };
+        let cause = |summary: &str, error: Failure| format!("{summary}: {}", reach::explained(&*error));
+        if has_upload && failed.is_none() {
+            let cause = expiry_failed.map(|error| cause("failed to delete expired backups", error));
+            machine.health.report(Reason::BackupExpiryFailed, cause);
+        }
+        machine
+            .health
+            .report(Reason::BackupFailed, failed.map(|error| cause("scheduled backup failed", error)));
+    }
+}
+
+async fn take_if_due(machine: &MachineConfig) -> Result<Option<(BackupFileName, PathBuf)>, Failure> {
+    let dir = &machine.data_dir;
+    let config = &machine.maintenance;
+    let existing = list_local(&config.backup_dir(dir));
+    if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
+        return Ok(None);
+    }
+    take(dir, config, BackupReason::Scheduled, None).await.map(Some)
+}
+
+/// Uploads the pending backup, if there is one, and then deletes expired ones. The backup stays pending only if its
+/// upload fails: the next backup catches up on a failed expiry.
+async fn upload_pending(
+    remote: &impl RemoteBackups,
+    pending: &mut Option<(BackupFileName, PathBuf)>,
+) -> Result<(), ScheduledBackupError> {
+    let Some((name, file)) = pending.clone() else { return Ok(()) };
+    remote.upload(&name, &file).await.map_err(ScheduledBackupError::Backup)?;
+    *pending = None;
+    remote.delete_expired(&name).await.map_err(ScheduledBackupError::Expiry)
+}
+
+#[derive(Debug)]
+enum ScheduledBackupError {
+    /// The backup could not be taken or uploaded.
+    Backup(Failure),
+    /// The backup is uploaded, but expired ones could not be listed or deleted.
+    Expiry(Failure),
+}
+
+/// The destination of scheduled backups: the configured S3 bucket, or a fake in tests.
+trait RemoteBackups {
+    async fn upload(&self, name: &BackupFileName, file: &Path) -> Result<(), Failure>;
+    async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure>;
+}
+
+impl RemoteBackups for MaintenanceConfig {
+    async fn upload(&self, name: &BackupFileName, file: &Path) -> Result<(), Failure> {
+        if s3::upload(self, name, file).await? {
+            tracing::info!(%name, "uploaded a backup to S3");
+        }
+        Ok(())
+    }
+
+    async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure> {
+        s3::delete_expired(self, taken).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    /// A bucket that refuses the first upload, and every listing.
+    #[derive(Default)]
+    struct FaultyBucket {
+        calls: RefCell<Vec<&'static str>>,
+    }
+
+    impl RemoteBackups for FaultyBucket {
+        async fn upload(&self, _: &BackupFileName, _: &Path) -> Result<(), Failure> {
+            self.calls.borrow_mut().push("upload");
+            if self.calls.borrow().len() == 1 { Err("upload refused".into()) } else { Ok(()) }
+        }
+
+        async fn delete_expired(&self, _: &BackupFileName) -> Result<(), Failure> {
+            self.calls.borrow_mut().push("delete_expired");
+            Err("listing refused".into())
+        }
+    }
+
+    #[tokio::test]
+    async fn s3_upload_is_repeated_after_failed_upload_but_not_after_failed_expiry() {
+        let name = "scheduled-n-20260101T000000Z.tar.gz".parse().unwrap();
+        let bucket = FaultyBucket::default();
+        let mut pending = Some((name, PathBuf::new()));
+        assert!(matches!(upload_pending(&bucket, &mut pending).await, Err(ScheduledBackupError::Backup(_))));
+        assert!(matches!(upload_pending(&bucket, &mut pending).await, Err(ScheduledBackupError::Expiry(_))));
+        upload_pending(&bucket, &mut pending).await.unwrap();
+        assert_eq!(bucket.calls.take(), ["upload", "upload", "delete_expired"]);
+    }
+}

@@ -1,0 +1,63 @@
+//! Chooses the disk for the snapshot from which a backup is made.
+
+use std::path::{Path, PathBuf};
+
+use kube_cluster_compose::Failure;
+
+use crate::state::disk_space::free_bytes;
+
+/// A snapshot can be several times larger than the store's files, whose values are compressed.
+const SNAPSHOT_FACTOR: u64 = 4;
+/// The space that a running store needs for its next log segments.
+const RESERVE_BYTES: u64 = 128 << 20;
+/// A disk with less free space counts as full.
+const FULL_BYTES: u64 = 1 << 20;
+
+/// Returns the data directory if its disk has room. Otherwise returns the directory of the backup `file` or, since
+/// the snapshot is plaintext, the temporary directory for an encrypted backup.
+pub(super) fn directory(data_dir: &Path, file: &Path, is_encrypted: bool) -> PathBuf {
+    let other = match file.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        _ if is_encrypted => std::env::temp_dir(),
+        parent => parent.unwrap_or(Path::new(".")).to_owned(),
+    };
+    let is_short = needs_other_disk(store_bytes(data_dir), free_bytes(data_dir), free_bytes(&other));
+    if is_short { other } else { data_dir.to_owned() }
+}
+
+/// Adds the remedy to an error from writing the snapshot, if the disk of `dir` is full.
+pub(super) fn with_remedy(error: Failure, dir: &Path) -> Failure {
+    match free_bytes(dir) < FULL_BYTES {
+        true => {
+            format!("{error}; the disk of {} is full: free space, or back up to another disk", dir.display())
+                .into()
+        }
+        false => error,
+    }
+}
+
+fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {
+    free < store_bytes.saturating_mul(SNAPSHOT_FACTOR).saturating_add(RESERVE_BYTES) && free < other_free
+}
+
+fn store_bytes(data_dir: &Path) -> u64 {
+    let files = ["store", "rocksdb"].into_iter().flat_map(|name| data_dir.join(name).read_dir()).flatten();
+    files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_snapshot_leaves_data_disk_only_when_that_is_short_of_space() {
+        for (free, other_free, expected) in
+            [(0, 1, true), (400, 900, true), (400, 300, false), (600, 900, false)]
+        {
+            assert_eq!(
+                needs_other_disk(100 << 20, free << 20, other_free << 20),
+                expected,
+                "{free} {other_free}"
+            );
+        }
+    }
+}

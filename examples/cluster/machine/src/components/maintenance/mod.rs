@@ -1,0 +1,119 @@
+//! Long-term cluster maintenance: the checks and the upgrade backup before startup, then scheduled backups
+//! and certificate renewal.
+
+pub(crate) mod backups;
+pub(crate) mod own_certificate;
+mod renewal;
+pub(crate) mod s3;
+pub(crate) mod trusted_keys;
+
+use std::path::Path;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube_api::pki::Pki;
+use kube_cluster_backup::{BackupReason, Restore};
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::is_disk_full;
+use kube_cluster_programs::progress::Progress;
+
+use super::bootstrap::ca_rotation;
+use crate::config::MachineConfig;
+use crate::state::history::{self, DataDirState};
+use crate::state::store::{self, refuse_removed};
+use crate::state::{disk_space, fence, keys};
+
+/// The interval at which maintenance tasks poll the data directory's files and the wall clock.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Runs before a control plane node starts. Refuses a data directory whose data is lost, has a newer format
+/// or belongs to a removed etcd member. Takes a backup if a different build ran last.
+pub(crate) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
+    let dir = &machine.data_dir;
+    let on_disk = machine.has_store_on_disk();
+    let mut state = DataDirState::read(dir)?;
+    let program = history::binary_fingerprint();
+    store::check(machine)?;
+    if let Err(error) = Restore::remove_abandoned(dir) {
+        tracing::warn!(%error, "failed to remove the files of a killed restore");
+    }
+    if on_disk {
+        state.check_no_data_loss(dir)?;
+        refuse_removed(dir)?;
+    }
+    disk_space::release_reserve_if_full(dir);
+    restore_lost_epoch(dir)?;
+
+    let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
+    if has_data && state.program != program && machine.maintenance.schedule().retention > 0 {
+        let taken = backups::take(dir, &machine.maintenance, BackupReason::Upgrade, None).await;
+        let advice = "--backup-retention 0 starts without one";
+        let (_, file) =
+            taken.map_err(|error| format!("the backup before an upgrade failed ({advice}): {error}"))?;
+        Progress::new().say(&format!("  another build ran this data last; backed up to {}", file.display()));
+    }
+    if dir.join("pki/ca.crt").exists() {
+        // Renew an expiring CA up front. Renewing it after startup would cause an immediate restart.
+        Pki::open(dir.join("pki"), Timestamp::now())?;
+    }
+    state.had_external_store = state.has_external_objects();
+    state.program = program;
+    state.keys = keys::digest(dir);
+    state.is_ready = false;
+    state.server = machine.kubeconfigs_server();
+    state.api_features = machine.roles.api_features();
+    state.external_store = machine.has_external_store();
+
+    s3::check(&machine.maintenance)?;
+    match machine.maintenance.store(dir) {
+        Err(error) if is_disk_full(&error) => {
+            tracing::warn!(%error, "failed to save the maintenance flags; they apply to this start only");
+        }
+        stored => stored?,
+    }
+    state.write_at_start(dir)
+}
+
+/// Records the last recovery again if its record is lost, or the API server's next certificate would lack the name
+/// that workers and kubeconfigs require.
+fn restore_lost_epoch(dir: &Path) -> Result<(), Failure> {
+    if dir.join(fence::FILE).exists() {
+        return Ok(());
+    }
+    fence::add_epochs(dir, Vec::from_iter(fence::epoch_in_certificate(dir)))
+}
+
+/// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
+pub(crate) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
+    let dir = &machine.data_dir;
+    let mut state = DataDirState::read(dir)?;
+    state.keys = state.keys.or_else(|| keys::digest(dir));
+    let on_disk = state.keys.is_some() && machine.has_store_on_disk();
+    state.is_ready = true;
+    state.has_store = state.has_store || on_disk;
+    if state.keys.is_some() {
+        // A start on a full disk has not recorded it.
+        state.program = history::binary_fingerprint();
+    }
+
+    tokio::select! {
+        biased;
+        Err(error) = state.write_once_disk_has_room(dir) => Err(error),
+        never = disk_space::keep_reserve(dir), if on_disk => match never {},
+        reason = renewal::run(machine, state.keys.as_deref()) => Ok(reason),
+        reason = ca_rotation::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
+        never = trusted_keys::publish(machine), if state.keys.is_some() => match never {},
+        never = backups::run_scheduled(machine), if on_disk => match never {},
+        removed = wait_for_member_removal(dir), if on_disk => Err(removed),
+    }
+}
+
+/// Waits until this machine's etcd member learns that it was removed from the cluster.
+pub(super) async fn wait_for_member_removal(dir: &Path) -> Failure {
+    loop {
+        if let Err(removed) = refuse_removed(dir) {
+            return removed;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,82 @@
+//! Checks an API server certificate that the operator has provided, since the cluster never replaces it.
+
+use kube_api::pki::{Certificate, is_signed_by};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
+
+use crate::components::health::Reason;
+use crate::config::MachineConfig;
+use crate::state::fence::{self, RecoveryEpoch};
+use crate::state::keys::split_certificates;
+use crate::state::pki;
+
+const FILE: &str = "pki/apiserver.crt";
+
+/// Returns each possible fault with its cause, which is `None` if the certificate does not have that fault.
+pub(crate) fn faults(machine: &MachineConfig) -> [(Reason, Option<String>); 2] {
+    let read = |file: &str| std::fs::read_to_string(machine.data_dir.join(file)).unwrap_or_default();
+    let pem = read(FILE);
+    let ca = read("pki/ca.crt");
+    let is_own = Certificate::parse(&pem).is_some_and(|certificate| !certificate.is_managed());
+    let missing = if is_own { missing_names(&pem, required_names(machine)) } else { Vec::new() };
+    let is_trusted =
+        split_certificates(&pem).any(|link| split_certificates(&ca).any(|ca| is_signed_by(link, ca)));
+    [
+        (
+            Reason::CertificateNameMissing,
+            (!missing.is_empty()).then(|| format!("{FILE} lacks the names {}", missing.join(", "))),
+        ),
+        (
+            Reason::CertificateUntrusted,
+            (is_own && !is_trusted).then(|| format!("{FILE} is not signed by the cluster's CA")),
+        ),
+    ]
+}
+
+fn required_names(machine: &MachineConfig) -> Vec<String> {
+    let (mut names, ips) = pki::api_server_names(machine).unwrap_or_default();
+    names.extend(ips.iter().map(ToString::to_string));
+    // Workers require only the name of the latest recovery.
+    let latest = fence::read_epochs(&machine.data_dir).unwrap_or_default().pop();
+    names.extend(latest.map(RecoveryEpoch::server_name));
+    names.sort();
+    names.dedup();
+    names
+}
+
+fn missing_names(pem: &str, mut names: Vec<String>) -> Vec<String> {
+    let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return names };
+    let Ok(certificate) = ParsedCertificate::try_from(&der) else { return names };
+    names.retain(|name| {
+        // A wildcard is required to match some name below it.
+        ServerName::try_from(name.replace('*', "any"))
+            .is_ok_and(|name| rustls::client::verify_server_name(&certificate, &name).is_err())
+    });
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_certificate_needs_all_names_and_cluster_signature() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut machine = MachineConfig::new(dir.path());
+        machine.maintenance.tls_san = vec!["api.example.test".into(), "api.other.test".into()];
+        pki::api_server(&machine, &pki::open(&machine).unwrap()).unwrap();
+        assert_eq!(faults(&machine).map(|(_, cause)| cause), [None, None]);
+
+        let names = ["*.example.test", "127.0.0.1"].map(String::from);
+        std::fs::write(dir.path().join(FILE), rcgen::generate_simple_self_signed(names).unwrap().cert.pem())
+            .unwrap();
+        let [missing, untrusted] = faults(&machine).map(|(_, cause)| cause.unwrap());
+        assert!(
+            missing.contains("api.other.test") && missing.contains("kubernetes.default.svc"),
+            "{missing}"
+        );
+        assert!(!missing.contains("api.example.test") && !missing.contains("127.0.0.1"), "{missing}");
+        assert!(untrusted.contains("not signed"));
+    }
+}

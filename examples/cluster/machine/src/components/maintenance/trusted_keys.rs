@@ -1,0 +1,63 @@
+//! Publishes the cluster's CAs in a ConfigMap, and this machine's trusted keys on its Node.
+
+use std::convert::Infallible;
+
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
+use kube::api::{Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use serde_json::json;
+
+use crate::config::MachineConfig;
+use crate::state::keys::TrustedKeys;
+use crate::state::pki;
+
+/// The ConfigMap in `kube-system` that holds the CA bundle under the key `ca.crt`.
+pub(crate) const CONFIG_MAP: &str = "cluster-ca";
+
+impl TrustedKeys {
+    /// Writes the fingerprints to the Node's annotations unless they are already there. A re-registered or
+    /// restored Node lacks them.
+    pub(crate) async fn annotate(&self, client: &Client, node: &str) -> Result<(), Failure> {
+        let annotations = self.annotations();
+        let stored = objects::all::<Node>(client).get_metadata(node).await?;
+        if annotations.iter().all(|(key, value)| stored.annotations().get(key) == Some(value)) {
+            return Ok(());
+        }
+        let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+        objects::all::<Node>(client).patch(node, &PatchParams::default(), &patch).await?;
+        Ok(())
+    }
+}
+
+/// Publishes the CAs and key fingerprints that this control plane node started with.
+pub(super) async fn publish(machine: &MachineConfig) -> Infallible {
+    while let Err(error) = try_publish(machine).await {
+        tracing::debug!(%error, "failed to publish the trusted CAs, retrying");
+        tokio::time::sleep(super::POLL_INTERVAL).await;
+    }
+    std::future::pending().await
+}
+
+async fn try_publish(machine: &MachineConfig) -> Result<(), Failure> {
+    let trusted = TrustedKeys::read(&machine.data_dir)?;
+    let pki = pki::open(machine)?;
+    let admin = pki::admin_client(machine, &machine.kubeconfigs_server()).await?;
+    let metadata = json!({"name": CONFIG_MAP});
+    let rbac = "rbac.authorization.k8s.io";
+    let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
+    let binding = json!({"metadata": metadata, "roleRef": {"apiGroup": rbac, "kind": "Role", "name": CONFIG_MAP},
+        "subjects": [{"apiGroup": rbac, "kind": "Group", "name": "system:nodes"}]});
+    for (api, object) in [
+        (objects::namespaced::<Role>(&admin, "kube-system"), json!({"metadata": metadata, "rules": [rule]})),
+        (objects::namespaced::<RoleBinding>(&admin, "kube-system"), binding),
+        (
+            objects::namespaced::<ConfigMap>(&admin, "kube-system"),
+            json!({"metadata": metadata, "data": {"ca.crt": pki.ca_pem()}}),
+        ),
+    ] {
+        objects::put(&api, object).await?;
+    }
+    trusted.annotate(&admin, &machine.node_name()).await
+}

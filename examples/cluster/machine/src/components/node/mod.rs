@@ -1,0 +1,194 @@
+//! Starts the machine's node. Control plane nodes and workers share this code, and differ only in their
+//! [`ControlPlaneHosting`].
+
+pub(crate) mod mesh;
+pub(crate) mod pod_network;
+pub(crate) mod proxy;
+mod runtime;
+pub(crate) mod simulated;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use kube_api::pki::Pki;
+use kube_api::serve::{TlsLimits, process_metrics_text};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
+use kube_cluster_programs::node_role::{bind, wildcard_address};
+use kube_cluster_programs::pod_validation;
+use kube_cluster_programs::progress::Progress;
+use kube_node::PodFilesMode;
+use kube_node::identity::{IdentityConfig, ServingIdentity};
+use kube_node::server::HostPages;
+
+use super::readiness::{is_ready_in_time, wait_until_ready};
+use super::{dns, host_setup, in_process, storage};
+use crate::config::{MachineConfig, Runtime};
+use crate::resolve::cluster_dns;
+use crate::state::pki;
+use runtime::NodeRuntime;
+
+pub(crate) use runtime::open_runtime;
+
+pub(crate) enum ControlPlaneHosting<'a> {
+    /// The control plane runs in this process, and the kubelet presents its components as pods.
+    InProcess(&'a Pki),
+    /// The kubelet runs the control plane as static pods. The future resolves when the API server responds.
+    StaticPods(&'a Pki, BoxFuture<'static, ()>),
+    /// A worker, which requests its serving certificate from the cluster with this CA.
+    Worker { identity: IdentityConfig, ca_pem: &'a str },
+}
+
+/// Starts a node that does not host its API server, and prints each component as it becomes ready.
+pub(crate) async fn start_and_wait(
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+    role: ControlPlaneHosting<'_>,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let runtime = open_runtime(machine, assembly.supervisor(), progress).await?;
+    let node = start(machine, assembly, runtime, role, progress).await?;
+    wait_for_network(machine, &node, progress).await?;
+    let state = pod_network::wait_for_node(machine, node.ready).await?;
+    progress.ready("kubelet", &format!("node {} {state}", machine.node_name()));
+    Ok(())
+}
+
+pub(crate) async fn start(
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+    NodeRuntime { mut runtime, policies }: NodeRuntime,
+    role: ControlPlaneHosting<'_>,
+    progress: &Progress,
+) -> Result<RunningNode, Failure> {
+    let is_in_process = matches!(role, ControlPlaneHosting::InProcess(_));
+    if is_in_process {
+        runtime = in_process::wrap_runtime(runtime, machine);
+    }
+    let config = kubelet_config(machine, &role)?;
+    let tls_limits = kube_cluster_programs::tls_flags::kubelet_limits(&config);
+    let node = Node::with_config(runtime, config);
+    let node =
+        policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
+    let (node, other_nodes) = mesh::add(node, machine, assembly)?;
+    let node = dns::add(node, machine, other_nodes, progress).await?;
+    let config = machine.clone();
+    let board = machine.health.clone();
+    let health = Arc::new(move || serde_json::json!(board.announced()));
+    let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
+    let node =
+        node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text), zpages });
+    let mut node = listen(node, machine, assembly, &role, &tls_limits).await?.configure_agent(move |agent| {
+        let agent =
+            host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);
+        if is_in_process { in_process::with_component_pods(agent, &config) } else { Ok(agent) }
+    });
+    if let ControlPlaneHosting::StaticPods(_, api_ready) = role {
+        node = node.hosts_api_server(api_ready);
+    }
+    Ok(assembly.start_node(machine.backends.node.apply(node))?)
+}
+
+pub(crate) async fn wait_for_network(
+    machine: &MachineConfig,
+    node: &RunningNode,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    for (name, ready) in node.network.clone() {
+        // kube-proxy and the pod network read only built-in kinds, so they are required. The others need RBAC
+        // roles, whose creation admission may delay.
+        let (detail, is_required) = match name {
+            "kube-proxy" => (proxy::mode(machine).to_owned(), true),
+            "pod network" => (format!("routes to other machines: {}", machine.cluster.pod_network), true),
+            "cluster DNS" => (
+                cluster_dns::address(machine)
+                    .map(|ip| format!("{ip}, for {}", machine.cluster.cluster_domain))
+                    .unwrap_or_default(),
+                false,
+            ),
+            _ => ("nftables".to_owned(), false),
+        };
+        let is_ready = if is_required {
+            wait_until_ready(ready).await.map(|()| true)
+        } else {
+            is_ready_in_time(name, wait_until_ready(ready)).await
+        };
+        if is_ready? {
+            progress.ready(name, &detail);
+        }
+    }
+    Ok(())
+}
+
+fn kubelet_config(
+    machine: &MachineConfig,
+    role: &ControlPlaneHosting<'_>,
+) -> Result<kube_node::Config, Failure> {
+    let mut config = base_config(machine, machine.node_name(), machine.node_ips());
+    config.credential_providers = machine.node.images.credential_providers()?;
+    match (role, &machine.inherited) {
+        (ControlPlaneHosting::Worker { .. }, Some(cluster)) => {
+            config.labels.extend(volumes::worker_labels());
+            config.cluster_dns.clone_from(&cluster.dns);
+        }
+        _ => {
+            config.labels.extend([volume_label()]);
+            config.cluster_dns = cluster_dns::address(machine).into_iter().collect();
+        }
+    }
+    std::fs::create_dir_all(machine.manifests())?;
+    config.static_pod_path = Some(machine.manifests());
+    host_setup::configure(&mut config, machine)?;
+    if machine.runtime() == Runtime::Fake {
+        config.files = PodFilesMode::Skip;
+    }
+    Ok(config)
+}
+
+fn base_config(machine: &MachineConfig, node_name: String, node_ips: Vec<IpAddr>) -> kube_node::Config {
+    kube_node::Config {
+        node_name,
+        root_dir: machine.data_dir.join("kubelet"),
+        log_dir: machine.data_dir.join("logs"),
+        node_ips,
+        cluster_domain: machine.cluster.cluster_domain.clone(),
+        reports_server_version: true,
+        static_pod_validator: Some(pod_validation::validate),
+        ..kube_node::Config::default()
+    }
+}
+
+/// Returns the label that marks a node on which local volumes are provisioned.
+fn volume_label() -> (String, String) {
+    (volumes::FOLDERS.0.to_owned(), volumes::FOLDERS.1.to_owned())
+}
+
+/// Serves the kubelet API with a certificate that is reloaded on renewal.
+async fn listen(
+    node: Node,
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+    role: &ControlPlaneHosting<'_>,
+    limits: &TlsLimits,
+) -> Result<Node, Failure> {
+    if machine.kubelet_port() == 0 {
+        return Ok(node);
+    }
+    let tls = match role {
+        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => limits.config_with(
+            pki::kubelet_serving(pki, &machine.node_name(), &machine.node_ips())?,
+            pki.ca_pem(),
+        )?,
+        ControlPlaneHosting::Worker { identity, ca_pem } => {
+            let serving = ServingIdentity::open(identity)?;
+            let supervisor = assembly.supervisor();
+            let tls = limits.config_with(serving.resolver(), ca_pem)?;
+            supervisor.spawn_infallible(
+                "serving certificate",
+                serving.run(assembly.admin(), supervisor.shutdown()),
+            );
+            tls
+        }
+    };
+    Ok(node.listen(bind(wildcard_address(machine.kubelet_port())).await?, tls))
+}

@@ -1,0 +1,103 @@
+//! Sets up this node's pod network, either built in or from CNI plugins, for the embedded runtime or a CRI runtime.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
+use kube_cluster_programs::node_role::{pod_network, pod_network_with};
+use kube_cluster_programs::progress::Progress;
+use kube_node::adapter::cni::CniServer;
+use kube_node::adapter::cri::CriRuntime;
+use kube_node::network::RoutedNetwork;
+use kube_node::seam::NetworkPlugin;
+use tokio::sync::watch;
+
+use super::mesh;
+use crate::components::readiness::{is_ready_in_time, wait_until_ready};
+use crate::config::{MachineConfig, Runtime};
+use crate::host::cni_plugin;
+
+/// How long startup waits for the node to become Ready, in case its CNI configuration is already installed.
+const READY_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// Decides whether a CRI runtime uses the built-in network.
+pub(crate) async fn select_network(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
+    match machine.runtime() {
+        Runtime::Cri(_) if machine.node.cni.cni_timeout.is_some() => {
+            Err("--cni-timeout is for the embedded runtime".into())
+        }
+        Runtime::Cri(socket) => cni_plugin::reconcile(machine, &socket, progress).await,
+        Runtime::Embedded | Runtime::Fake => Ok(()),
+    }?;
+    let is_wrappable = matches!(machine.runtime(), Runtime::Embedded) || machine.has_built_in_network();
+    if !is_wrappable && !machine.backends.network.is_empty() {
+        return Err(
+            "this program wraps the pod network, which needs the embedded runtime or the built-in network"
+                .into(),
+        );
+    }
+    Ok(())
+}
+
+fn built_in(machine: &MachineConfig) -> Result<RoutedNetwork, Failure> {
+    pod_network_with(&machine.data_dir, &machine.cluster_cidrs(), mesh::mtu(machine)?)
+}
+
+fn wrap_network(
+    machine: &MachineConfig,
+    network: Arc<dyn NetworkPlugin>,
+    policies: Option<&NetworkPolicyEnforcer>,
+) -> Arc<dyn NetworkPlugin> {
+    policies
+        .into_iter()
+        .fold(machine.backends.network.apply(network), |network, policies| policies.guard(network))
+}
+
+/// Returns the network plugin for the embedded runtime.
+pub(super) async fn embedded(
+    machine: &MachineConfig,
+    policies: Option<&NetworkPolicyEnforcer>,
+) -> Result<Arc<dyn NetworkPlugin>, Failure> {
+    Ok(wrap_network(machine, machine.node.cni.choose(&machine.data_dir, built_in(machine)?).await?, policies))
+}
+
+/// Serves the built-in network to the CRI runtime's CNI plugin, if that plugin is this binary.
+pub(super) fn attach_to_cri(
+    machine: &MachineConfig,
+    runtime: CriRuntime,
+    policies: Option<&NetworkPolicyEnforcer>,
+    supervisor: &TaskSupervisor,
+) -> Result<CriRuntime, Failure> {
+    if !machine.has_built_in_network() {
+        return Ok(runtime);
+    }
+    let server = CniServer::new(wrap_network(machine, Arc::new(built_in(machine)?), policies));
+    let serving = server.listen(&machine.data_dir.join(cni_plugin::SOCKET))?;
+    supervisor.spawn_until_shutdown("CNI plugin", serving);
+    Ok(runtime.with_cni_server(server))
+}
+
+/// Waits until the node is Ready. With `--cni`, waits only until it is registered, because its network may
+/// come from a DaemonSet that is not applied yet. Returns the node's state as the end of a status line.
+pub(crate) async fn wait_for_node(
+    machine: &MachineConfig,
+    mut ready: watch::Receiver<bool>,
+) -> Result<&'static str, Failure> {
+    if !machine.node.cni.is_on() {
+        let is_ready = is_ready_in_time("the node", wait_until_ready(ready)).await?;
+        return Ok(if is_ready { "is Ready" } else { "is not Ready yet: see `kubectl describe node`" });
+    }
+    if !is_ready_in_time("the node", ready.changed()).await? {
+        return Ok("is not registered yet");
+    }
+    match tokio::time::timeout(READY_GRACE_PERIOD, wait_until_ready(ready)).await {
+        Ok(ready) => ready.map(|()| "is Ready"),
+        Err(_) => Ok("is NotReady until its CNI configuration is installed"),
+    }
+}
+
+/// Removes the CNI plugin, and the IP leases of pods that a CRI runtime removed while this process was down.
+pub(crate) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
+    pod_network(&machine.data_dir, &[])?.gc(&[]).await?;
+    cni_plugin::uninstall(machine)
+}

@@ -1,0 +1,76 @@
+//! Opens the node's container runtime.
+
+use std::sync::Arc;
+
+use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
+use kube_cluster_programs::demo_image;
+use kube_cluster_programs::node_role::open_cri;
+use kube_cluster_programs::progress::Progress;
+use kube_netproxy::Nftables;
+use kube_node::Clock;
+use kube_node::runtime::fake::FakeRuntime;
+use kube_node::seam::{Runtime as Seam, SandboxFilter};
+
+use super::pod_network;
+use crate::config::{BuiltinComponent, MachineConfig, Runtime};
+use crate::host::privileges;
+use crate::state::last_runtime;
+
+pub(crate) struct NodeRuntime {
+    pub(crate) runtime: Arc<dyn Seam>,
+    /// The NetworkPolicy enforcer. New pods wait until their policies are applied.
+    pub(super) policies: Option<NetworkPolicyEnforcer>,
+}
+
+pub(crate) async fn open_runtime(
+    machine: &MachineConfig,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<NodeRuntime, Failure> {
+    let is_enforced = privileges::runs_pods(machine) && machine.cluster.has(BuiltinComponent::NetworkPolicy);
+    let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
+    let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
+    let runtime = open_built_in(machine, policies.as_ref(), supervisor, progress).await?;
+    last_runtime::save(machine)?;
+    Ok(NodeRuntime { runtime: machine.backends.runtime.apply(runtime), policies })
+}
+
+async fn open_built_in(
+    machine: &MachineConfig,
+    policies: Option<&NetworkPolicyEnforcer>,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<Arc<dyn Seam>, Failure> {
+    Ok(match machine.runtime() {
+        Runtime::Embedded => {
+            let network = pod_network::embedded(machine, policies).await?;
+            let (runtime, images) = machine.node.images.open_embedded(&machine.data_dir, network).await?;
+            supervisor.spawn_until_shutdown("images", images);
+            if machine.control_plane.static_pods {
+                demo_image::build_roles(runtime.image_store()).await?;
+            }
+            let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
+            progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
+            Arc::new(runtime)
+        }
+        Runtime::Fake => {
+            progress.ready("containers", "simulated");
+            Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))
+        }
+        Runtime::Cri(socket) => {
+            let runtime = open_cri(&socket, machine.cgroup_driver()).await?;
+            let runtime = pod_network::attach_to_cri(machine, runtime, policies, supervisor)?;
+            supervisor
+                .spawn_until_shutdown("images", machine.node.images.beside_cri(&machine.data_dir, &runtime)?);
+            let info = runtime.info().await?;
+            progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
+            if machine.has_built_in_network() {
+                progress.ready("pod network", "built in, as the runtime's CNI plugin");
+            } else if !info.network_ready {
+                progress
+                    .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
+            }
+            Arc::new(runtime)
+        }
+    })
+}

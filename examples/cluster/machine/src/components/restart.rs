@@ -1,0 +1,32 @@
+//! A component's request to restart the machine.
+
+use std::ffi::OsString;
+use std::fmt;
+
+use kube_cluster_compose::Failure;
+
+/// An error value that requests a restart. When startup or a watcher returns it, the components stop and the
+/// process re-executes itself.
+#[derive(Debug)]
+pub(crate) struct RestartRequest {
+    pub(crate) reason: Option<String>,
+    pub(crate) arguments: Vec<OsString>,
+}
+
+impl RestartRequest {
+    pub(crate) fn because(reason: impl Into<String>) -> Failure {
+        Box::new(Self { reason: Some(reason.into()), arguments: std::env::args_os().skip(1).collect() })
+    }
+
+    pub(crate) fn with_arguments(arguments: Vec<OsString>) -> Failure {
+        Box::new(Self { reason: None, arguments })
+    }
+}
+
+impl fmt::Display for RestartRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "starting again: {}", self.reason.as_deref().unwrap_or("with other arguments"))
+    }
+}
+
+impl std::error::Error for RestartRequest {}

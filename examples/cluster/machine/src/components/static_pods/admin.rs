@@ -1,0 +1,38 @@
+//! An admin client for this machine's API server, which runs as a static pod that may be replaced at any time.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use http::Request;
+use kube::Client;
+use kube::client::Body;
+use kube_cluster_compose::Failure;
+use tokio::sync::Mutex;
+
+use crate::config::MachineConfig;
+use crate::state::pki;
+
+/// Returns a client that reloads the admin certificate on renewal. It does not read the kubeconfig, because
+/// the user may change its current context.
+pub(super) fn client(machine: &MachineConfig) -> Client {
+    let machine = Arc::new(machine.clone());
+    let cached = Arc::new(Mutex::new(None));
+    let send = move |request: Request<Body>| {
+        let machine = Arc::clone(&machine);
+        let cached = Arc::clone(&cached);
+        async move { Ok::<_, Failure>(current_client(&machine, &cached).await?.send(request).await?) }
+    };
+    Client::new(tower::service_fn(send), "default")
+}
+
+async fn current_client(
+    machine: &MachineConfig,
+    cached: &Mutex<Option<(Option<SystemTime>, Client)>>,
+) -> Result<Client, Failure> {
+    let mut cached = cached.lock().await;
+    let modified = machine.data_dir.join("pki/admin.crt").metadata().and_then(|file| file.modified()).ok();
+    if let Some((_, client)) = cached.as_ref().filter(|(cached_mtime, _)| *cached_mtime == modified) {
+        return Ok(client.clone());
+    }
+    Ok(cached.insert((modified, pki::admin_client(machine, &machine.kubeconfigs_server()).await?)).1.clone())
+}

@@ -1,0 +1,51 @@
+//! Logs why a control plane container has exited, because `kubectl logs` does not work while the API server
+//! is down.
+
+use std::convert::Infallible;
+use std::io::{self, SeekFrom};
+use std::path::Path;
+use std::time::Duration;
+
+use kube_node::seam::{ContainerFilter, ContainerState, ContainerStatus, Runtime};
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
+
+use super::ROLES;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of bytes read from the end of a log.
+const TAIL_BYTES: u64 = 4096;
+
+/// Logs every later crash of a control plane container, with the last line of its log.
+pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
+    let mut reported = failed_containers(runtime).await;
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let current = failed_containers(runtime).await;
+        for container in current.iter().filter(|container| reported.iter().all(|old| old.id != container.id))
+        {
+            let role = &container.name;
+            let code = container.exit_code;
+            let log = &container.log_path;
+            let cause = last_line(log).await.unwrap_or_else(|_| container.message.clone());
+            tracing::error!(log = %log.display(), "{role} exited with code {code}: {cause}");
+        }
+        reported = current;
+    }
+}
+
+async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
+    let exited = ContainerFilter { state: Some(ContainerState::Exited), ..Default::default() };
+    let mut all = runtime.containers(&exited).await.unwrap_or_default();
+    all.retain(|container| container.exit_code != 0 && ROLES.contains(&container.name.as_str()));
+    all
+}
+
+async fn last_line(log: &Path) -> io::Result<String> {
+    let mut file = tokio::fs::File::open(log).await?;
+    let mut tail = Vec::new();
+    file.seek(SeekFrom::Start(file.metadata().await?.len().saturating_sub(TAIL_BYTES))).await?;
+    file.take(TAIL_BYTES).read_to_end(&mut tail).await?;
+    // Skip the timestamp, stream and tag fields of the CRI log format.
+    let text = String::from_utf8_lossy(&tail);
+    Ok(text.lines().last().and_then(|line| line.splitn(4, ' ').nth(3)).unwrap_or_default().to_owned())
+}

@@ -1,0 +1,226 @@
+//! Manages the static pod manifest directory: writes manifests, updates them as the cluster's setup changes,
+//! and moves them aside.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::open_embedded;
+use kube_node::runtime::embedded::EmbeddedRuntime;
+use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
+
+use super::manifests::{ManifestParams, with_build_annotation};
+use super::{PROGRAM, ROLES, manifest_patch, revision};
+use crate::config::MachineConfig;
+
+/// The termination grace period of a control plane container.
+const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(10);
+
+/// Writes the manifests of these components. An existing manifest, or one that was moved aside, keeps its
+/// manual edits.
+pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Result<(), Failure> {
+    fs::create_dir_all(dir)?;
+    update_address(dir, plan.advertise_address)?;
+    for &role in roles {
+        let path = dir.join(format!("{role}.yaml"));
+        let aside = dir.join(format!("{role}.yaml.old"));
+        if !path.exists() && aside.exists() {
+            fs::rename(&aside, &path)?;
+        }
+        let existing = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            text => Some(text.map_err(|error| format!("{}: {error}", path.display()))?),
+        };
+        let text = match &existing {
+            // The manifest is for a standalone etcd, so replace it with one for a cluster member.
+            Some(text)
+                if role == "etcd" && plan.membership.is_some() && !text.contains("--listen-peer-urls") =>
+            {
+                fs::write(dir.join("etcd-alone.yaml.old"), text)?;
+                plan.manifest(role)?
+            }
+            Some(text) => text.clone(),
+            None => plan.manifest(role)?,
+        };
+        let mut text = with_build_annotation(&text, &revision::compute(plan.data_dir, role, plan.program));
+        if plan.membership.is_some_and(|membership| membership.votes) {
+            // Switch `--initial-cluster-state` away from `new`, or an etcd member that lost its data would
+            // bootstrap a second cluster.
+            text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
+        }
+        let text = manifest_patch::patch_manifest(text, role, &plan.options)?;
+        if existing.as_ref() != Some(&text) {
+            put(dir, role, &text)?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the advertise address in the manifests. etcd's manifest is the record of the old address, so it
+/// is updated last.
+fn update_address(dir: &Path, new: IpAddr) -> Result<(), Failure> {
+    const NAMES: [&str; 4] = ["kube-apiserver.yaml", "kube-apiserver.yaml.old", "etcd.yaml.old", "etcd.yaml"];
+    let texts = NAMES.map(|name| fs::read_to_string(dir.join(name)).ok());
+    let Some(old) =
+        texts.iter().rev().flatten().find_map(|text| advertised_address(text)).filter(|old| *old != new)
+    else {
+        return Ok(());
+    };
+    let flags = |address| {
+        let url = |port| format!("=https://{}", SocketAddr::new(address, port));
+        [
+            format!("--advertise-address={address}\n"),
+            format!("--advertise-client-urls{}", url(2379)),
+            url(2380),
+        ]
+    };
+    for (name, text) in NAMES.iter().zip(texts).filter_map(|(name, text)| Some((name, text?))) {
+        let changes = flags(old).into_iter().zip(flags(new));
+        replace_atomically(dir, name, &changes.fold(text, |text, (old, new)| text.replace(&old, &new)))?;
+    }
+    Ok(())
+}
+
+fn advertised_address(etcd_manifest: &str) -> Option<IpAddr> {
+    let (_, value) = etcd_manifest.split_once("--advertise-client-urls=https://")?;
+    Some(value.lines().next()?.trim_end_matches(['"', '\'']).parse::<SocketAddr>().ok()?.ip())
+}
+
+pub(super) fn put(dir: &Path, role: &str, text: &str) -> Result<(), Failure> {
+    replace_atomically(dir, &format!("{role}.yaml"), text)
+}
+
+/// Replaces a manifest atomically, so that the kubelet never reads a partial file.
+fn replace_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Failure> {
+    Ok(kube_api_compat::file::replace(&dir.join(name), 0o666, text.as_bytes())?)
+}
+
+/// Returns the components whose manifest an earlier start has written. A user's own can have the same name.
+pub(crate) fn generated_roles(dir: &Path) -> Vec<&'static str> {
+    let is_generated = |role: &&str| {
+        fs::read_to_string(dir.join(format!("{role}.yaml"))).is_ok_and(|text| text.contains(PROGRAM))
+    };
+    ROLES.into_iter().filter(is_generated).collect()
+}
+
+/// Stops these components' static pods from an earlier start, and moves their manifests aside. Returns
+/// whether there were any manifests.
+pub(crate) async fn stop(machine: &MachineConfig, components: &[&str]) -> Result<bool, Failure> {
+    let dir = machine.manifests();
+    let mut roles = Vec::new();
+    for role in components.iter().rev() {
+        let path = dir.join(format!("{role}.yaml"));
+        if path.exists() {
+            fs::rename(&path, dir.join(format!("{role}.yaml.old")))?;
+            roles.push(role);
+        }
+    }
+    if roles.is_empty() || !host::is_root() {
+        return Ok(!roles.is_empty());
+    }
+    let runtime = open_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
+    for role in roles {
+        stop_pod(&runtime, role, &machine.node_name()).await?;
+    }
+    Ok(true)
+}
+
+/// Stops and removes this component's pod in `kube-system`, if there is one, even if the node had a different name.
+async fn stop_pod(runtime: &EmbeddedRuntime, role: &str, node: &str) -> Result<(), Failure> {
+    for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
+        let is_component_pod = sandbox.pod.name == format!("{role}-{node}")
+            || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));
+        if sandbox.pod.namespace != "kube-system" || !is_component_pod {
+            continue;
+        }
+        let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
+        for container in runtime.containers(&filter).await? {
+            runtime.stop_container(&container.id, TERMINATION_GRACE_PERIOD, None).await?;
+        }
+        runtime.stop_sandbox(&sandbox.id).await?;
+        runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::components::static_pods::manifests::tests::plan;
+    use crate::state::membership::ControlPlaneMembership;
+
+    #[test]
+    fn standalone_etcd_manifest_is_replaced_by_member_manifest() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let membership = ControlPlaneMembership::example();
+        let text = |name: &str| fs::read_to_string(dir.path().join(name)).expect(name);
+        write(dir.path(), &plan("a"), &ROLES).expect("written");
+        let alone = text("etcd.yaml");
+        for _ in 0..2 {
+            write(dir.path(), &ManifestParams { membership: Some(&membership), ..plan("a") }, &ROLES)
+                .expect("written");
+        }
+        assert!(text("etcd.yaml").contains("--initial-cluster=one=https://192.0.2.1:2380"));
+        assert_eq!(text("etcd-alone.yaml.old"), alone);
+        assert!(text("etcd.yaml").contains("--initial-cluster-state=new"));
+        let mut membership = membership;
+        membership.votes = true;
+        write(dir.path(), &ManifestParams { membership: Some(&membership), ..plan("a") }, &ROLES)
+            .expect("written");
+        assert!(text("etcd.yaml").contains("--initial-cluster-state=existing"));
+    }
+
+    #[test]
+    fn user_manifest_with_name_of_component_is_not_generated() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), &plan("a"), &["kube-scheduler"]).unwrap();
+        fs::write(dir.path().join("etcd.yaml"), "kind: Pod").unwrap();
+        assert_eq!(generated_roles(dir.path()), ["kube-scheduler"]);
+    }
+
+    #[test]
+    fn manifests_are_updated_after_address_change() {
+        let manifests = |addresses: &[&str]| {
+            let dir = tempfile::tempdir().unwrap();
+            let mut membership = ControlPlaneMembership::example();
+            for address in addresses {
+                membership.address = address.parse().unwrap();
+                let plan = ManifestParams {
+                    membership: Some(&membership),
+                    advertise_address: membership.address,
+                    ..plan("a")
+                };
+                write(dir.path(), &plan, &ROLES).unwrap();
+            }
+            let text = ROLES
+                .map(|role| fs::read_to_string(dir.path().join(format!("{role}.yaml"))).unwrap())
+                .concat();
+            Vec::from_iter(text.lines().filter(|line| !line.contains("cluster-token")).map(str::to_owned))
+        };
+        for [old, new] in
+            [["192.0.2.1", "192.0.2.12"], ["127.0.0.1", "192.0.2.1"], ["2001:db8::1", "2001:db8::2"]]
+        {
+            assert_eq!(manifests(&[old, new]), manifests(&[new]));
+        }
+    }
+
+    #[test]
+    fn manual_manifest_edits_survive_upgrade_and_static_pod_stop() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let at = |name: &str| dir.path().join(name);
+        let text = |name: &str| fs::read_to_string(at(name)).expect(name);
+        write(dir.path(), &plan("a"), &ROLES).expect("written");
+        let scheduler = text("kube-scheduler.yaml");
+        let edited = text("etcd.yaml") + "# mine\n";
+        fs::write(at("etcd.yaml.old"), &edited).expect("put aside");
+        fs::remove_file(at("etcd.yaml")).expect("gone");
+        write(dir.path(), &plan("b"), &ROLES).expect("written");
+        assert_eq!(text("etcd.yaml"), edited.replace("program: a", "program: b"));
+        assert_eq!(text("kube-scheduler.yaml"), scheduler.replace("program: a", "program: b"));
+        assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), ROLES.len());
+    }
+}

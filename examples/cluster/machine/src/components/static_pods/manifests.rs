@@ -1,0 +1,275 @@
+//! Generates the control plane's static pod manifests, with upstream's names, labels, ports and paths. Does no I/O.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::demo_image::ROLES as IMAGE;
+use serde_json::{Value, json};
+
+use super::manifest_patch::ManifestPatch;
+use crate::state::membership::ControlPlaneMembership;
+
+/// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
+pub(crate) const PROGRAM: &str = "cluster.local/program";
+/// The control plane components, in dependency order.
+pub(crate) const ROLES: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+/// The PKI directory inside the containers.
+const PKI: &str = "/etc/kubernetes/pki";
+/// The directory of the Unix socket through which the API server reaches the store.
+const SOCKET_DIR: &str = "/run/etcd";
+
+/// The inputs from which the static pod manifests are generated.
+#[derive(Clone)]
+pub(super) struct ManifestParams<'a> {
+    pub(super) data_dir: &'a Path,
+    pub(super) node: &'a str,
+    /// The node's HA membership, if it has one.
+    pub(super) membership: Option<&'a ControlPlaneMembership>,
+    /// The address at which other machines reach the API server.
+    pub(super) advertise_address: IpAddr,
+    pub(super) secure_port: u16,
+    pub(super) cluster_cidr: String,
+    pub(super) service_cidr: String,
+    pub(super) cluster_domain: &'a str,
+    pub(super) authorization_mode: String,
+    pub(super) options: Vec<ManifestPatch>,
+    /// The ID of this binary's build.
+    pub(super) program: &'a str,
+}
+
+/// A hostPath mount of a file or directory in a static pod.
+struct HostPathMount<'a> {
+    name: &'a str,
+    /// The host path, relative to the data directory.
+    from: &'a str,
+    to: &'a str,
+    read_only: bool,
+}
+
+impl ManifestParams<'_> {
+    /// Renders a component's manifest as YAML.
+    pub(super) fn manifest(&self, role: &str) -> Result<String, Failure> {
+        let pod = match role {
+            "etcd" => self.etcd(),
+            "kube-apiserver" => self.api_server(),
+            "kube-controller-manager" => self.controller_manager(),
+            _ => self.scheduler(),
+        };
+        Ok(serde_saphyr::to_string(&pod)?)
+    }
+
+    fn pod(&self, name: &str, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: [Value; 2]) -> Value {
+        let [live, ready] = probes;
+        let command: Vec<String> = std::iter::once(name.to_owned()).chain(flags).collect();
+        let mounted = |mount: &HostPathMount<'_>| json!({"name": mount.name, "mountPath": mount.to, "readOnly": mount.read_only});
+        let volume = |mount: &HostPathMount<'_>| {
+            let path = self.data_dir.join(mount.from);
+            json!({"name": mount.name, "hostPath": {"path": path.display().to_string()}})
+        };
+        let mut env = vec![("RUST_LOG", "info,kube_client=off".to_owned())];
+        if name == "kube-apiserver" {
+            env.extend(kube_cluster_programs::reach::proxy::variables([
+                &self.cluster_cidr,
+                &self.service_cidr,
+                &format!(".svc.{}", self.cluster_domain),
+            ]));
+        }
+        let env = Vec::from_iter(env.iter().map(|(name, value)| json!({"name": name, "value": value})));
+        json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": name, "namespace": "kube-system", "labels": {"component": name, "tier": "control-plane"},
+            "annotations": {PROGRAM: self.program}},
+        "spec": {"hostNetwork": true, "priorityClassName": "system-node-critical", "priority": 2_000_001_000,
+            "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
+            "containers": [{"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": command,
+                "env": env,
+                "resources": {"requests": {"cpu": "100m"}},
+                "livenessProbe": live, "readinessProbe": ready,
+                "volumeMounts": mounts.iter().map(mounted).collect::<Vec<_>>()}],
+            "volumes": mounts.iter().map(volume).collect::<Vec<_>>()}})
+    }
+
+    fn etcd(&self) -> Value {
+        let dir = format!("{PKI}/etcd");
+        let clients = SocketAddr::new(
+            self.membership.map_or([127, 0, 0, 1].into(), ControlPlaneMembership::listen_address),
+            2379,
+        );
+        let mut flags = vec![
+            format!("--advertise-client-urls=https://{}", SocketAddr::new(self.advertise_address, 2379)),
+            format!("--cert-file={dir}/server.crt"),
+            "--client-cert-auth=true".to_owned(),
+            "--data-dir=/var/lib/etcd".to_owned(),
+            format!("--key-file={dir}/server.key"),
+            format!("--listen-client-urls=https://{clients},unix://{SOCKET_DIR}/etcd.sock"),
+            "--listen-metrics-urls=http://127.0.0.1:2381".to_owned(),
+            format!("--name={}", self.node),
+            format!("--trusted-ca-file={dir}/ca.crt"),
+        ];
+        flags.extend(self.membership.iter().flat_map(|membership| membership.etcd_flags(&dir)));
+        let mounts = [
+            HostPathMount { name: "etcd-data", from: "store", to: "/var/lib/etcd", read_only: false },
+            HostPathMount { name: "etcd-certs", from: "pki/etcd", to: &dir, read_only: true },
+            HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
+        ];
+        let probes = [probe("HTTP", 2381, "/livez", 10), probe("HTTP", 2381, "/readyz", 1)];
+        let mut pod = self.pod("etcd", flags, &mounts, probes);
+        // Set the `ETCDCTL_*` variables, so that `etcdctl` needs no flags.
+        let file = |name: &str| format!("{dir}/{name}");
+        let variables = [
+            ("ETCDCTL_ENDPOINTS", "https://127.0.0.1:2379".to_owned()),
+            ("ETCDCTL_CACERT", file("ca.crt")),
+            ("ETCDCTL_CERT", file("server.crt")),
+            ("ETCDCTL_KEY", file("server.key")),
+        ];
+        let variables = variables.iter().map(|(name, value)| json!({"name": name, "value": value}));
+        if let Some(env) = pod["spec"]["containers"][0]["env"].as_array_mut() {
+            env.extend(variables);
+        }
+        pod
+    }
+
+    fn api_server(&self) -> Value {
+        let file = |flag: &str, name: &str| format!("--{flag}={PKI}/{name}");
+        let mut flags = vec![
+            format!("--advertise-address={}", self.advertise_address),
+            format!("--authorization-mode={}", self.authorization_mode),
+            file("client-ca-file", "ca.crt"),
+            // Other machines join with bootstrap tokens.
+            "--enable-bootstrap-token-auth=true".to_owned(),
+            format!("--etcd-servers=unix://{SOCKET_DIR}/etcd.sock"),
+            file("kubelet-client-certificate", "apiserver-kubelet-client.crt"),
+            file("kubelet-client-key", "apiserver-kubelet-client.key"),
+            file("proxy-client-cert-file", "front-proxy/front-proxy-client.crt"),
+            file("proxy-client-key-file", "front-proxy/front-proxy-client.key"),
+            "--requestheader-allowed-names=front-proxy-client".to_owned(),
+            file("requestheader-client-ca-file", "front-proxy/ca.crt"),
+            format!("--secure-port={}", self.secure_port),
+            file("service-account-signing-key-file", "sa.key"),
+            format!("--service-cluster-ip-range={}", self.service_cidr),
+            file("tls-cert-file", "apiserver.crt"),
+            file("tls-private-key-file", "apiserver.key"),
+        ];
+        if self.service_cidr.contains(':') {
+            flags.insert(2, "--bind-address=::".to_owned());
+        }
+        let mounts = [
+            HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
+            HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
+        ];
+        let port = self.secure_port;
+        let probes = [probe("HTTPS", port, "/livez", 10), probe("HTTPS", port, "/readyz", 1)];
+        self.pod("kube-apiserver", flags, &mounts, probes)
+    }
+
+    fn controller_manager(&self) -> Value {
+        let kubeconfig = "/etc/kubernetes/controller-manager.conf";
+        let flags = vec![
+            format!("--authentication-kubeconfig={kubeconfig}"),
+            format!("--authorization-kubeconfig={kubeconfig}"),
+            "--bind-address=127.0.0.1".to_owned(),
+            format!("--client-ca-file={PKI}/ca.crt"),
+            format!("--cluster-cidr={}", self.cluster_cidr),
+            format!("--cluster-signing-cert-file={PKI}/ca.crt"),
+            format!("--cluster-signing-key-file={PKI}/ca.key"),
+            format!("--kubeconfig={kubeconfig}"),
+            "--leader-elect=true".to_owned(),
+            format!("--root-ca-file={PKI}/ca.crt"),
+            "--secure-port=10257".to_owned(),
+            "--use-service-account-credentials=true".to_owned(),
+        ];
+        let mounts = [
+            HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
+            HostPathMount {
+                name: "kubeconfig",
+                from: "controller-manager.kubeconfig",
+                to: kubeconfig,
+                read_only: true,
+            },
+        ];
+        let probes = [probe("HTTPS", 10257, "/healthz", 10), probe("HTTPS", 10257, "/readyz", 1)];
+        self.pod("kube-controller-manager", flags, &mounts, probes)
+    }
+
+    fn scheduler(&self) -> Value {
+        let kubeconfig = "/etc/kubernetes/scheduler.conf";
+        let flags = vec![
+            format!("--authentication-kubeconfig={kubeconfig}"),
+            format!("--authorization-kubeconfig={kubeconfig}"),
+            "--bind-address=127.0.0.1".to_owned(),
+            format!("--kubeconfig={kubeconfig}"),
+            "--leader-elect=true".to_owned(),
+            "--secure-port=10259".to_owned(),
+        ];
+        let mounts = [HostPathMount {
+            name: "kubeconfig",
+            from: "scheduler.kubeconfig",
+            to: kubeconfig,
+            read_only: true,
+        }];
+        let probes = [probe("HTTPS", 10259, "/livez", 10), probe("HTTPS", 10259, "/readyz", 1)];
+        self.pod("kube-scheduler", flags, &mounts, probes)
+    }
+}
+
+fn probe(scheme: &str, port: u16, path: &str, period: u32) -> Value {
+    let get = json!({"host": "127.0.0.1", "path": path, "port": port, "scheme": scheme});
+    json!({"httpGet": get, "periodSeconds": period, "timeoutSeconds": 15, "failureThreshold": 8})
+}
+
+/// Sets the annotation that holds this binary's build ID in a static pod manifest, preserving all other text,
+/// including manual edits.
+pub(super) fn with_build_annotation(text: &str, program: &str) -> String {
+    let line = |line: &str| match line.split_once(&format!("{PROGRAM}: ")) {
+        Some((indent, _)) => format!("{indent}{PROGRAM}: {program}\n"),
+        None => format!("{line}\n"),
+    };
+    text.lines().map(line).collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use k8s_openapi::api::core::v1::Pod;
+
+    use super::*;
+
+    pub(crate) fn plan(program: &str) -> ManifestParams<'_> {
+        ManifestParams {
+            data_dir: Path::new("/data"),
+            node: "n",
+            membership: None,
+            advertise_address: IpAddr::from([10, 0, 0, 1]),
+            secure_port: 6443,
+            cluster_cidr: "10.244.0.0/16".to_owned(),
+            service_cidr: "10.96.0.0/12".to_owned(),
+            cluster_domain: "cluster.local",
+            authorization_mode: "Node,RBAC".to_owned(),
+            options: Vec::new(),
+            program,
+        }
+    }
+
+    #[test]
+    fn static_pod_manifests_follow_upstream_conventions() {
+        for role in ROLES {
+            let text = plan("abc").manifest(role).expect("a manifest");
+            let pod: Pod = serde_saphyr::from_str(&text).expect(&text);
+            let labels = pod.metadata.labels.expect("labels");
+            assert_eq!((labels["component"].as_str(), labels["tier"].as_str()), (role, "control-plane"));
+            let spec = pod.spec.expect("a spec");
+            assert_eq!(spec.containers[0].command.as_ref().expect("a command")[0], role);
+            let mounts = spec.containers[0].volume_mounts.iter().flatten().map(|mount| &mount.name);
+            assert!(mounts.eq(spec.volumes.iter().flatten().map(|volume| &volume.name)), "{text}");
+            assert!(text.contains(&format!("    {PROGRAM}: abc\n")), "{text}");
+        }
+    }
+
+    #[test]
+    fn binary_upgrade_preserves_manual_manifest_edits() {
+        let text = format!("# mine\nmetadata:\n  annotations:\n    {PROGRAM}: abc\nspec: {{}}\n");
+        assert_eq!(with_build_annotation(&text, "def"), text.replace("abc", "def"));
+        assert_eq!(with_build_annotation(&text, "abc"), text);
+        assert_eq!(with_build_annotation("kind: Pod\n", "def"), "kind: Pod\n");
+    }
+}

@@ -1,0 +1,214 @@
+//! Runs the control plane as static pods on this machine's node, with each component in a container that is
+//! visible to `kubectl`.
+//!
+//! This process runs the node's components: kubelet, kube-proxy, network policies, DNS and so on. The store
+//! in the data directory is the same as for an in-process control plane, so a cluster can switch between the
+//! two modes at its next start.
+
+mod admin;
+mod controllers;
+mod crashes;
+mod manifest_dir;
+mod manifest_patch;
+mod manifests;
+mod revision;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use k8s_openapi::api::core::v1::Namespace;
+use kube_cluster_compose::{ComponentAssembler, Failure, RunningNode, TaskSupervisor, objects};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::make_private;
+use kube_cluster_programs::{demo_image, etcd_member};
+use kube_node::seam::Runtime as Seam;
+
+use super::control_plane::ControlPlaneHandle;
+use super::ha::{EtcdMembershipClient, address_change};
+use super::node::{self, ControlPlaneHosting, pod_network};
+use super::restart::RestartRequest;
+use super::{host_setup, maintenance};
+use crate::config::{MachineConfig, Runtime, cidrs};
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::{pki, store};
+use manifests::ManifestParams;
+
+pub(crate) use manifest_dir::{generated_roles, stop};
+pub(crate) use manifests::{PROGRAM, ROLES};
+pub(crate) use revision::refresh;
+
+/// How long to wait for the control plane to respond. A slow machine needs half a minute.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Starts the node with its static pods, then the extra controllers that an in-process control plane would
+/// also run.
+pub(crate) async fn start(
+    machine: &MachineConfig,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<ControlPlaneHandle, Failure> {
+    if machine.runtime() != Runtime::Embedded {
+        return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
+    }
+    address_change::reconcile_address(machine, progress).await?;
+    tokio::select! {
+        started = Box::pin(start_at_address(machine, supervisor, progress)) => started,
+        // Restart on an address change, or startup would keep waiting for an API server at the old address.
+        change = host_setup::wait_for_address_change(machine) => Err(RestartRequest::because(change)),
+    }
+}
+
+async fn start_at_address(
+    machine: &MachineConfig,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<ControlPlaneHandle, Failure> {
+    if let Some(membership) = ControlPlaneMembership::read(&machine.data_dir)? {
+        supervisor.spawn_until_shutdown(
+            "etcd peer URL",
+            address_change::publish_peer_url(machine.data_dir.clone(), membership),
+        );
+    }
+    let host = machine.node_name();
+    pki::write_all(machine)?;
+    etcd_member::identity(&machine.data_dir.join("pki"), &host, machine.advertise_address())?;
+    // Create the directories for the store and for the socket through which the API server reaches it.
+    for dir in ["store", "etcd"] {
+        make_private(&machine.data_dir.join(dir))?;
+    }
+    let assembly = ComponentAssembler::impersonating(admin::client(machine), supervisor.clone());
+    let control_plane = ControlPlaneHandle { assembly, pki: pki::open(machine)? };
+    let node = start_node(machine, &control_plane, progress).await?;
+    progress.ready(
+        "control plane",
+        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), machine.manifests().display()),
+    );
+    node::wait_for_network(machine, &node, progress).await?;
+    controllers::start(machine, &control_plane).await?;
+    revision::wait_for_rollout(machine, &control_plane.assembly.admin(), &host).await;
+    Ok(control_plane)
+}
+
+/// Writes the manifests and starts the node. Returns once the API server is up and the node has registered.
+async fn start_node(
+    machine: &MachineConfig,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    progress: &mut Progress,
+) -> Result<RunningNode, Failure> {
+    let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
+    let runtime = opened.runtime.clone();
+    let host = machine.node_name();
+    let membership = ControlPlaneMembership::read(&machine.data_dir)?;
+    let program = build_id(&*runtime).await?;
+    let api_ready = until_api_is_ready(assembly.clone(), machine.has_rbac()).boxed().shared();
+    let started = async {
+        let node = node::start(
+            machine,
+            assembly,
+            opened,
+            ControlPlaneHosting::StaticPods(pki, api_ready.clone().boxed()),
+            progress,
+        )
+        .await?;
+        api_ready.await;
+        pod_network::wait_for_node(machine, node.ready.clone()).await.map(|_| node)
+    };
+    let running = async {
+        tokio::select! {
+            node = started => node,
+            never = crashes::report(&*runtime) => match never {},
+        }
+    };
+    bring_up(machine, &manifest_params(machine, &host, membership.as_ref(), &program), running).await
+}
+
+/// Waits until a read that needs the store succeeds. Unlike the kubelet's registration, a read cannot be
+/// rejected by admission.
+async fn until_api_is_ready(assembly: ComponentAssembler, has_rbac: bool) {
+    let namespaces = objects::all::<Namespace>(&assembly.admin_without_retries());
+    while namespaces.get("kube-system").await.is_err() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    if has_rbac {
+        assembly.grant_addon_roles().await;
+    }
+}
+
+/// Writes any missing static pod manifests, then waits for `node_ready`, which resolves once the kubelet and
+/// the API server are both up.
+async fn bring_up(
+    machine: &MachineConfig,
+    plan: &ManifestParams<'_>,
+    node_ready: impl Future<Output = Result<RunningNode, Failure>>,
+) -> Result<RunningNode, Failure> {
+    if let Some(membership) = plan.membership.filter(|membership| !membership.votes) {
+        return tokio::try_join!(join_etcd_cluster(machine, plan, membership), node_ready)
+            .map(|((), node)| node);
+    }
+    manifest_dir::write(&machine.manifests(), plan, &ROLES)?;
+    if let Some(membership) = plan.membership {
+        // No timeout in an HA control plane: after a power failure, the other members may come back at any time.
+        return tokio::select! {
+            ready = node_ready => ready,
+            removed = maintenance::wait_for_member_removal(&machine.data_dir) => Err(removed),
+            unreachable = address_change::wait_until_unreachable(membership) => Err(unreachable),
+        };
+    }
+    let logs = machine.data_dir.join("logs");
+    let timeout_message =
+        |_| format!("the control plane is not responding; see its container logs under {}", logs.display());
+    tokio::time::timeout(TIMEOUT, node_ready).await.map_err(timeout_message)?
+}
+
+/// Adds this machine's store to etcd and promotes it to a voter. The other components start afterwards,
+/// because a learner does not serve their requests.
+async fn join_etcd_cluster(
+    machine: &MachineConfig,
+    plan: &ManifestParams<'_>,
+    membership: &ControlPlaneMembership,
+) -> Result<(), Failure> {
+    let members = EtcdMembershipClient::new(&machine.data_dir, membership)?;
+    let dir = machine.manifests();
+    if !dir.join("etcd.yaml").exists() && !store::exists(&machine.data_dir) {
+        members.add().await?;
+    }
+    manifest_dir::write(&dir, plan, &["etcd"])?;
+    members.promote().await?;
+    let mut membership = membership.clone();
+    membership.votes = true;
+    membership.write(&machine.data_dir)?;
+    manifest_dir::write(&dir, &ManifestParams { membership: Some(&membership), ..plan.clone() }, &ROLES)
+}
+
+/// Returns the ID of the control plane image, which differs between builds.
+async fn build_id(runtime: &dyn Seam) -> Result<String, Failure> {
+    let image =
+        runtime.images().status(demo_image::ROLES).await?.ok_or("the image of this program is missing")?;
+    let id = image.id.rsplit(':').next().unwrap_or_default();
+    Ok(format!("id-{}", id.get(..12).unwrap_or(id)))
+}
+
+fn manifest_params<'a>(
+    machine: &'a MachineConfig,
+    host: &'a str,
+    membership: Option<&'a ControlPlaneMembership>,
+    program: &'a str,
+) -> ManifestParams<'a> {
+    let modes: Vec<String> =
+        machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+    ManifestParams {
+        data_dir: &machine.data_dir,
+        node: host,
+        membership,
+        advertise_address: machine.advertise_address(),
+        secure_port: machine.control_plane.secure_port,
+        cluster_cidr: cidrs::comma_separated(&machine.cluster_cidrs()),
+        service_cidr: cidrs::comma_separated(&machine.service_cidrs()),
+        cluster_domain: &machine.cluster.cluster_domain,
+        authorization_mode: modes.join(","),
+        options: manifest_patch::manifest_patches(machine),
+        program,
+    }
+}

@@ -1,0 +1,128 @@
+//! The StorageClasses and provisioners for local volumes on every node.
+//!
+//! A control plane node provisions its own volumes. The leader provisions the workers' volumes through their
+//! kubelets.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use k8s_openapi::api::storage::v1::{CSIDriver, StorageClass};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::volumes::{self, LocalFolders};
+use kube_cluster_compose::{Failure, objects, rbac};
+use kube_ctrl::ControllerManager;
+use kube_ctrl::localpath::{
+    DRIVER, LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
+};
+use kube_node::{LocalVolumes, VolumeFolders};
+use serde_json::json;
+
+use crate::config::{MachineConfig, Runtime};
+
+/// The timeout for a kubelet to create or delete a volume.
+const TIMEOUT: Duration = Duration::from_secs(150);
+
+fn volume_dirs(machine: &MachineConfig) -> VolumeFolders {
+    VolumeFolders::new(machine.data_dir.join("volumes"))
+}
+
+/// Returns this machine's local volumes, for the kubelet.
+pub(crate) fn local(machine: &MachineConfig) -> LocalVolumes {
+    LocalVolumes::new(volume_dirs(machine))
+}
+
+/// Creates the `local-path` and `local-sized` StorageClasses, and the CSIDriver for `local-sized`.
+pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure> {
+    let classes = objects::all::<StorageClass>(admin);
+    let existing = classes.list(&ListParams::default()).await?.items;
+    objects::ensure(&classes, volumes::class(!objects::has_default(&existing, volumes::DEFAULT))).await?;
+    let managed = existing.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
+    // Add `allowedTopologies` to StorageClasses from earlier releases, which lack it.
+    for class in managed.filter(|class| class.data["allowedTopologies"].is_null()) {
+        let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
+        classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
+    }
+    let driver = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
+        "spec": {"attachRequired": false, "fsGroupPolicy": "File"}});
+    objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
+    let mut sized = volumes::class(false);
+    sized["metadata"] = json!({"name": "local-sized"});
+    sized["parameters"] = json!({"sized": "true"});
+    objects::ensure(&classes, sized).await
+}
+
+/// Adds the provisioners for this machine's node and its simulated nodes.
+pub(super) fn with_local_provisioners(
+    machine: &MachineConfig,
+    manager: ControllerManager,
+) -> ControllerManager {
+    let simulated: Arc<dyn VolumeDirectories> = Arc::new(MemoryFolders::default());
+    let dirs: Arc<dyn VolumeDirectories> = match machine.runtime() {
+        Runtime::Fake => simulated.clone(),
+        _ => Arc::new(LocalFolders(volume_dirs(machine))),
+    };
+    let node_name = machine.node_name();
+    let simulated_nodes: Vec<String> =
+        (0..machine.control_plane.simulated_nodes).map(|n| format!("fake-{n}")).collect();
+    manager
+        .with_account(rbac::PROVISIONER, move |informers| {
+            LocalPathProvisioner::new(informers, [node_name], dirs)
+        })
+        .with_account(rbac::PROVISIONER, move |informers| {
+            LocalPathProvisioner::new(informers, simulated_nodes, simulated)
+        })
+}
+
+/// Adds the provisioner for all worker nodes.
+pub(super) fn with_worker_provisioner(manager: ControllerManager) -> ControllerManager {
+    manager.with_account(rbac::PROVISIONER, |informers| {
+        LocalPathProvisioner::new(informers, [], Arc::new(KubeletVolumeClient(informers.client())))
+            .with_labelled_nodes(volumes::WORKER)
+    })
+}
+
+/// Manages volumes on other nodes through their kubelets, using the `nodes/proxy` subresource.
+struct KubeletVolumeClient(Client);
+
+impl std::fmt::Debug for KubeletVolumeClient {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Kubelets")
+    }
+}
+
+impl KubeletVolumeClient {
+    async fn call(&self, method: &str, node: &str, volume: &str) -> Result<String, String> {
+        let request = http::Request::builder()
+            .method(method)
+            .uri(format!("/api/v1/nodes/{node}/proxy/volumes/{volume}"));
+        let call = self.0.request_text(request.body(Vec::new()).map_err(|error| error.to_string())?);
+        match tokio::time::timeout(TIMEOUT, call).await {
+            Ok(Err(kube::Error::Api(status))) => Err(format!("node {node}: {}", status.message.trim())),
+            Ok(response) => response.map_err(|error| format!("node {node}: {error}")),
+            Err(_) => Err(format!("the kubelet of node {node} does not answer")),
+        }
+    }
+}
+
+#[async_trait]
+impl VolumeDirectories for KubeletVolumeClient {
+    async fn make(&self, volume: &str) -> Result<String, String> {
+        Err(format!("volume {volume} names no node"))
+    }
+
+    async fn remove(&self, volume: &str) -> Result<(), String> {
+        self.make(volume).await.map(drop)
+    }
+
+    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
+        let ProvisionRequest { volume, node, bytes, block, fs_type, .. } = request;
+        let query = format!("bytes={}&block={block}&fsType={fs_type}", bytes.unwrap_or(0));
+        self.call("PUT", node, &format!("{volume}?{query}")).await
+    }
+
+    async fn remove_from(&self, node: &str, volume: &str) -> Result<(), String> {
+        self.call("DELETE", node, volume).await.map(drop)
+    }
+}

@@ -1,0 +1,76 @@
+//! Opens the machine's store, serves it to local tools, and enforces its quota.
+
+pub(crate) mod local_store;
+pub(crate) mod quota;
+pub(crate) mod server;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::binaries::kube_apiserver::install_egress_selector;
+use kube_cluster_programs::corruption;
+use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
+use kube_cluster_programs::progress::Progress;
+use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
+
+use crate::config::{MachineConfig, Store};
+use crate::state::store::check;
+
+/// The machine's open store, with and without the caller's wrappers.
+pub(crate) struct OpenedStore {
+    /// The unwrapped store, for backups and etcdctl.
+    pub(crate) inner: Arc<dyn Backend>,
+    /// The store behind the caller's wrappers, for the API server.
+    pub(crate) wrapped: Arc<dyn Backend>,
+}
+
+pub(crate) async fn open(machine: &MachineConfig, progress: &mut Progress) -> Result<OpenedStore, Failure> {
+    let (inner, detail) = match machine.backends.open_store(&machine.data_dir) {
+        Some(opening) => (opening.await?, "this program's own".to_owned()),
+        None => open_built_in(machine).await?,
+    };
+    progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
+    Ok(OpenedStore { wrapped: machine.backends.store.apply(inner.clone()), inner })
+}
+
+async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, String), Failure> {
+    check(machine)?;
+    let config = Config {
+        max_request_bytes: MAX_REQUEST_BYTES,
+        pack: true,
+        quota_bytes: machine.roles.quota_bytes(),
+        quota_reserve_bytes: quota::RESERVE_BYTES,
+        quota_reserve_prefixes: quota::RESERVE_PREFIXES.map(String::from).into(),
+        ..Config::default()
+    };
+    Ok(match &machine.control_plane.store {
+        Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
+        Store::Embedded => {
+            let dir = machine.data_dir.join("store");
+            let store = EmbeddedStore::open(&dir, config).await;
+            let store = store.map_err(|error| corruption::explain(error, &dir, corruption::RESTORE))?;
+            (Arc::new(store), dir.display().to_string())
+        }
+        Store::Etcd(urls) => {
+            let dialer = install_egress_selector(machine.roles.egress_selector_file())?;
+            (
+                machine.control_plane.etcd.with_dialer(dialer).open(urls).await?,
+                format!("etcd at {}", urls.join(", ")),
+            )
+        }
+        Store::RocksDb => rocksdb(&machine.data_dir.join("rocksdb"), config).await?,
+    })
+}
+
+#[cfg(feature = "rocksdb")]
+async fn rocksdb(dir: &Path, config: Config) -> Result<(Arc<dyn Backend>, String), Failure> {
+    let store = EmbeddedStore::open_rocksdb(dir, config).await;
+    let store = store.map_err(|error| corruption::explain(error, dir, corruption::RESTORE))?;
+    Ok((Arc::new(store), format!("RocksDB in {}", dir.display())))
+}
+
+#[cfg(not(feature = "rocksdb"))]
+async fn rocksdb(_: &Path, _: Config) -> Result<(Arc<dyn Backend>, String), Failure> {
+    Err("built without RocksDB, which needs a C++ compiler and libclang: add --features rocksdb to cargo's command line".into())
+}

@@ -1,0 +1,73 @@
+//! The cluster's DNS domain, which is the one cluster-wide setting that is fixed at the first start.
+
+use serde_json::Value;
+
+use super::settings::DeclaredSettings;
+use super::{ClusterSettings, node_name};
+
+pub(crate) const SETTING: &str = "cluster-domain";
+pub(crate) const DEFAULT: &str = "cluster.local";
+/// Leaves room for `HOSTNAME.SERVICE.NAMESPACE.svc.`, with labels of 63 characters, in a name of 253.
+const MAX_LENGTH: usize = 57;
+
+/// Validates a cluster domain, and returns it in lowercase without a trailing dot.
+pub fn parse(text: &str) -> Result<String, String> {
+    let domain = node_name::parse(text.strip_suffix('.').unwrap_or(text))?;
+    match domain.len() <= MAX_LENGTH {
+        true => Ok(domain),
+        false => {
+            Err(format!("must be at most {MAX_LENGTH} characters, so that the names of pods fit below it"))
+        }
+    }
+}
+
+/// Rejects a machine that states another domain than the cluster has.
+pub(crate) fn check_unchanged(declared: &DeclaredSettings, stored: &str) -> Result<(), String> {
+    match declared.get(SETTING).and_then(Value::as_str).filter(|declared| *declared != stored) {
+        None => Ok(()),
+        Some(declared) => Err(format!(
+            "--{SETTING} {declared}: this cluster's domain is {stored} and cannot change, since running pods, service \
+             account tokens and certificates contain it; drop the flag, or create a new cluster"
+        )),
+    }
+}
+
+impl ClusterSettings {
+    /// Returns the fully qualified name of the API server's Service.
+    pub(crate) fn api_server_name(&self) -> String {
+        format!("kubernetes.default.svc.{}", self.cluster_domain)
+    }
+
+    /// Returns the kube-apiserver argument for the issuer of tokens, unless that is the default.
+    pub(crate) fn issuer_argument(&self) -> Option<String> {
+        (self.cluster_domain != DEFAULT)
+            .then(|| format!("--service-account-issuer=https://{}", self.api_server_name()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::MachineConfig;
+
+    #[test]
+    fn cluster_domain_is_normalized_or_rejected() {
+        assert_eq!(parse("K8s.Example."), Ok("k8s.example".to_owned()));
+        for invalid in ["", ".", "a..b", "a b", "a_b", &"a".repeat(MAX_LENGTH + 1)] {
+            assert!(parse(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn cluster_domain_sets_token_issuer_unless_user_does() {
+        let issuer = |arguments: &[&str]| {
+            let mut machine =
+                MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
+            machine.roles.kube_apiserver_arg =
+                arguments.iter().map(|argument| (*argument).to_owned()).collect();
+            machine.api_server_options().unwrap().config().unwrap().issuer
+        };
+        assert_eq!(issuer(&[]), "https://kubernetes.default.svc.k8s.example");
+        assert_eq!(issuer(&["--service-account-issuer=https://a"]), "https://a");
+    }
+}

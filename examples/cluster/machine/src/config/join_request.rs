@@ -1,0 +1,27 @@
+use std::ffi::OsString;
+
+use kube_node::identity::{BootstrapToken, KeyHash};
+
+use super::CertificateKey;
+
+/// Identifies the cluster to join. A machine that has already joined can omit all of it.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct JoinRequest {
+    /// The API server's address, as `HOST[:PORT]`.
+    pub address: Option<String>,
+    /// The bootstrap token.
+    pub token: Option<BootstrapToken>,
+    /// The hash of the cluster CA's public key.
+    pub ca_hash: Option<KeyHash>,
+    /// The key that decrypts the cluster's shared keys. If set, the machine joins as a control plane node.
+    pub certificate_key: Option<CertificateKey>,
+    /// The arguments with which the process re-executes itself after joining. Set this if the original
+    /// command line exposes the token to every user of the host.
+    pub restart_arguments: Option<Vec<OsString>>,
+    /// Lets a worker rejoin under a new CA, even if it cannot verify that the cluster is the one that it
+    /// originally joined.
+    pub force: bool,
+    /// Runs the checks and prints the steps without changing anything.
+    pub dry_run: bool,
+}

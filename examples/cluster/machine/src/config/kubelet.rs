@@ -1,0 +1,136 @@
+//! Converts cluster-wide settings to and from `KubeletConfiguration` fields. Does no I/O.
+
+use kube_cluster_compose::Failure;
+use kube_node::Settings;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::ClusterSettings;
+
+pub(crate) const FIELDS: [&str; 6] = [
+    "evictionHard",
+    "imageGCHighThresholdPercent",
+    "imageGCLowThresholdPercent",
+    "shutdownGracePeriod",
+    "shutdownGracePeriodCriticalPods",
+    "systemReserved",
+];
+
+/// The kubelet fields that the administrator cannot override, each with a hint at the flag to use instead, if any.
+const RESERVED_FIELDS: [(&str, &str); 12] = [
+    ("port", ": use --kubelet-port"),
+    ("containerRuntimeEndpoint", ": use --runtime"),
+    ("cgroupDriver", ": use --cgroup-driver"),
+    ("address", ""),
+    ("authentication", ""),
+    ("authorization", ""),
+    ("clusterDomain", ": use --cluster-domain"),
+    ("enableServer", ""),
+    ("podLogsDir", ""),
+    ("staticPodPath", ""),
+    ("tlsCertFile", ""),
+    ("tlsPrivateKeyFile", ""),
+];
+
+impl ClusterSettings {
+    pub(crate) fn kubelet_fields(&self) -> Map<String, Value> {
+        let high = self.image_gc_high_threshold;
+        let grace = self.shutdown_grace_period.as_secs();
+        let values = [
+            json!(self.eviction_hard),
+            json!(high),
+            json!(high.saturating_sub(5)),
+            json!(format!("{grace}s")),
+            json!(format!("{}s", grace / 3)),
+            json!(self.system_reserved),
+        ];
+        FIELDS.map(String::from).into_iter().zip(values).collect()
+    }
+
+    /// Reads the settings from kubelet fields. Ignores values that a kubelet would reject, so that one bad
+    /// edit of the ConfigMap cannot stop every machine.
+    pub(crate) fn read_kubelet_fields(&mut self, fields: &Map<String, Value>) {
+        let [eviction, high, _, grace, _, reserved] = FIELDS.map(|name| fields.get(name));
+        self.set_if_valid(eviction, |settings| &mut settings.eviction_hard);
+        self.set_if_valid(high, |settings| &mut settings.image_gc_high_threshold);
+        self.set_if_valid(grace, |settings| &mut settings.shutdown_grace_period);
+        self.set_if_valid(reserved, |settings| &mut settings.system_reserved);
+    }
+
+    fn set_if_valid<T: DeserializeOwned>(&mut self, value: Option<&Value>, field: fn(&mut Self) -> &mut T) {
+        let Some(value) = value.and_then(|value| T::deserialize(value).ok()) else { return };
+        let mut changed = self.clone();
+        *field(&mut changed) = value;
+        if changed.kubelet_settings(&Value::Null).is_ok() {
+            *self = changed;
+        }
+    }
+
+    fn kubelet_settings(&self, overrides: &Value) -> Result<Settings, Failure> {
+        let mut document = Value::Object(self.kubelet_fields());
+        document["apiVersion"] = json!("kubelet.config.k8s.io/v1beta1");
+        document["kind"] = json!("KubeletConfiguration");
+        overrides
+            .as_object()
+            .into_iter()
+            .flatten()
+            .for_each(|(field, value)| document[field] = value.clone());
+        Ok(Settings::from_yaml(&document.to_string())?)
+    }
+
+    /// Applies these settings to a kubelet config. This machine's KubeletConfiguration `overrides` takes
+    /// precedence. The node's name, paths and labels are kept.
+    pub(crate) fn apply_to_kubelet(
+        &self,
+        overrides: &Value,
+        config: &mut kube_node::Config,
+    ) -> Result<(), Failure> {
+        if let Some((field, hint)) = RESERVED_FIELDS.iter().find(|(field, _)| overrides.get(field).is_some())
+        {
+            return Err(format!("--kubelet-arg: `cluster` sets {field} itself{hint}").into());
+        }
+        let read = self.kubelet_settings(overrides)?;
+        read.ignored()
+            .iter()
+            .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
+        let read = read.agent;
+        let previous = config.clone();
+        *config = kube_node::Config {
+            cluster_dns: if read.cluster_dns.is_empty() {
+                previous.cluster_dns
+            } else {
+                read.cluster_dns.clone()
+            },
+            system_log_dir: read.system_log_dir.clone().and(previous.system_log_dir),
+            node_name: previous.node_name,
+            reports_server_version: previous.reports_server_version,
+            node_ips: previous.node_ips,
+            labels: previous.labels,
+            cluster_domain: previous.cluster_domain,
+            root_dir: previous.root_dir,
+            log_dir: previous.log_dir,
+            container_log_links: previous.container_log_links,
+            static_pod_path: previous.static_pod_path,
+            static_pod_validator: previous.static_pod_validator,
+            credential_providers: previous.credential_providers,
+            files: previous.files,
+            ..read
+        };
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_kubelet_config_fields_are_ignored() {
+        let fields = json!({"imageGCHighThresholdPercent": 150, "evictionHard": {"memory.available": "much"},
+            "shutdownGracePeriod": "soon", "systemReserved": {"cpu": "1"}});
+        let mut settings = ClusterSettings::default();
+        settings.read_kubelet_fields(fields.as_object().unwrap());
+        let system_reserved = [("cpu".into(), "1".into())].into();
+        assert_eq!(settings, ClusterSettings { system_reserved, ..Default::default() });
+    }
+}

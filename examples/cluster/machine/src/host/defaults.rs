@@ -1,0 +1,80 @@
+//! The values of a configuration whose defaults come from the host.
+
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
+use kube_cluster_programs::host;
+
+use super::cni_plugin;
+use crate::config::{MachineConfig, Runtime};
+
+impl MachineConfig {
+    /// Returns the node name. Until startup has resolved the name, the default is the host name.
+    pub fn node_name(&self) -> String {
+        self.node.name.clone().unwrap_or_else(host::host_name)
+    }
+
+    /// Returns the requested container runtime, or the default for the current user: embedded for root,
+    /// otherwise fake.
+    pub fn runtime(&self) -> Runtime {
+        self.node.runtime.clone().unwrap_or(if host::is_root() { Runtime::Embedded } else { Runtime::Fake })
+    }
+
+    /// Returns the node's primary IP address.
+    pub fn node_ip(&self) -> IpAddr {
+        let ipv6 = || self.ranges.services.addr().is_ipv6().then(host::node_ipv6).flatten();
+        self.node.ip.or_else(ipv6).unwrap_or_else(host::node_ip)
+    }
+
+    /// Returns the node's IP addresses, primary first. A dual-stack node has two, if the machine has an
+    /// address of each family.
+    pub fn node_ips(&self) -> Vec<IpAddr> {
+        let detect = || match self.ranges.second_services? {
+            IpNet::V4(_) => Some(host::find_node_ip()).filter(|address| !address.is_loopback()),
+            IpNet::V6(_) => host::find_node_ipv6(),
+        };
+        let primary = self.node_ip();
+        let second =
+            self.node.second_ip.or_else(detect).filter(|second| second.is_ipv4() != primary.is_ipv4());
+        [primary].into_iter().chain(second).collect()
+    }
+
+    /// Returns the IP address at which other machines reach the API server.
+    pub fn advertise_address(&self) -> IpAddr {
+        self.control_plane.advertise_address.unwrap_or_else(|| self.node_ip())
+    }
+
+    /// Returns the API server URL for other machines.
+    pub fn server(&self) -> String {
+        format!("https://{}", SocketAddr::new(self.advertise_address(), self.control_plane.secure_port))
+    }
+
+    /// Returns the API server URL for generated kubeconfigs. The default is loopback, which stays valid when
+    /// the machine's address changes.
+    pub fn kubeconfigs_server(&self) -> String {
+        let address = self.control_plane.advertise_address.unwrap_or(IpAddr::from([127, 0, 0, 1]));
+        format!("https://{}", SocketAddr::new(address, self.control_plane.secure_port))
+    }
+
+    /// Returns whether the node IP is in the primary IP family, so that pods can reach it through a Service
+    /// of that family.
+    pub(crate) fn node_ip_is_primary(&self) -> bool {
+        self.node_ip().is_ipv4() == self.ranges.services.addr().is_ipv4()
+    }
+
+    /// Returns whether the machine adds host firewall rules. Only the interfaces of the built-in pod network
+    /// get rules.
+    pub(crate) fn manages_firewall(&self) -> bool {
+        self.node.no_firewall_rules != Some(true) && self.has_built_in_network()
+    }
+
+    /// Whether pods use the built-in network. With a CRI runtime, the result is valid only after
+    /// [`select_network`].
+    pub(crate) fn has_built_in_network(&self) -> bool {
+        match self.runtime() {
+            Runtime::Embedded => !self.node.cni.is_on(),
+            Runtime::Cri(_) => cni_plugin::is_installed(self),
+            Runtime::Fake => false,
+        }
+    }
+}

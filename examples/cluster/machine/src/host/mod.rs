@@ -1,0 +1,14 @@
+//! Facts about the host, and changes to it with their undoing. Nothing here talks to the cluster.
+
+pub(crate) mod addresses;
+pub(crate) mod cni_plugin;
+mod defaults;
+pub(crate) mod dns_standby;
+pub(crate) mod firewall;
+pub(crate) mod mounts;
+pub(crate) mod neighbors;
+pub(crate) mod preflight;
+pub(crate) mod privileges;
+pub(crate) mod rootless;
+pub(crate) mod severity;
+pub(crate) mod standard_paths;

@@ -1,0 +1,243 @@
+//! Finds the other data directories that are in use on this host.
+//!
+//! A copy of a data directory names the same cgroups, links and processes as its original, and all clusters of a
+//! network namespace share the names of their tables. The running processes show whose these are. A claim in a file
+//! would not do: earlier releases wrote none, and a copy has every file of its original.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
+use kube_cluster_programs::state_dir::holder;
+use kube_node::shim;
+
+use super::{dns_standby, rootless};
+use crate::config::Runtime;
+use crate::state::last_runtime::LastRuntime;
+
+/// The other data directories that have processes on this host.
+#[derive(Debug)]
+pub(crate) struct Neighbors {
+    dir: PathBuf,
+    /// Whether pods of the embedded runtime run from this directory itself.
+    pub(crate) has_own_pods: bool,
+    others: BTreeMap<PathBuf, Usage>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    has_pods: bool,
+    shares_network: bool,
+}
+
+impl Neighbors {
+    pub(crate) fn find(dir: &Path) -> Self {
+        let mut neighbors = Self { dir: dir.to_owned(), has_own_pods: false, others: BTreeMap::new() };
+        for (used, usage) in used_dirs() {
+            if is_same_dir(&used, dir) {
+                neighbors.has_own_pods |= usage.has_pods;
+            } else if DataDir::inspect(&used).is_ok_and(|other| other.is_ours()) {
+                let known = neighbors.others.entry(used).or_default();
+                known.has_pods |= usage.has_pods;
+                known.shares_network |= usage.shares_network;
+            }
+        }
+        neighbors
+    }
+
+    /// Leaves out the directory of a `cluster runtime` that is this machine's own `runtime`.
+    pub(crate) fn except_runtime(mut self, runtime: &Runtime) -> Self {
+        if let Runtime::Cri(socket) = runtime
+            && let Some(dir) = socket.parent()
+        {
+            // A machine's directory has a CRI socket too.
+            self.others.retain(|other, _| !is_same_dir(other, dir) || other.join("node.json").exists());
+        }
+        self
+    }
+
+    /// Returns the directory whose pods or pod network a cleanup of this one would hit.
+    pub(crate) fn host_owner(&self) -> Option<PathBuf> {
+        let original = || recorded_original(&self.dir).filter(|_| !self.has_own_pods);
+        self.running_twin().or_else(|| self.real_cluster()).cloned().or_else(original)
+    }
+
+    /// Returns another directory that runs real containers in this network namespace.
+    pub(crate) fn real_cluster(&self) -> Option<&PathBuf> {
+        self.in_network().find(|other| !is_simulated(other))
+    }
+
+    /// Returns the directory of which this one is a copy, unless it has taken that one's place.
+    pub(crate) fn original(&self) -> Option<PathBuf> {
+        if self.has_own_pods {
+            return None;
+        }
+        let same_node = self.in_network().find(|other| is_same_node(&self.dir, other));
+        self.running_twin().or(same_node).cloned().or_else(|| recorded_original(&self.dir))
+    }
+
+    /// Returns the directories that are in use in this network namespace.
+    pub(crate) fn in_network(&self) -> impl Iterator<Item = &PathBuf> {
+        self.others.iter().filter(|(_, usage)| usage.shares_network).map(|(other, _)| other)
+    }
+
+    /// Returns another directory of the same node, from which its real containers run.
+    pub(crate) fn running_twin(&self) -> Option<&PathBuf> {
+        if self.has_own_pods {
+            return None;
+        }
+        let is_twin = |other: &Path, usage: &Usage| {
+            (usage.has_pods && share_pods(&self.dir, other))
+                || (usage.shares_network && !is_simulated(other) && is_same_node(&self.dir, other))
+        };
+        self.others.iter().find(|(other, usage)| is_twin(other, usage)).map(|(other, _)| other)
+    }
+}
+
+/// Fails if the node's containers run from another copy of `dir`, because opening the runtime would kill them.
+pub fn refuse_copy_of_running(dir: &Path) -> Result<(), Failure> {
+    let neighbors = Neighbors::find(dir);
+    let Some(twin) = neighbors.running_twin().map(|twin| twin.display()) else { return Ok(()) };
+    Err(format!(
+        "{} is a copy of {twin}, which is in use on this host; nothing was changed: stop that cluster, and run \
+         `cluster --clean --data-dir {twin}` first",
+        dir.display()
+    )
+    .into())
+}
+
+/// Fails if `dir` is a copy, and so must not act for the node. With `force`, it may if its original is not in use.
+pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Failure> {
+    let neighbors = Neighbors::find(dir);
+    let Some(original) = neighbors.original() else { return Ok(()) };
+    let is_in_use = neighbors.others.contains_key(&original) || holder(&original).is_some();
+
+    let original = original.display();
+    let remedy = match (is_in_use, force) {
+        (false, true) => return Ok(()),
+        (false, false) => "move the original away, or use --force".to_owned(),
+        (true, _) => format!("stop the original, and run `cluster --clean --data-dir {original}` first"),
+    };
+    Err(format!(
+        "{} is a copy of {original}; nothing was changed: pass that as --data-dir. To go on with the copy, {remedy}",
+        dir.display()
+    )
+    .into())
+}
+
+/// Returns the directory of the last start, if `dir` was copied from there rather than moved.
+fn recorded_original(dir: &Path) -> Option<PathBuf> {
+    let record = DataDirRecord::read(dir)?;
+    let original = PathBuf::from(record.path);
+    (DataDirRecord::read(&original)?.id == record.id && !is_same_dir(&original, dir)).then_some(original)
+}
+
+/// Returns the directories that shims, holders, DNS standbys and this user's lock holders refer to.
+fn used_dirs() -> Vec<(PathBuf, Usage)> {
+    let own_network = fs::read_link("/proc/thread-self/ns/net").ok();
+    let interfaces = fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
+    let mut used = Vec::new();
+
+    for process in processes_of_this_user() {
+        let line = fs::read(process.join("cmdline")).unwrap_or_default();
+        let words = Vec::from_iter(
+            line.split(|byte| *byte == 0).filter(|word| !word.is_empty()).map(OsStr::from_bytes),
+        );
+        let shares_network =
+            own_network.is_some() && fs::read_link(process.join("ns/net")).ok() == own_network;
+        let agent = Usage { has_pods: false, shares_network };
+
+        match words[..] {
+            [program, .., config] if program == shim::PROGRAM_NAME => {
+                used.extend(shim_usage(&process, config.as_ref(), &interfaces));
+            }
+            [_, role, dir] if role == rootless::HOLDER_ARGUMENT => {
+                used.push((dir.into(), Usage { has_pods: true, shares_network }));
+            }
+            [program, _, dir] if program == dns_standby::PROGRAM => used.push((dir.into(), agent)),
+            _ if shares_network => used.extend(locked_dirs(&process).map(|dir| (dir, agent))),
+            _ => {}
+        }
+    }
+    used
+}
+
+/// Other users' processes are left out: they choose their own command lines, and own nothing that ours do.
+fn processes_of_this_user() -> impl Iterator<Item = PathBuf> {
+    let uid_line = format!("\nUid:\t{}\t", rustix::process::getuid().as_raw());
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let processes = entries.filter(|entry| entry.file_name().as_bytes().iter().all(u8::is_ascii_digit));
+    processes.map(|entry| entry.path()).filter(move |process| {
+        fs::read_to_string(process.join("status")).is_ok_and(|status| status.contains(&uid_line))
+    })
+}
+
+fn shim_usage(process: &Path, config: &Path, interfaces: &str) -> Option<(PathBuf, Usage)> {
+    // Unlike the command line, the open log follows a directory that is renamed.
+    let file = fs::read_link(process.join("fd/2")).unwrap_or_else(|_| config.to_owned());
+    let sandbox = file.parent().filter(|sandbox| sandbox.join("shim.json").exists())?;
+
+    // A shim is in its pod's network namespace. The built-in network names the veth after the sandbox's digest.
+    let digest = ring::digest::digest(&ring::digest::SHA256, sandbox.file_name()?.as_bytes());
+    let shares_network = interfaces.contains(&hex::encode(digest.as_ref().get(..5)?));
+    Some((sandbox.parent()?.parent()?.to_owned(), Usage { has_pods: true, shares_network }))
+}
+
+fn locked_dirs(process: &Path) -> impl Iterator<Item = PathBuf> {
+    let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
+    let files = descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
+    files.filter(|file| file.ends_with("lock")).filter_map(|lock| lock.parent().map(Path::to_owned))
+}
+
+fn is_simulated(dir: &Path) -> bool {
+    LastRuntime::read(dir).is_none_or(|runtime| runtime.is_simulated())
+}
+
+fn share_pods(one: &Path, other: &Path) -> bool {
+    let share_entry = |dir| generated_names(one, dir).iter().any(|name| other.join(dir).join(name).exists());
+    share_entry("sandboxes") || have_same_file(one, other, "rootless/holder.json")
+}
+
+fn is_same_node(one: &Path, other: &Path) -> bool {
+    let records = DataDirRecord::read(one).zip(DataDirRecord::read(other));
+    let keys = ["pki/kubelet.key", "kubelet/pki/kubelet-client-current.pem"];
+    match records {
+        Some((one, other)) => one.id == other.id,
+        None => keys.into_iter().any(|key| have_same_file(one, other, key)),
+    }
+}
+
+fn have_same_file(one: &Path, other: &Path, name: &str) -> bool {
+    let contents = fs::read(one.join(name)).ok().zip(fs::read(other.join(name)).ok());
+    contents.is_some_and(|(one, other)| one == other)
+}
+
+fn is_same_dir(one: &Path, other: &Path) -> bool {
+    let inode = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
+    inode(one) == inode(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_cri_runtime_does_not_own_host_network() {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        fs::write(runtime_dir.path().join("images.json"), "").unwrap();
+
+        let owner = |runtime: Runtime| {
+            let usage = Usage { has_pods: true, shares_network: true };
+            let others = [(runtime_dir.path().to_owned(), usage)].into();
+            let neighbors = Neighbors { dir: "machine".into(), has_own_pods: false, others };
+            neighbors.except_runtime(&runtime).host_owner()
+        };
+        assert_eq!(owner(Runtime::Embedded).as_deref(), Some(runtime_dir.path()));
+        assert_eq!(owner(Runtime::Cri(runtime_dir.path().join("cri.sock"))), None);
+    }
+}

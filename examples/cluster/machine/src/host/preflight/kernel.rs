@@ -1,0 +1,130 @@
+//! Checks the kernel version, modules and cgroup controllers that containers need.
+
+use std::fs;
+use std::path::Path;
+
+use kube_cluster_programs::host;
+use kube_node_host::cgroup::{CgroupHierarchies, LIMIT_CONTROLLERS};
+use kube_node_host::kernel::KernelVersion;
+use kube_node_host::user_namespace;
+
+use super::PreflightCheckResult;
+use crate::config::{MachineConfig, Runtime};
+use crate::host::rootless::{self, Limitation};
+
+const MIN_KERNEL_VERSION: KernelVersion = KernelVersion(5, 13);
+/// The required kernel config options, each with the name of its module.
+const REQUIRED_OPTIONS: [(&str, &str); 10] = [
+    ("OVERLAY_FS", "overlay"),
+    ("VETH", "veth"),
+    ("VXLAN", "vxlan"),
+    ("NF_TABLES", "nf_tables"),
+    ("NFT_CT", "nft_ct"),
+    ("NFT_NAT", "nft_nat"),
+    ("NFT_MASQ", "nft_masq"),
+    ("NFT_NUMGEN", "nft_numgen"),
+    ("NFT_REJECT", "nft_reject"),
+    ("NFT_FIB_IPV4", "nft_fib_ipv4"),
+];
+
+fn release() -> String {
+    rustix::system::uname().release().to_string_lossy().into_owned()
+}
+
+pub(crate) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
+    let is_simulated =
+        !host::is_root() && machine.runtime() == Runtime::Fake && !rootless::is_requested(machine);
+    let simulated = is_simulated.then(|| {
+        PreflightCheckResult::warning(
+            "not root: containers would be simulated",
+            "use --runtime auto, or run as root",
+        )
+    });
+    PreflightCheckResult::problems_or_ok(
+        [version(), check_modules(&release()), simulated].into_iter().flatten(),
+        format!("Linux {}", release()),
+    )
+}
+
+pub(super) fn version() -> Option<PreflightCheckResult> {
+    check_version(&release())
+}
+
+fn check_version(release: &str) -> Option<PreflightCheckResult> {
+    release.parse::<KernelVersion>().is_ok_and(|version| version < MIN_KERNEL_VERSION).then(|| {
+        PreflightCheckResult::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel")
+    })
+}
+
+fn check_modules(release: &str) -> Option<PreflightCheckResult> {
+    let dir = Path::new("/lib/modules").join(release);
+    let lists =
+        ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).unwrap_or_default());
+    let config = fs::read_to_string(format!("/boot/config-{release}")).unwrap_or_default();
+    // Skip the check if no module is loaded, since a monolithic kernel has no module list. A kernel whose
+    // module files an upgrade removed still lists its loaded modules in `/proc/modules`.
+    let has_loaded = fs::read_to_string("/proc/modules").is_ok_and(|loaded| !loaded.is_empty());
+    let is_available = |(option, module): &(&str, &str)| {
+        config.contains(&format!("CONFIG_{option}=y"))
+            || Path::new("/sys/module").join(module).exists()
+            || lists.iter().any(|list| list.contains(&format!("/{module}.ko")))
+    };
+    let missing: Vec<_> =
+        REQUIRED_OPTIONS.iter().filter(|option| !is_available(option)).map(|(_, module)| *module).collect();
+    let remedy = format!("install the modules of Linux {release}, or reboot if the kernel was upgraded");
+    (has_loaded && !missing.is_empty())
+        .then(|| PreflightCheckResult::failure(format!("missing modules: {}", missing.join(", ")), remedy))
+}
+
+pub(crate) fn cgroups() -> Vec<PreflightCheckResult> {
+    let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
+    let problems = match user_namespace::is_nested() {
+        true => Vec::from_iter(undelegated_controllers().map(PreflightCheckResult::from)),
+        false => cgroup_failures(&hierarchies),
+    };
+    let version = if hierarchies.is_unified() { "v2" } else { "v1" };
+    PreflightCheckResult::problems_or_ok(problems, format!("{version} with {}", LIMIT_CONTROLLERS.join(", ")))
+}
+
+fn cgroup_failures(mounted: &CgroupHierarchies) -> Vec<PreflightCheckResult> {
+    if host::is_root() && !mounted.is_empty() && mounted.clone().writable().is_empty() {
+        let remedy = "mount them writable; a container must be privileged";
+        return vec![PreflightCheckResult::failure("the cgroups are read-only", remedy)];
+    }
+    let missing = LIMIT_CONTROLLERS.into_iter().filter(|name| !mounted.has_controller(name)).map(|name| {
+        let remedy = format!("add cgroup_enable={name} to the kernel's command line, or delegate the controller to this container");
+        PreflightCheckResult::failure(format!("no {name} controller"), remedy)
+    });
+    missing.collect()
+}
+
+/// Returns a warning with its remedy if the node runs pods without enforcing their limits.
+pub(crate) fn unenforced_limits() -> Option<String> {
+    undelegated_controllers().map(|Limitation { message, remedy }| format!("{message}: {remedy}"))
+}
+
+fn undelegated_controllers() -> Option<Limitation> {
+    let hierarchies = user_namespace::is_nested().then(CgroupHierarchies::detect)?.unwrap_or_default();
+    Limitation::cgroups(|name| hierarchies.has_controller(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn preflight_refuses_an_old_kernel() {
+        let is_old =
+            ["5.10.0-30-amd64", "5.13.0", "6.1+rpt", "unknown"].map(|text| check_version(text).is_some());
+        assert_eq!(is_old, [true, false, false, false]);
+    }
+
+    #[test]
+    fn preflight_refuses_a_disabled_memory_controller() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("cgroup.controllers"), "cpuset cpu io pids\n").unwrap();
+        let mount = format!("2 0 0:2 / {} rw - cgroup2 cgroup2 rw", dir.path().display());
+        let failures = cgroup_failures(&CgroupHierarchies::parse(&mount));
+        assert_eq!(Vec::from_iter(failures.iter().map(|failure| &failure.message)), ["no memory controller"]);
+    }
+}

@@ -1,0 +1,72 @@
+//! Removes the pods of a rootless node, and ends its namespaces.
+
+use std::path::Path;
+use std::process::Command;
+use std::{fs, io};
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+
+use super::holder::{self, Holder};
+use super::{cgroup, entry, members, pasta, resolv_conf, state_dir};
+
+/// The first argument of the process that removes the pods. The second is the data directory.
+pub(crate) const ARGUMENT: &str = "kube-rootless-clean";
+
+/// Whether the data directory has been used rootless since it was last cleaned. Root needs no namespaces to
+/// remove the files of stopped pods.
+pub(crate) fn has_state(data_dir: &Path) -> bool {
+    match host::is_root() {
+        true => Holder::find(data_dir).is_ok_and(|holder| holder.is_some()),
+        false => holder::record(data_dir).exists(),
+    }
+}
+
+/// Removes the pods from inside the namespaces, where their files can be deleted, then ends every process in
+/// them, which takes their mounts and network along. The caller holds the data directory's lock.
+pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
+    if host::is_root() {
+        return Err(
+            format!("the pods of {} are rootless: run --clean as its owner", data_dir.display()).into()
+        );
+    }
+    let holder = Holder::find_or_start(data_dir).await?;
+    let status =
+        entry::command(&holder, Command::new(entry::program()?)).arg(ARGUMENT).arg(data_dir).status()?;
+    if !status.success() {
+        return Err(format!("removing the pods has failed ({status})").into());
+    }
+    members::kill_all(&holder.process).await?;
+    cgroup::remove(holder.cgroup.as_deref());
+    Ok(remove_state(data_dir)?)
+}
+
+/// Removes only the node's own files, because the directory may have existed before.
+fn remove_state(data_dir: &Path) -> io::Result<()> {
+    for file in [pasta::netns_file(data_dir), resolv_conf(data_dir)] {
+        let _absent = fs::remove_file(file);
+    }
+    fs::remove_file(holder::record(data_dir))?;
+    let _not_empty = fs::remove_dir(state_dir(data_dir));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rootless_clean_keeps_unrelated_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let data_dir = dir.path();
+        let notes = state_dir(dir.path()).join("notes");
+        fs::create_dir(state_dir(data_dir)).unwrap();
+        for file in [&notes, &holder::record(data_dir), &resolv_conf(data_dir)] {
+            fs::write(file, "").unwrap();
+        }
+        remove_state(data_dir).unwrap();
+        let left = fs::read_dir(state_dir(data_dir)).unwrap().map(|entry| entry.unwrap().path());
+        assert_eq!(Vec::from_iter(left), [notes]);
+        assert!(!has_state(data_dir));
+    }
+}

@@ -1,0 +1,79 @@
+//! Re-executes the process, and enters the holder's namespaces before the first thread starts.
+
+use std::convert::Infallible;
+use std::fs;
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kube_api_dial::host_network;
+use kube_cluster_compose::Failure;
+use kube_node::network::host::{HostNetwork, Network};
+use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spaces};
+
+use super::cgroup;
+use super::holder::{EXITED, Holder};
+use super::process::Process;
+
+/// The environment variable with the holder whose namespaces the process enters. It is a [`Process`] in JSON,
+/// because a restart reads it again when the PID may have been reused.
+pub(crate) const HOLDER_VARIABLE: &str = "KUBE_ROOTLESS_HOLDER";
+
+pub(crate) static HAS_ENTRY_POINT: AtomicBool = AtomicBool::new(false);
+static HOST_NETWORKS: OnceLock<Vec<Network>> = OnceLock::new();
+
+pub(crate) fn enter(holder: &str) -> Result<(), Failure> {
+    let holder: Process = serde_json::from_str(holder)?;
+    let pidfd = holder.open().ok_or(EXITED)?;
+    if fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))? {
+        let program = program()?;
+        let dir = std::env::current_dir();
+        let namespaces = Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION;
+        move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
+        let _inaccessible = dir.and_then(std::env::set_current_dir);
+        // Shims run from a clone of the executable's mount, which must belong to this mount namespace.
+        return Err(Command::new(program).args(std::env::args_os().skip(1)).exec().into());
+    }
+    HOST_NETWORKS.get_or_init(|| HostNetwork::read().unwrap_or_default().networks);
+    host_network::keep()?;
+    Ok(move_into_thread_name_spaces(pidfd.as_fd(), Namespace::NETWORK)?)
+}
+
+/// Returns the networks that the host had when this process left its network namespace.
+pub(crate) fn host_networks() -> Vec<Network> {
+    HOST_NETWORKS.get().cloned().unwrap_or_default()
+}
+
+/// Returns this executable, which can serve as the holder and enter its namespaces.
+pub(super) fn program() -> Result<PathBuf, Failure> {
+    match HAS_ENTRY_POINT.load(Ordering::Relaxed) {
+        true => Ok(std::env::current_exe()?),
+        false => Err("a rootless node needs a program that starts with `machine::main`".into()),
+    }
+}
+
+/// Returns a command that runs this executable in the holder's namespaces.
+pub(super) fn command(holder: &Holder, mut command: Command) -> Command {
+    // The process will be root, and would take the user who ran `sudo -u` for its real user.
+    command.env(HOLDER_VARIABLE, serde_json::json!(holder.process).to_string()).env_remove("SUDO_UID");
+    command
+}
+
+/// Restarts this process in the holder's namespaces, from a cgroup out of which pods can reach theirs.
+pub(super) fn exec(holder: &Holder) -> Result<Infallible, Failure> {
+    let program = program()?;
+    let launcher = match holder.cgroup.as_deref().filter(|group| !cgroup::is_reachable(group)) {
+        None => Command::new(&program),
+        Some(group) => in_reach_of(group, &program)?,
+    };
+    Err(command(holder, launcher).args(std::env::args_os().skip(1)).exec().into())
+}
+
+fn in_reach_of(group: &str, program: &Path) -> Result<Command, String> {
+    cgroup::in_user_scope(program, &[]).ok_or_else(|| {
+        format!("this session cannot reach the pods' cgroup {group}: log in as their user, or remove them with --clean")
+    })
+}

@@ -1,0 +1,60 @@
+//! The holder process, which creates the namespaces of a rootless node and then sleeps.
+//!
+//! It takes each step after a line on stdin, and reports it with a line on stdout: empty, or the error. It exits
+//! if stdin is closed before the last step.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use kube_cluster_compose::Failure;
+use kube_netproxy::{Dataplane, Nftables, Ruleset};
+use kube_node::shim::node;
+
+use super::cgroup;
+use crate::host::preflight::runtime;
+
+/// The first argument of a holder. The second is the data directory.
+pub(crate) const ARGUMENT: &str = "kube-rootless-holder";
+
+pub(crate) fn run(data_dir: &Path) -> ExitCode {
+    if let Err(error) = set_up(data_dir) {
+        let _unread = writeln!(io::stdout(), "{}", error.to_string().replace('\n', " "));
+        return ExitCode::FAILURE;
+    }
+    loop {
+        std::thread::park();
+    }
+}
+
+fn set_up(data_dir: &Path) -> Result<(), Failure> {
+    // A session of its own keeps Ctrl-C and a closing terminal from ending the holder.
+    rustix::process::setsid()?;
+    next_step()?;
+    node::unshare_user()?;
+    let delegated = next_step()?;
+    node::unshare_node()?;
+    if !delegated.is_empty() {
+        cgroup::mount_as_root(&delegated)?;
+    }
+    next_step()?;
+    runtime::check_host(data_dir)?;
+    probe_nftables()
+        .map_err(|error| format!("nftables does not work ({error}): {}", runtime::MODULES_REMEDY))?;
+    next_step().map(drop)
+}
+
+/// Reports success, and waits for the next step's argument.
+fn next_step() -> Result<String, Failure> {
+    writeln!(io::stdout())?;
+    Ok(io::stdin().lines().next().ok_or("cancelled")??)
+}
+
+/// Installs kube-proxy's rules, which need several modules, without any Service.
+fn probe_nftables() -> Result<(), Failure> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let dataplane = Nftables::new(kube_netproxy::Config::default())?;
+        dataplane.apply(&Ruleset::default()).await?;
+        Ok(dataplane.cleanup().await?)
+    })
+}

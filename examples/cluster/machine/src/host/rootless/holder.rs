@@ -1,0 +1,122 @@
+//! Finds or starts the process that holds the namespaces of a rootless node.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use kube_cluster_programs::state_dir::make_private;
+use serde::{Deserialize, Serialize};
+
+use super::process::Process;
+use super::{cgroup, entry, id_map, limitation, members, state_dir};
+
+pub(super) const EXITED: &str = "the holder of the namespaces has exited";
+
+/// The holder, as recorded in the data directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Holder {
+    pub(super) process: Process,
+    /// The inode number of the user namespace.
+    user_namespace: u64,
+    /// The delegated cgroup, as a path in the cgroup v2 hierarchy.
+    pub(super) cgroup: Option<String>,
+}
+
+impl Holder {
+    /// Returns the holder of this data directory, if it is running.
+    pub(super) fn find(data_dir: &Path) -> Result<Option<Self>, Failure> {
+        Ok(json_file::read::<Self>(&record(data_dir))?.filter(|holder| holder.process.is_running()))
+    }
+
+    /// Returns the running holder, or starts one. The caller holds the data directory's lock.
+    pub(super) async fn find_or_start(data_dir: &Path) -> Result<Self, Failure> {
+        if let Some(holder) = Self::find(data_dir)? {
+            return Ok(holder);
+        }
+        if let Some(former) = json_file::read::<Self>(&record(data_dir))? {
+            // Pods that outlived a killed holder are connected to its network namespace, not to the new one.
+            if let Some(survivor) = members::find_survivor(former.user_namespace, data_dir) {
+                members::kill_all(&survivor).await?;
+            }
+            cgroup::remove(former.cgroup.as_deref());
+        }
+        let (holder, mut starting) = StartingHolder::start(data_dir)?;
+        make_private(&state_dir(data_dir))?;
+        json_file::write(&record(data_dir), &holder)?;
+        starting.send("")?;
+        starting.is_kept = true;
+        Ok(holder)
+    }
+}
+
+pub(super) fn record(data_dir: &Path) -> PathBuf {
+    state_dir(data_dir).join("holder.json")
+}
+
+/// A holder during the exchange that [`hold`] describes. Dropping it ends the process.
+pub(super) struct StartingHolder {
+    child: Child,
+    cgroup: Option<String>,
+    is_kept: bool,
+}
+
+impl StartingHolder {
+    /// Creates the namespaces, and checks in them that containers can run with their data in `dir`.
+    pub(super) fn start(dir: &Path) -> Result<(Holder, Self), Failure> {
+        let program = entry::program()?;
+        let scope = cgroup::in_user_scope(&program, &["--property=Delegate=yes"]);
+        let scoped = scope.and_then(|command| Self::spawn(command, dir).ok());
+        let has_scope = scoped.is_some();
+        let mut starting = scoped.map_or_else(|| Self::spawn(Command::new(&program), dir), Ok)?;
+        let process = Process::find(starting.child.id()).ok_or(EXITED)?;
+        starting.cgroup = cgroup::delegate(&process, has_scope);
+        starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
+        starting.step("")?;
+        let user_namespace = members::user_namespace(&process).ok_or(EXITED)?;
+        Ok((Holder { process, user_namespace, cgroup: starting.cgroup.clone() }, starting))
+    }
+
+    fn spawn(mut command: Command, dir: &Path) -> Result<Self, Failure> {
+        command.arg(super::HOLDER_ARGUMENT).arg(dir).current_dir("/");
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        let mut starting = Self { child, cgroup: None, is_kept: false };
+        starting.receive().map(|()| starting)
+    }
+
+    fn create_namespaces(&mut self, process: &Process) -> Result<(), Failure> {
+        self.step("")?;
+        id_map::write(process)?;
+        let cgroup = self.cgroup.clone().unwrap_or_default();
+        self.step(&cgroup)
+    }
+
+    fn step(&mut self, argument: &str) -> Result<(), Failure> {
+        self.send(argument).and_then(|()| self.receive())
+    }
+
+    fn send(&mut self, line: &str) -> Result<(), Failure> {
+        Ok(writeln!(self.child.stdin.as_mut().ok_or("no pipe to the holder")?, "{line}")?)
+    }
+
+    fn receive(&mut self) -> Result<(), Failure> {
+        let output = self.child.stdout.as_mut().ok_or("no pipe from the holder")?;
+        let mut line = String::new();
+        match (BufReader::new(output).read_line(&mut line)?, line.trim()) {
+            (0, _) => Err(EXITED.into()),
+            (_, "") => Ok(()),
+            (_, error) => Err(error.into()),
+        }
+    }
+}
+
+impl Drop for StartingHolder {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            let _gone = self.child.kill().and_then(|()| self.child.wait());
+            cgroup::remove(self.cgroup.as_deref());
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The features that a rootless node lacks on this host, each with its remedy.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_node_host::cgroup::{LIMIT_CONTROLLERS, has_v2_controller};
+use kube_node_host::user_namespace::UserNamespace;
+
+use super::holder::{Holder, StartingHolder};
+use super::{cgroup, id_map, pasta};
+
+/// The sysctls that forbid user namespaces: each with the value that does, and the remedy.
+const RESTRICTIONS: [(&str, &str, &str); 3] = [
+    ("user/max_user_namespaces", "0", "run `sudo sysctl user.max_user_namespaces=15000`"),
+    ("kernel/unprivileged_userns_clone", "0", "run `sudo sysctl kernel.unprivileged_userns_clone=1`"),
+    (
+        "kernel/apparmor_restrict_unprivileged_userns",
+        "1",
+        "AppArmor restricts them: give this program a profile with the rule `userns,`, or run \
+         `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`",
+    ),
+];
+
+#[derive(Debug)]
+pub(crate) struct Limitation {
+    pub(crate) message: String,
+    pub(crate) remedy: String,
+}
+
+impl Limitation {
+    pub(super) fn new(message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { message: message.into(), remedy: remedy.into() }
+    }
+
+    /// Describes the limits that a node in a user namespace cannot enforce.
+    pub(crate) fn cgroups(has_controller: impl Fn(&str) -> bool) -> Option<Self> {
+        let missing =
+            Vec::from_iter(LIMIT_CONTROLLERS.into_iter().filter(|name| !has_controller(name))).join(" ");
+        (!missing.is_empty()).then(|| {
+            Self::new(
+                format!("{} limits are not enforced", missing.replace(' ', ", ")),
+                format!("they need cgroup v2 and a login session with `Delegate={missing}` in user@.service, or a container that has these controllers"),
+            )
+        })
+    }
+}
+
+/// Returns the limitations of the running node, or of a trial one with its files in the existing directory `dir`.
+/// Fails if no node can run.
+pub(crate) fn survey(data_dir: &Path, dir: &Path) -> Result<Vec<Limitation>, Failure> {
+    let (holder, _trial) = match Holder::find(data_dir)? {
+        Some(holder) => (holder, None),
+        None => StartingHolder::start(dir).map(|(holder, trial)| (holder, Some(trial)))?,
+    };
+    let delegated = holder.cgroup.and_then(|group| cgroup::directory(group.as_ref()));
+    let limitations = [
+        ids(UserNamespace::read(&holder.process.proc_dir()).as_ref()),
+        pasta::find().err(),
+        Limitation::cgroups(|name| delegated.as_ref().is_some_and(|dir| has_v2_controller(dir, name))),
+    ];
+    Ok(limitations.into_iter().flatten().collect())
+}
+
+pub(crate) fn ids(namespace: Option<&UserNamespace>) -> Option<Limitation> {
+    namespace.filter(|namespace| namespace.uids.last() == 0 || namespace.gids.last() == 0)?;
+    let first = match id_map::has_helpers() {
+        true => "give your user a range in /etc/subuid and /etc/subgid",
+        false => "install newuidmap (package uidmap or shadow-utils)",
+    };
+    Some(Limitation::new(
+        "containers have no user but root, which most databases and web servers need",
+        format!("{first}, run `cluster --clean`, and start again"),
+    ))
+}
+
+/// Explains a failure to create the namespaces.
+pub(super) fn namespaces_denied(error: Failure) -> Failure {
+    let remedy = namespaces_remedy(|name| std::fs::read_to_string(Path::new("/proc/sys").join(name)).ok());
+    format!("this user cannot create namespaces ({error}): {remedy}").into()
+}
+
+fn namespaces_remedy(sysctl: impl Fn(&str) -> Option<String>) -> &'static str {
+    let restriction =
+        RESTRICTIONS.iter().find(|(name, value, _)| sysctl(name).is_some_and(|set| set.trim() == *value));
+    restriction
+        .map_or("run as root, or outside the container or sandbox that forbids them", |(.., remedy)| remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denied_user_namespace_names_the_restriction() {
+        let remedy = |set: &str, value: &str| {
+            namespaces_remedy(|name| name.ends_with(set).then(|| format!("{value}\n")))
+        };
+        assert!(remedy("apparmor_restrict_unprivileged_userns", "1").starts_with("AppArmor"));
+        assert!(remedy("max_user_namespaces", "0").contains("user.max_user_namespaces"));
+        assert!(remedy("apparmor_restrict_unprivileged_userns", "0").starts_with("run as root"));
+    }
+
+    #[test]
+    fn missing_controllers_are_named_with_their_delegation() {
+        let Limitation { message, remedy } = Limitation::cgroups(|name| name == "pids").unwrap();
+        assert_eq!(message, "cpu, memory limits are not enforced");
+        assert!(remedy.contains("`Delegate=cpu memory`"));
+        assert!(Limitation::cgroups(|_| true).is_none());
+    }
+}

@@ -1,0 +1,110 @@
+//! Resolves a [`RuntimeSelection`] at startup.
+
+use std::convert::Infallible;
+
+use kube_api_dial::host_network::is_separate as is_inside;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_cluster_programs::progress::Progress;
+
+use super::entry;
+use super::holder::Holder;
+use crate::config::{MachineConfig, Runtime, RuntimeSelection, Store};
+use crate::host::preflight::runtime;
+use crate::state::last_runtime::LastRuntime;
+
+fn selection(machine: &MachineConfig) -> RuntimeSelection {
+    if machine.node.runtime.is_some() { RuntimeSelection::Configured } else { machine.node.runtime_selection }
+}
+
+/// Returns the value of `--runtime` that has the configured effect.
+pub(crate) fn runtime_name(machine: &MachineConfig) -> String {
+    match selection(machine) {
+        RuntimeSelection::Configured => machine.runtime().to_string(),
+        RuntimeSelection::Auto => "auto".to_owned(),
+        RuntimeSelection::Rootless => "rootless".to_owned(),
+    }
+}
+
+/// Whether startup would try to enter the namespaces of a rootless node.
+pub(crate) fn is_requested(machine: &MachineConfig) -> bool {
+    selection(machine) != RuntimeSelection::Configured && !host::is_root()
+}
+
+/// Re-executes the process in the namespaces of a rootless node, or falls back to simulated containers, if the
+/// configuration asks for it. The caller holds the data directory's lock.
+pub(crate) async fn select_runtime(machine: &mut MachineConfig) -> Result<(), Failure> {
+    if is_inside() {
+        return Ok(());
+    }
+    let has_holder = Holder::find(&machine.data_dir)?.is_some();
+    if has_holder && !is_requested(machine) {
+        return Err(format!(
+            "the pods of {} run rootless: start it as its owner with --runtime auto, or remove them with --clean",
+            machine.data_dir.display()
+        )
+        .into());
+    }
+    let outcome = match (selection(machine), host::is_root()) {
+        (RuntimeSelection::Configured, _) => return Ok(()),
+        (RuntimeSelection::Rootless, true) => {
+            return Err("--runtime rootless is not for root: use auto".into());
+        }
+        (RuntimeSelection::Auto, true) => runtime::check_host(&machine.data_dir),
+        (_, false) => enter(machine).await.map(drop),
+    };
+    let Err(cause) = outcome else { return Ok(()) };
+    // Simulated containers must not take the place of real ones.
+    let was_real = LastRuntime::read(&machine.data_dir).is_some_and(|runtime| !runtime.is_simulated());
+    if selection(machine) == RuntimeSelection::Rootless || has_holder || was_real {
+        return Err(cause);
+    }
+    Progress::new().say(&format!("no real containers, because {cause}"));
+    machine.node.runtime = Some(Runtime::Fake);
+    Ok(())
+}
+
+async fn enter(machine: &MachineConfig) -> Result<Infallible, Failure> {
+    check_options(machine)?;
+    entry::exec(&Holder::find_or_start(&machine.data_dir).await?)
+}
+
+/// Rejects the options that need the host's network or root.
+pub(crate) fn check_options(machine: &MachineConfig) -> Result<(), Failure> {
+    let MachineConfig { node, control_plane, cluster, .. } = machine;
+    let options = [
+        ("--node-ip", node.ip.is_some()),
+        ("--cni", node.cni.is_on()),
+        ("--advertise-address", control_plane.advertise_address.is_some()),
+        ("--static-pods", control_plane.static_pods),
+        ("--store etcd", matches!(control_plane.store, Store::Etcd(_))),
+        ("--virtual-ip", cluster.virtual_ip.is_some()),
+        ("--load-balancer-range", cluster.load_balancer_range.is_some()),
+        ("IPv6", machine.has_ipv6()),
+    ];
+    match options.into_iter().find(|(_, is_set)| *is_set) {
+        Some((option, _)) => Err(format!("a rootless node does not support {option}").into()),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rootless_rejects_options_that_need_the_host() {
+        check_options(&MachineConfig::example(|_| {})).unwrap();
+        let machine = MachineConfig::example(|machine| machine.control_plane.static_pods = true);
+        assert!(check_options(&machine).unwrap_err().to_string().ends_with("--static-pods"));
+    }
+
+    #[test]
+    fn explicit_runtime_overrides_selection() {
+        let mut machine =
+            MachineConfig::example(|machine| machine.node.runtime_selection = RuntimeSelection::Auto);
+        assert_eq!(runtime_name(&machine), "auto");
+        machine.node.runtime = Some(Runtime::Fake);
+        assert_eq!(runtime_name(&machine), "fake");
+    }
+}

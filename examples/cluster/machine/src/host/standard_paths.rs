@@ -1,0 +1,108 @@
+//! Exposes the kubelet's files at the standard paths that DaemonSets expect. The files stay in the data
+//! directory and are bind-mounted, because a symlink would dangle in a container that mounts `/var/log`.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_cluster_programs::progress::Progress;
+use rustix::mount::UnmountFlags;
+
+use crate::config::MachineConfig;
+
+const POD_LOGS: &str = "/var/log/pods";
+const CONTAINER_LOGS: &str = "/var/log/containers";
+/// Each entry: a subdirectory of the data directory, its mount target, and the mode that it needs because the
+/// data directory's permissions do not protect the target.
+const MOUNTS: [(&str, &str, u32); 2] = [("kubelet", "/var/lib/kubelet", 0o700), ("logs", POD_LOGS, 0o750)];
+
+/// Creates the bind mounts, only for the cluster in the default data directory. Leaves another kubelet's
+/// directories untouched.
+pub(crate) fn mount(machine: &MachineConfig, progress: &Progress) {
+    if machine.data_dir != host::default_data_dir() {
+        return;
+    }
+    for (name, target, mode) in MOUNTS {
+        let source = machine.data_dir.join(name);
+        if let Err(error) = bind(&source, Path::new(target), mode) {
+            progress.say(&format!(
+                "  {target} is left alone ({error}): DaemonSets have to mount {}",
+                source.display()
+            ));
+        }
+    }
+}
+
+fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
+    if is_same_inode(source, target) {
+        return Ok(());
+    }
+    if has_files(target) {
+        return Err(io::Error::other("it has another kubelet's files"));
+    }
+    fs::create_dir_all(source)?;
+    fs::set_permissions(source, Permissions::from_mode(mode))?;
+    fs::create_dir_all(target)?;
+    Ok(rustix::mount::mount_bind(source, target)?)
+}
+
+/// Points the kubelet at the standard log paths that DaemonSets expect.
+pub(crate) fn configure(config: &mut kube_node::Config) {
+    if is_same_inode(&config.log_dir, Path::new(POD_LOGS)) {
+        config.log_dir = POD_LOGS.into();
+        config.container_log_links = Some(CONTAINER_LOGS.into());
+    }
+}
+
+pub(crate) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
+    if is_same_inode(&machine.data_dir.join("logs"), Path::new(POD_LOGS)) {
+        let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
+        links
+            .filter(|link| link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)))
+            .try_for_each(fs::remove_file)?;
+        let _unless_used = fs::remove_dir(CONTAINER_LOGS);
+    }
+    for (name, target, _) in MOUNTS {
+        let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
+        if is_mount
+            && machine.data_dir.join(name) != Path::new(target)
+            && is_same_inode(&machine.data_dir.join(name), Path::new(target))
+        {
+            rustix::mount::unmount(target, UnmountFlags::DETACH)
+                .map_err(|error| format!("unmount {target}: {error}"))?;
+            let _unless_used = fs::remove_dir(target);
+        }
+    }
+    Ok(())
+}
+
+fn is_same_inode(one: &Path, other: &Path) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    identity(one).is_some_and(|one| Some(one) == identity(other))
+}
+
+/// Whether `dir` contains any file, recursively. Empty directories do not count, because a
+/// `DirectoryOrCreate` hostPath leaves them behind.
+fn has_files(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bind_mount_refuses_another_kubelets_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let theirs = dir.path().join("theirs");
+        fs::create_dir_all(theirs.join("pki")).unwrap();
+        assert!(!has_files(&theirs));
+        fs::write(theirs.join("pki/kubelet.crt"), "").unwrap();
+        let refusal = bind(&dir.path().join("ours"), &theirs, 0o700).unwrap_err();
+        assert_eq!(refusal.to_string(), "it has another kubelet's files");
+    }
+}

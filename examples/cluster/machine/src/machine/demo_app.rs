@@ -1,0 +1,143 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use hyper_util::rt::TokioIo;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::Client;
+use kube::api::{DynamicObject, ListParams};
+use kube_cluster_compose::{Failure, objects};
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::config::Runtime;
+
+/// The replica count of the demo Deployment.
+pub(super) const REPLICAS: usize = 3;
+
+/// Creates the `demo` Deployment and Service unless they exist, and returns the Service's cluster IP.
+pub(super) async fn deploy(client: &Client, runtime: &Runtime) -> Result<String, Failure> {
+    objects::create(&objects::namespaced::<Deployment>(client, "default"), deployment(runtime)).await?;
+    let services = objects::namespaced::<Service>(client, "default");
+    objects::create(&services, service()).await?;
+    let service = services.get("demo").await?;
+    let address = service.data.pointer("/spec/clusterIP").and_then(Value::as_str);
+    let address = address.ok_or("the Service demo has no cluster IP")?;
+    // Bracket an IPv6 address so that it can be the host of a URL.
+    Ok(if address.contains(':') { format!("[{address}]") } else { address.to_owned() })
+}
+
+fn deployment(runtime: &Runtime) -> Value {
+    let mut container = json!({
+        "name": "demo", "image": kube_cluster_programs::demo_image::NAME, "imagePullPolicy": "IfNotPresent",
+        "ports": [{"containerPort": 8080, "name": "http"}],
+    });
+    // Containers of the fake runtime would never pass a readiness probe.
+    if *runtime != Runtime::Fake {
+        // Without a delay, the first probe can precede the listener and record a Warning event.
+        container["readinessProbe"] = json!({
+            "httpGet": {"path": "/readyz", "port": "http"}, "initialDelaySeconds": 1, "periodSeconds": 1});
+    }
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "demo"}, "spec": {
+    "replicas": REPLICAS,
+    "selector": {"matchLabels": {"app": "demo"}},
+    "template": {"metadata": {"labels": {"app": "demo"}}, "spec": {"containers": [container]}}}})
+}
+
+fn service() -> Value {
+    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "demo"}, "spec": {
+        "selector": {"app": "demo"}, "ports": [{"port": 80, "targetPort": "http"}]}})
+}
+
+/// Polls the Service until every replica has responded. Calls `on_first_response` after the first response.
+///
+/// # Errors
+/// Fails if not all replicas respond within a minute.
+pub(super) async fn poll_all_replicas(
+    client: &Client,
+    address: &str,
+    mut on_first_response: impl FnMut(),
+) -> Result<BTreeSet<String>, Failure> {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let mut responded = BTreeSet::new();
+    while responded.len() < REPLICAS {
+        match timeout(Duration::from_secs(1), fetch_pod_name(address)).await {
+            // Check the pod name: another host, such as a catch-all gateway, may respond at this address.
+            Ok(Ok(pod)) if is_demo_pod(client, &pod).await? => {
+                if responded.is_empty() {
+                    on_first_response();
+                }
+                responded.insert(pod);
+            }
+            _ if Instant::now() > deadline => {
+                let count = responded.len();
+                let why = not_ready_reasons(client).await?;
+                return Err(
+                    format!("{count} of {REPLICAS} replicas answer at http://{address}/; {why}").into()
+                );
+            }
+            _ => sleep(Duration::from_millis(20)).await,
+        }
+    }
+    Ok(responded)
+}
+
+async fn pods(client: &Client) -> Result<Vec<DynamicObject>, Failure> {
+    let pods = objects::namespaced::<Pod>(client, "default");
+    Ok(pods.list(&ListParams::default().labels("app=demo")).await?.items)
+}
+
+async fn is_demo_pod(client: &Client, name: &str) -> Result<bool, Failure> {
+    Ok(pods(client).await?.iter().any(|pod| pod.metadata.name.as_deref() == Some(name)))
+}
+
+/// Returns the distinct reasons why the demo pods are not ready.
+async fn not_ready_reasons(client: &Client) -> Result<String, Failure> {
+    let pods = pods(client).await?;
+    let reasons: BTreeSet<String> = pods.iter().map(|pod| not_ready_reason(&pod.data["status"])).collect();
+    Ok(reasons.into_iter().collect::<Vec<_>>().join("; "))
+}
+
+/// Returns why a pod is not ready: a container's waiting reason, or else the first condition that is `False`.
+fn not_ready_reason(status: &Value) -> String {
+    let entries = |field: &str| status[field].as_array().into_iter().flatten();
+    let waiting = entries("containerStatuses")
+        .map(|container| &container["state"]["waiting"])
+        .find(|waiting| waiting.is_object());
+    let unmet = || entries("conditions").find(|condition| condition["status"] == "False");
+    let Some(cause) = waiting.or_else(unmet) else {
+        return status["phase"].as_str().unwrap_or_default().to_owned();
+    };
+    let parts = ["reason", "message"].into_iter().filter_map(|field| cause[field].as_str());
+    parts.collect::<Vec<_>>().join(": ")
+}
+
+/// Sends one request on a new connection, because a connection sticks to one pod. Returns the pod's name.
+async fn fetch_pod_name(address: &str) -> Result<String, Failure> {
+    let stream = TcpStream::connect(format!("{address}:80")).await?;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    let request = http::Request::get("/").header("host", address).body(String::new())?;
+    let body = sender.send_request(request).await?.into_body().collect().await?.to_bytes();
+    Ok(String::from_utf8_lossy(&body).trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn not_ready_reason_reports_waiting_state_or_condition() {
+        let unplaced = json!([{"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no nodes"}]);
+        assert_eq!(
+            not_ready_reason(&json!({"phase": "Pending", "conditions": unplaced})),
+            "Unschedulable: no nodes"
+        );
+        let waiting = json!({"waiting": {"reason": "ErrImagePull", "message": "not found"}});
+        let container = json!({"name": "demo", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": waiting});
+        assert_eq!(not_ready_reason(&json!({"containerStatuses": [container]})), "ErrImagePull: not found");
+        assert_eq!(not_ready_reason(&json!({"phase": "Pending"})), "Pending");
+    }
+}

@@ -1,0 +1,112 @@
+//! Joins additional machines to a cluster as nodes, and restarts nodes that have already joined.
+
+use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::progress::Progress;
+use tokio_util::sync::CancellationToken;
+
+use super::lifecycle::{self, RunningMachine};
+use super::{start, worker};
+use crate::components::restart::RestartRequest;
+use crate::components::{encryption, maintenance};
+use crate::config::{JoinRequest, MachineConfig};
+use crate::host::neighbors;
+use crate::procedures::join::{self, JoinOutcome};
+use crate::resolve::membership;
+use crate::state::history::DataDirState;
+use crate::state::joined::{JoinRecord, has_joined};
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::{last_runtime, pki};
+
+/// Joins this machine to a cluster as a node, or resumes an earlier join, and runs until `shutdown`.
+/// Containers keep running after shutdown.
+///
+/// The machine persists its [`node`](MachineConfig::node), [`roles`](MachineConfig::roles) and
+/// [`maintenance`](MachineConfig::maintenance) settings. Only a control plane node may change
+/// [cluster-wide](MachineConfig::cluster) settings. The machine inherits its
+/// [`ranges`](MachineConfig::ranges) and [`control_plane`](MachineConfig::control_plane) settings from the
+/// cluster.
+///
+/// # Errors
+/// Fails if the cluster cannot be reached or verified, or if a component fails to start or fails later.
+pub async fn join(
+    mut machine: MachineConfig,
+    request: JoinRequest,
+    shutdown: CancellationToken,
+) -> Result<(), Failure> {
+    let dir = machine.data_dir.clone();
+    let inspected = DataDir::inspect(&dir)?;
+    inspected.check()?;
+    DataDirState::read(&dir)?;
+    neighbors::refuse_copy_of_running(&dir)?;
+    // A joined machine has its runtime among its remembered settings.
+    if !has_joined(&dir) {
+        last_runtime::load_into(&mut machine);
+    }
+
+    machine.validate()?;
+    machine.maintenance = machine.maintenance.or_stored(&dir)?;
+    let next = shutdown.run_until_cancelled(Box::pin(join::run(&machine, &request))).await;
+    match next.ok_or("interrupted while starting")?? {
+        JoinOutcome::Nothing => Ok(()),
+        JoinOutcome::StartOwnCluster => start::run(machine, shutdown).await,
+        JoinOutcome::StartNode { joined, lock } => {
+            let _lock = lock.hold_until_exit();
+            lifecycle::run(shutdown, async |supervisor, progress| {
+                let started = start(machine, *joined, &request, supervisor, progress).await;
+                inspected.record_created();
+                started
+            })
+            .await
+        }
+    }
+}
+
+async fn start(
+    requested: MachineConfig,
+    joined: JoinRecord,
+    request: &JoinRequest,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<RunningMachine, Failure> {
+    let name = joined.node_name.clone();
+    let server = joined.server.clone();
+    let (machine, assembly) = match ControlPlaneMembership::read(&requested.data_dir)? {
+        Some(membership) => {
+            request.hide_token()?;
+            let mut machine = control_plane_config(requested, &joined)?;
+            maintenance::prepare(&machine).await?;
+            if !membership.votes {
+                encryption::fetch(&machine, &pki::admin_client(&machine, &joined.server).await?).await?;
+            }
+            let control_plane = start::start_control_plane(&mut machine, None, supervisor, progress).await?;
+            progress.say(&format!("\n  export KUBECONFIG={}", machine.kubeconfig().display()));
+            (machine, control_plane.assembly)
+        }
+        None => worker::start(requested, joined, request, supervisor, progress).await?,
+    };
+    progress.say(&format!(
+        "\n  This machine is the node {name} of {server}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node."
+    ));
+    let stop_message =
+        "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them"
+            .to_owned();
+    Ok(RunningMachine { machine, assembly, stop_message })
+}
+
+/// Builds the configuration of a joined control plane node. Cluster-wide settings keep their requested values
+/// until startup merges them.
+fn control_plane_config(requested: MachineConfig, joined: &JoinRecord) -> Result<MachineConfig, Failure> {
+    let cluster = requested.cluster.clone();
+    membership::with_membership(MachineConfig { cluster, ..joined.apply(requested) })
+}
+
+impl JoinRequest {
+    /// Requests a restart without the bootstrap token on the command line, because the token may stay valid
+    /// long after the join. Called once the machine can start without the token.
+    pub(crate) fn hide_token(&self) -> Result<(), Failure> {
+        self.restart_arguments
+            .clone()
+            .map_or(Ok(()), |arguments| Err(RestartRequest::with_arguments(arguments)))
+    }
+}

@@ -1,0 +1,34 @@
+//! The roles of a process that was re-executed for a rootless node.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::atomic::Ordering;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::roles;
+
+use crate::config::MachineConfig;
+use crate::host::rootless::entry::{HAS_ENTRY_POINT, HOLDER_VARIABLE, enter};
+use crate::host::rootless::{self, hold};
+use crate::procedures::clean;
+
+pub(super) async fn remove_pods(data_dir: PathBuf) -> Result<(), Failure> {
+    clean::clean_locked(&MachineConfig::stored(&data_dir)?).await
+}
+
+/// Enters the namespaces if the process was started for that. Returns an exit code if it was started for
+/// something else than running a machine, or has failed.
+pub(crate) fn maybe_run() -> Option<ExitCode> {
+    HAS_ENTRY_POINT.store(true, Ordering::Relaxed);
+    let argument = |index| std::env::args_os().nth(index).unwrap_or_default();
+    let role = argument(1);
+    let data_dir = PathBuf::from(argument(2));
+    if role == rootless::HOLDER_ARGUMENT {
+        return Some(hold::run(&data_dir));
+    }
+    if let Err(error) = enter(&std::env::var(HOLDER_VARIABLE).ok()?) {
+        let error = format!("enter the namespaces of the rootless node: {error}");
+        return Some(roles::main(|_| async move { Err(error.into()) }));
+    }
+    (role == rootless::clean::ARGUMENT).then(|| roles::main(|_| remove_pods(data_dir)))
+}

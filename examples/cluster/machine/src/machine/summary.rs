@@ -1,0 +1,99 @@
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use k8s_openapi::api::core::v1::{Node, Pod, Service};
+use kube::api::{DynamicObject, ListParams, ObjectList};
+use kube::{Client, ResourceExt};
+use kube_api_dial::host_network;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::host;
+
+use crate::config::{MachineConfig, Runtime, Store};
+
+/// The maximum number of names shown in a list.
+const MAX_NAMES: u8 = 8;
+
+/// Returns the first line of startup output, which describes what is about to run.
+pub(super) fn greeting(machine: &MachineConfig) -> String {
+    let how = match (host::is_root(), machine.runtime()) {
+        (false, Runtime::Fake) => {
+            "not root: containers are simulated and Services are served from user space"
+        }
+        (_, Runtime::Fake) => "containers are simulated",
+        (_, Runtime::Embedded) if host_network::is_separate() => {
+            "containers run rootless in the embedded runtime"
+        }
+        (_, Runtime::Embedded) => "containers run in the embedded runtime",
+        (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
+    };
+    let mode = if machine.control_plane.static_pods { "as static pods" } else { "in one process" };
+    format!("Kubernetes {mode}, state in {}; {how}", machine.data_dir.display())
+}
+
+/// Returns the startup summary: what is running, and which commands to try next.
+pub(super) async fn summary(machine: &MachineConfig, client: &Client) -> Result<String, Failure> {
+    let first = ListParams::default().limit(MAX_NAMES.into());
+    let nodes = objects::all::<Node>(client).list(&first).await?;
+    let pods = objects::all::<Pod>(client).list(&first).await?;
+    let services = objects::namespaced::<Service>(client, "default").list(&first).await?.items;
+    let mut text = String::from("\n");
+    let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
+    let _ = writeln!(text, "  nodes     {}", format_page(&nodes));
+    let _ = writeln!(text, "  pods      {}", format_page(&pods));
+    for service in &services {
+        let spec = &service.data["spec"];
+        let ports = spec["ports"].as_array().into_iter().flatten();
+        let ports: Vec<_> = ports.map(|port| port["port"].to_string()).collect();
+        let address = spec["clusterIP"].as_str().unwrap_or_default();
+        let _ = writeln!(text, "  service   {} at {address}, port {}", service.name_any(), ports.join(", "));
+    }
+    let image = match machine.runtime() {
+        Runtime::Cri(_) => "IMAGE",
+        Runtime::Embedded | Runtime::Fake => kube_cluster_programs::demo_image::NAME,
+    };
+    let _ = write!(
+        text,
+        "\n  export KUBECONFIG={}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",
+        machine.kubeconfig().display(),
+        shutdown_note(machine),
+    );
+    Ok(text)
+}
+
+/// Describes what survives a shutdown, as the end of a sentence.
+pub(super) fn shutdown_note(machine: &MachineConfig) -> &'static str {
+    match (machine.runtime(), &machine.control_plane.store) {
+        (Runtime::Fake, Store::Memory) => ", and everything is gone.",
+        (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
+        (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",
+        _ => "; its containers keep running, and the next start with the same --data-dir adopts them.",
+    }
+}
+
+/// Joins names with commas, truncating a long list.
+pub(super) fn list(names: &BTreeSet<String>) -> String {
+    format_names(names, 0)
+}
+
+fn format_page(page: &ObjectList<DynamicObject>) -> String {
+    let more = page.metadata.remaining_item_count.and_then(|more| more.try_into().ok());
+    format_names(&page.iter().map(ResourceExt::name_any).collect(), more.unwrap_or(0))
+}
+
+fn format_names(names: &BTreeSet<String>, more: usize) -> String {
+    let shown: Vec<_> = names.iter().take(MAX_NAMES.into()).map(String::as_str).collect();
+    match names.len() + more {
+        0 => "none".into(),
+        n if n > shown.len() => format!("{}, … ({n})", shown.join(", ")),
+        _ => shown.join(", "),
+    }
+}
+
+/// Returns the warning that an unoptimized build prints at startup. `package` is the directory of the package that `cargo run` runs.
+pub(super) fn unoptimized_notice(package: Option<&str>) -> String {
+    let remedy = match package {
+        Some(package) => format!("cargo install --locked --path {package}"),
+        None => "cargo build --release".to_owned(),
+    };
+    format!("This build is unoptimized, and slow. For real use: {remedy}")
+}

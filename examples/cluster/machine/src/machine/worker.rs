@@ -1,0 +1,106 @@
+//! Starts a worker node.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
+use kube_cluster_programs::data_dir::is_disk_full;
+use kube_cluster_programs::progress::Progress;
+use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
+
+use crate::components::bootstrap::discover;
+use crate::components::bootstrap::failover::ApiServerFailover;
+use crate::components::node::{self, ControlPlaneHosting};
+use crate::components::{host_setup, ingress, virtual_ips};
+use crate::config::{JoinRequest, MachineConfig};
+use crate::resolve::settings;
+use crate::state::joined::{self, JoinRecord};
+
+/// The interval between readiness probes of the current API server.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// The maximum number of API server URLs to persist.
+const MAX_SAVED_SERVERS: usize = 16;
+
+/// Starts every component with the node's identity. Returns the effective configuration.
+pub(super) async fn start(
+    requested: MachineConfig,
+    mut joined: JoinRecord,
+    request: &JoinRequest,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<(MachineConfig, ComponentAssembler), Failure> {
+    if requested.backends.changes_control_plane() {
+        tracing::info!("this program's store and control plane changes do not apply to a worker");
+    }
+    let dir = requested.data_dir.clone();
+    let servers = joined.servers().await?;
+    let identity = discover::identity(&joined, &requested, request, &servers).await?;
+    joined.settings = discover::settings(&joined, &identity.client()).await;
+    joined.recovery = servers.epoch();
+    match joined.write(&dir) {
+        // The saved settings are only a cache, and the kubelet must run to free the disk.
+        Err(error)
+            if is_disk_full(&error) && joined::has_joined(&dir) && request.restart_arguments.is_none() =>
+        {
+            tracing::warn!(%error, "failed to save the cluster's settings");
+        }
+        written => written?,
+    }
+    request.hide_token()?;
+    if let Err(refusal) = settings::check_worker(&requested, &joined.settings) {
+        tracing::warn!("{refusal}");
+    }
+    let machine = joined.apply(requested);
+    let assembly = ComponentAssembler::as_node(identity.client(), supervisor.clone());
+    host_setup::start(&machine, supervisor, progress).await?;
+    progress.ready("cluster", &joined.server);
+    progress.ready("identity", &format!("system:node:{}", joined.node_name));
+    supervisor.spawn_until_shutdown(
+        "API servers",
+        follow_servers(joined.clone(), dir.clone(), servers, identity.client()),
+    );
+    supervisor.spawn_infallible("identity", identity.run(supervisor.shutdown()));
+    let role = ControlPlaneHosting::Worker { identity: discover::config(&joined, &dir), ca_pem: &joined.ca };
+    node::start_and_wait(&machine, &assembly, role, progress).await?;
+    virtual_ips::start(&machine, &assembly, progress);
+    ingress::start(&machine, &assembly, None, progress).await?;
+    Ok((machine, assembly))
+}
+
+/// Keeps the node connected to a ready API server, and persists the list of known API servers.
+async fn follow_servers(
+    mut joined: JoinRecord,
+    dir: PathBuf,
+    servers: ApiServerFailover,
+    client: kube::Client,
+) {
+    let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
+    let mut cache =
+        WatchedMap::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
+    loop {
+        let before = joined.clone();
+        if let Ok(slices) = tokio::time::timeout(POLL_INTERVAL, cache.changed(None)).await {
+            let current: Vec<_> = slices.values().flatten().cloned().collect();
+            // Keep earlier servers too: if all are shut down one by one, the last to stop may not be the
+            // first to return.
+            let earlier = joined.others.iter().filter(|url| !current.contains(url));
+            joined.others = current.iter().chain(earlier).take(MAX_SAVED_SERVERS).cloned().collect();
+        }
+        servers.check_and_fail_over(&joined.others).await;
+        joined.recovery = servers.epoch();
+        if joined != before
+            && let Err(error) = joined.write(&dir)
+        {
+            tracing::warn!(%error, "failed to save the API server list");
+        }
+    }
+}
+
+fn urls(slice: &EndpointSlice) -> Option<Vec<String>> {
+    let port = u16::try_from(slice.ports.as_ref()?.first()?.port?).ok()?;
+    let addresses =
+        slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
+    Some(addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect())
+}

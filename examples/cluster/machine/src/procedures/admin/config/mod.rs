@@ -1,0 +1,180 @@
+//! Resolves and validates the configuration of the next start, without starting the machine or writing files.
+
+mod resolution;
+mod values;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::role_arguments::name;
+use kube_cluster_programs::state_dir;
+
+use crate::components::maintenance::s3;
+use crate::components::node::mesh;
+use crate::components::virtual_ips;
+use crate::config::{self, JoinRequest, MachineConfig, Runtime, RuntimeSelection, Store};
+use crate::host::{neighbors, rootless};
+use crate::resolve::ranges;
+use crate::state::history::DataDirState;
+use crate::state::joined::{self, JoinRecord};
+use crate::state::{former_join, last_runtime, node_name, role, store};
+use resolution::ResolvedConfig;
+
+/// The effective value of a setting at the next start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EffectiveSetting {
+    /// The value in the flag's syntax. Empty if the setting is unset.
+    pub value: String,
+    /// The source of the value.
+    pub origin: SettingSource,
+    /// Whether the effective value differs from the value in the [`MachineConfig`].
+    pub overrides: bool,
+}
+
+/// The source of a setting's effective value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SettingSource {
+    /// The value comes from the [`MachineConfig`], and may be the default.
+    Configuration,
+    /// A joined machine persisted the value at an earlier start.
+    Remembered,
+    /// The machine's first start stored the value.
+    FirstStart,
+    /// The value is stored in the cluster.
+    Cluster {
+        /// The other control plane nodes whose flags explicitly set this cluster-wide setting.
+        owners: Vec<String>,
+    },
+}
+
+impl fmt::Display for SettingSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Configuration => f.write_str("configuration"),
+            Self::Remembered => f.write_str("remembered"),
+            Self::FirstStart => f.write_str("stored at the first start"),
+            Self::Cluster { owners } if owners.is_empty() => f.write_str("cluster"),
+            Self::Cluster { owners } => write!(f, "cluster, set by {}", owners.join(", ")),
+        }
+    }
+}
+
+/// Returns the effective settings of this machine's next start, by flag name. Omits settings that are always
+/// used as given. Cluster-wide settings come from the machine's cached copy, which is up to date while the
+/// machine runs.
+///
+/// # Errors
+/// Returns an error if a file is corrupt, or the configuration conflicts with the stored settings.
+pub async fn effective_settings(
+    machine: MachineConfig,
+) -> Result<BTreeMap<String, EffectiveSetting>, Failure> {
+    Ok(ResolvedConfig::resolve(machine).await?.settings)
+}
+
+/// Validates the configuration and the files that it references, as startup would. `request` is set for a
+/// start through [`join`](crate::join()). Does not contact the cluster; [`doctor`](crate::doctor()) checks
+/// the host.
+///
+/// # Errors
+/// Returns the first validation error.
+pub async fn validate_config(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Failure> {
+    let dir = machine.data_dir.clone();
+    machine.validate()?;
+    DataDir::inspect(&dir)?.check()?;
+    neighbors::refuse_copy_of_running(&dir)?;
+    DataDirState::read(&dir)?;
+    let role = NodeStartMode::detect(&dir, request)?;
+    if role == NodeStartMode::Worker {
+        machine.roles.check_worker()?;
+    }
+    let sets_lan_addresses =
+        machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
+    mesh::check(&machine)?;
+    let machine = ResolvedConfig::resolve(machine).await?.machine;
+    if role == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
+        ranges::choose_initial(&machine, drop)?;
+    }
+    if sets_lan_addresses && role != NodeStartMode::Worker {
+        virtual_ips::check(&machine)?;
+    }
+    last_runtime::check(&machine)?;
+    check_node(&machine)?;
+    if role == NodeStartMode::Worker { Ok(()) } else { check_control_plane(machine).await }
+}
+
+/// Returns the stored node name if an earlier release derived it from `configured` by parsing the value as a
+/// number, as with `node-name: 007`.
+pub fn earlier_node_name(data_dir: &Path, configured: &str) -> Option<String> {
+    let joined = JoinRecord::read(data_dir).ok()?.map(|joined| joined.node_name);
+    let stored = joined.or_else(|| node_name::recorded(data_dir).ok()?)?;
+    (config::node_name::as_number(configured)? == stored).then_some(stored)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum NodeStartMode {
+    FirstControlPlane,
+    JoinedControlPlane,
+    Worker,
+}
+
+impl NodeStartMode {
+    fn detect(dir: &Path, request: Option<&JoinRequest>) -> Result<Self, Failure> {
+        let Some(request) = request else {
+            return role::refuse_joined(dir).map(|()| Self::FirstControlPlane);
+        };
+        let has_ca = dir.join("pki/ca.key").exists();
+        match (joined::has_joined(dir), has_ca) {
+            (false, true) if dir.join(former_join::FORMER_JOIN_FILE).exists() => Ok(Self::FirstControlPlane),
+            (false, true) => Err(format!("{} belongs to this machine's own cluster", dir.display()).into()),
+            (false, false) if request.address.is_none() => {
+                Err("this machine has not joined a cluster: give the address, token and ca-hash".into())
+            }
+            _ if has_ca || request.certificate_key.is_some() => Ok(Self::JoinedControlPlane),
+            _ => Ok(Self::Worker),
+        }
+    }
+}
+
+/// Returns whether the cluster has already been created. An in-memory cluster exists only while its process runs.
+fn cluster_exists(MachineConfig { control_plane, data_dir, .. }: &MachineConfig) -> bool {
+    data_dir.join("pki").exists()
+        && (control_plane.store != Store::Memory || state_dir::holder(data_dir).is_some())
+}
+
+fn check_node(machine: &MachineConfig) -> Result<(), Failure> {
+    let kubelet = machine.roles.kubelet()?.document()?;
+    let applied = machine.cluster.apply_to_kubelet(&kubelet, &mut kube_node::Config::default());
+    applied.map_err(|error| format!("the kubelet's configuration: {error}"))?;
+    machine.roles.proxy()?;
+    s3::check(&machine.maintenance)?;
+    machine.node.images.credential_providers()?;
+    if machine.node.runtime_selection == RuntimeSelection::Rootless {
+        rootless::check_options(machine)?;
+    }
+    if machine.runtime() == Runtime::Embedded || rootless::is_requested(machine) {
+        machine.node.images.check(&machine.data_dir)?;
+        machine.node.cni.check()?;
+    }
+    Ok(())
+}
+
+async fn check_control_plane(mut machine: MachineConfig) -> Result<(), Failure> {
+    store::check(&machine)?;
+    if let Store::Etcd(urls) = &machine.control_plane.store {
+        machine.control_plane.etcd.check(urls)?;
+    }
+    // The API server that is built for validation must not create the audit log, or need the encryption keys
+    // that startup writes.
+    for argument in &mut machine.roles.kube_apiserver_arg {
+        if name(argument) == "audit-log-path" {
+            *argument = "--audit-log-path=-".to_owned();
+        }
+    }
+    machine.control_plane.store = Store::Memory;
+    machine.check_options().await
+}

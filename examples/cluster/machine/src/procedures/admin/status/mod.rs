@@ -1,0 +1,44 @@
+//! Implements `cluster status`, which reports the health of the machine and the cluster.
+
+mod report;
+mod text;
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+
+pub(crate) use report::StatusReport;
+pub(crate) use text::format_table;
+
+/// The output format of [`status_as`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StatusFormat {
+    /// Tables for people.
+    #[default]
+    Text,
+    /// One JSON object.
+    Json,
+}
+
+/// Prints the status of the process, the certificates, the last backup, the store and the nodes.
+///
+/// # Errors
+/// Returns an error that lists every fault found, each with its remedy.
+pub async fn status(dir: &Path) -> Result<(), Failure> {
+    status_as(dir, StatusFormat::Text).await
+}
+
+/// Like [`status`], but in the given format.
+///
+/// # Errors
+/// Fails like [`status`], after it has printed the status.
+pub async fn status_as(dir: &Path, format: StatusFormat) -> Result<(), Failure> {
+    let report = StatusReport::gather(dir).await?;
+    Progress::new().say(&match format {
+        StatusFormat::Text => text::render(&report),
+        StatusFormat::Json => serde_json::to_string_pretty(&report)?,
+    });
+    if report.healthy { Ok(()) } else { Err(text::errors(&report).into()) }
+}

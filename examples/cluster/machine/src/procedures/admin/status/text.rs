@@ -1,0 +1,103 @@
+//! Formats a status report for people.
+
+use super::StatusReport;
+use super::report::{
+    BackupStatus, CertificateStatus, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
+};
+use crate::components::health::checks::format_bytes;
+use crate::components::health::facts::StoreFacts;
+use crate::host::severity::Severity;
+
+/// Returns the sections and the warnings.
+pub(super) fn render(report: &StatusReport) -> String {
+    let api = report.api_server_version.as_ref().map(|version| format!("{version}\n{}", machines(report)));
+    let sections = [
+        ("process", Some(process(&report.process))),
+        ("containers", report.simulated.then(|| "simulated: no pod on this machine really runs".to_owned())),
+        ("certificates", Some(certificates(&report.certificates))),
+        ("last backup", report.backup.as_ref().map(backup)),
+        ("etcd", report.store.as_ref().map(store)),
+        ("API server", api),
+    ];
+    let sections = sections.into_iter().filter_map(|(subject, text)| {
+        Some(format!("{subject:<14}{}", text?.replace('\n', "\n              ")))
+    });
+    let warnings = conditions(report, Severity::Warning).map(|text| format!("warning: {text}"));
+    Vec::from_iter(sections.chain(warnings)).join("\n")
+}
+
+pub(super) fn errors(report: &StatusReport) -> String {
+    Vec::from_iter(conditions(report, Severity::Error)).join("\n")
+}
+
+fn conditions(report: &StatusReport, severity: Severity) -> impl Iterator<Item = String> {
+    report.conditions.iter().filter(move |it| it.condition.severity == severity).map(
+        |NodeCondition { node, condition }| {
+            format!("node {node}: {} ({})\n  remedy: {}", condition.cause, condition.reason, condition.remedy)
+        },
+    )
+}
+
+fn process(ProcessStatus { state, build }: &ProcessStatus) -> String {
+    match state {
+        ProcessState::Running => format!("running, release {build}"),
+        ProcessState::Starting => "starting".to_owned(),
+        ProcessState::Stopped => "stopped".to_owned(),
+    }
+}
+
+fn certificates(CertificateStatus { count, valid_until, rotation }: &CertificateStatus) -> String {
+    let Some(until) = valid_until else { return "none".to_owned() };
+    let rotation = rotation.as_ref().map(|step| format!("; key rotation in progress: {step}"));
+    format!("{count}, valid until {} or later{}", until.strftime("%F"), rotation.unwrap_or_default())
+}
+
+fn backup(BackupStatus { directory, last, time }: &BackupStatus) -> String {
+    match last.as_ref().zip(*time) {
+        Some((last, time)) => format!("{}, {}/{last}", time.strftime("%F %T UTC"), directory.display()),
+        None => format!("none in {}", directory.display()),
+    }
+}
+
+fn store(store: &StoreFacts) -> String {
+    let rows = store.members.iter().map(|member| {
+        let state = format!("{:?}", member.state).to_lowercase();
+        [member.name.clone(), member.id.clone(), member.peer_url.clone(), state]
+    });
+    let quota = (store.size_bytes * 100)
+        .checked_div(store.quota_bytes)
+        .map(|percent| format!(" of {} ({percent} %)", format_bytes(store.quota_bytes)));
+    let size = format_bytes(store.size_bytes);
+    let table = format_table(["MEMBER", "ID", "PEER URL", "STATE"], rows);
+    format!("revision {}, {size}{}\n{table}", store.revision, quota.unwrap_or_default())
+}
+
+fn machines(report: &StatusReport) -> String {
+    let or_dash =
+        |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned());
+    let row = |MachineStatus { name, ready, kubelet_version, build }: &MachineStatus| {
+        let own = report.conditions.iter().filter(|it| it.node == *name);
+        [
+            name.clone(),
+            if *ready { "Ready" } else { "NotReady" }.to_owned(),
+            or_dash(kubelet_version.clone()),
+            or_dash(build.clone()),
+            or_dash(Some(Vec::from_iter(own.map(|it| it.condition.reason.as_str())).join(","))),
+        ]
+    };
+    format_table(["NODE", "STATE", "KUBELET", "BUILD", "CONDITIONS"], report.machines.iter().map(row))
+}
+
+/// Formats rows as aligned columns, in the style of kubectl.
+pub(crate) fn format_table<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let rows: Vec<[String; N]> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|column| rows.iter().map(|row| row[column].len() + 3).max().unwrap_or_default());
+    let line = |row: &[String; N]| {
+        String::from_iter(row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")))
+    };
+    rows.iter().map(|row| line(row).trim_end().to_owned()).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,135 @@
+//! `cluster --clean`: removes a machine's pods, and undoes its changes to the host.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube_api_dial::host_network;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::{DataDir, generated_names};
+use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::{open_cri, pod_network, reopen_embedded};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::StateDir;
+use kube_netproxy::{Dataplane, Nftables};
+use kube_node::network::mesh::Router;
+use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
+
+use crate::components::node::mesh;
+use crate::components::{dns, host_setup, storage};
+use crate::config::{MachineConfig, Runtime};
+use crate::host::mounts::unmount_pod_mounts;
+use crate::host::neighbors::Neighbors;
+use crate::host::{privileges, rootless, standard_paths};
+use crate::state::last_runtime;
+
+/// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
+/// Pods and network settings that belong to another data directory, such as the original of a copy, stay.
+///
+/// # Errors
+/// Returns an error if the directory is missing, in use or no data directory, or if a cleanup step fails.
+pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
+    let dir = machine.data_dir.clone();
+    if !dir.exists() {
+        return Err(format!("{} does not exist", dir.display()).into());
+    }
+    let inspected = DataDir::inspect(&dir)?;
+    if !inspected.is_ours() && inspected.check().is_ok() {
+        Progress::new().say(&format!("no cluster has run in {}; nothing was changed", dir.display()));
+        return Ok(());
+    }
+    inspected.require_ours()?;
+
+    let _lock = StateDir::lock(&dir)?;
+    if rootless::has_state(&dir) && Neighbors::find(&dir).running_twin().is_none() {
+        return rootless::clean(&dir).await;
+    }
+
+    let joined = || MachineConfig::stored(&dir).ok()?.node.runtime;
+    last_runtime::load_into(&mut machine);
+    machine.node.runtime = machine.node.runtime.take().or_else(joined);
+    last_runtime::check_is_known(&machine)?;
+    clean_locked(&machine).await
+}
+
+pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure> {
+    let dir = machine.data_dir.canonicalize()?;
+    let neighbors = Neighbors::find(&dir).except_runtime(&machine.runtime());
+    let host_owner = neighbors.host_owner();
+
+    if host_owner.is_none() || neighbors.has_own_pods {
+        remove_embedded_pods(machine).await?;
+    }
+    if let Runtime::Cri(socket) = machine.runtime() {
+        // Removes only this cluster's pods, because other clients may share the CRI runtime.
+        let mut uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
+        uids.retain(|uid| host_owner.iter().all(|owner| !owner.join("kubelet/pods").join(uid).exists()));
+        remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(uids)).await?;
+    }
+    if !privileges::is_network_admin() || host_network::is_separate() {
+        return Ok(());
+    }
+
+    unmount_pod_mounts(&dir)?;
+    storage::local(machine).detach_all().await?;
+    standard_paths::unmount(machine)?;
+
+    let Some(owner) = host_owner else { return clean_network(machine, &neighbors).await };
+    Progress::new().say(&format!("the pods and the network of {} are left alone", owner.display()));
+    Ok(())
+}
+
+/// Removes the embedded runtime's pods, including those from before a change to another runtime.
+async fn remove_embedded_pods(machine: &MachineConfig) -> Result<(), Failure> {
+    let has_sandboxes = host::is_root() && !generated_names(&machine.data_dir, "sandboxes").is_empty();
+    let is_wrapped = machine.runtime() == Runtime::Embedded && !machine.backends.runtime.is_empty();
+    if !has_sandboxes && !is_wrapped {
+        return Ok(());
+    }
+    let runtime = reopen_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
+    remove_pods(machine, Arc::new(runtime), None).await
+}
+
+async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result<(), Failure> {
+    dns::stop_standby().await?;
+    host_setup::clean(machine).await?;
+    Router::new(mesh::config(machine, ""))?.cleanup().await?;
+    pod_network(&machine.data_dir, &[machine.ranges.pods])?.cleanup().await?;
+
+    // A simulated cluster has no pod network, but it has rules for its Services.
+    if neighbors.in_network().next().is_none() {
+        Nftables::new(kube_netproxy::Config::default())?.cleanup().await?;
+    }
+    Ok(())
+}
+
+/// Returns the UIDs of the pods that have a directory in this cluster's kubelet root.
+fn kubelet_pod_uids(dir: &Path) -> Result<BTreeSet<String>, Failure> {
+    match std::fs::read_dir(dir) {
+        Ok(entries) => Ok(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        Err(error) => Err(format!("{}: {error}", dir.display()).into()),
+    }
+}
+
+/// Stops and removes the pods with the given UIDs, or all pods for `None`.
+async fn remove_pods(
+    machine: &MachineConfig,
+    runtime: Arc<dyn Seam>,
+    uids: Option<BTreeSet<String>>,
+) -> Result<(), Failure> {
+    let runtime = machine.backends.runtime.apply(runtime);
+    let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
+    let is_selected = |uid: &String| uids.as_ref().is_none_or(|uids| uids.contains(uid));
+    for sandbox in sandboxes.into_iter().filter(|sandbox| is_selected(&sandbox.pod.uid)) {
+        let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
+        for container in runtime.containers(&filter).await? {
+            runtime.stop_container(&container.id, Duration::ZERO, None).await?;
+            runtime.remove_container(&container.id).await?;
+        }
+        runtime.stop_sandbox(&sandbox.id).await?;
+        runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    Ok(())
+}

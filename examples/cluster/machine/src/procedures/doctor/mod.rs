@@ -1,0 +1,157 @@
+//! `cluster doctor`: read-only checks of the host, the data directory and the running machine, each with a remedy.
+
+mod bundle;
+mod certificates;
+mod disk;
+mod network;
+mod store;
+
+use std::path::PathBuf;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir;
+
+use super::admin;
+use super::admin::status::StatusReport;
+use crate::components::health::{Condition, Reason};
+use crate::config::{JoinRequest, MachineConfig};
+use crate::host::preflight::{PreflightCheckResult, kernel, runtime};
+use crate::host::rootless;
+use crate::host::severity::Severity;
+use crate::resolve::ranges;
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::{joined, last_runtime, node_name};
+
+/// The options of [`doctor_with`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DoctorOptions {
+    /// The file to which a support bundle is written: a gzipped tar archive of the results, the status, the settings
+    /// and the control plane's logs, with credentials redacted. It must not exist. Default: no bundle.
+    pub bundle: Option<PathBuf>,
+    /// The errors that the caller found in the configuration file, each as `FILE:LINE: CAUSE`. They are reported as
+    /// failed checks.
+    pub config_errors: Vec<String>,
+}
+
+/// The cluster or node under diagnosis.
+struct PreflightCheckContext {
+    machine: MachineConfig,
+    /// Whether the machine has never been started.
+    is_new: bool,
+    is_worker: bool,
+    is_running: bool,
+}
+
+impl From<Condition> for PreflightCheckResult {
+    fn from(condition: Condition) -> Self {
+        Self { level: Some(condition.severity), message: condition.cause, remedy: condition.remedy }
+    }
+}
+
+impl PreflightCheckContext {
+    fn new(machine: MachineConfig) -> Result<Self, Failure> {
+        let joined = joined::has_joined(&machine.data_dir)
+            .then(|| MachineConfig::stored(&machine.data_dir))
+            .transpose()?;
+        let is_member = matches!(ControlPlaneMembership::read(&machine.data_dir), Ok(Some(_)));
+        let is_worker = joined.is_some() && !is_member && !machine.data_dir.join("pki/ca.key").exists();
+        let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
+        let is_new = !machine.data_dir.join("pki").exists() && stored.is_none();
+        let is_running = state_dir::holder(&machine.data_dir).is_some();
+        let mut machine = stored.unwrap_or(machine);
+        node_name::load_into(&mut machine);
+        last_runtime::load_into(&mut machine);
+        Ok(Self { machine, is_new, is_worker, is_running })
+    }
+}
+
+async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
+    let request = joined::has_joined(&machine.data_dir).then(JoinRequest::default);
+    match admin::validate_config(machine, request.as_ref()).await {
+        Ok(()) => PreflightCheckResult::ok("the settings and the data directory are valid"),
+        Err(error) => PreflightCheckResult::failure(error.to_string(), ""),
+    }
+}
+
+/// Checks whether this host can run a node with the given configuration, and prints each result with a
+/// suggested fix. Changes nothing.
+///
+/// # Errors
+/// Fails if any check fails. Warnings are not errors.
+pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
+    doctor_with(machine, DoctorOptions::default()).await
+}
+
+/// Like [`doctor`], with options.
+///
+/// # Errors
+/// Fails if any check fails, or if the bundle cannot be written. A failed check does not prevent the bundle.
+pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Result<(), Failure> {
+    let mut findings = Vec::new();
+    let configuration = check_config(machine.clone()).await;
+    if options.config_errors.is_empty() || configuration.level.is_some() {
+        findings.push(("config", configuration));
+    }
+    match PreflightCheckContext::new(machine.clone()) {
+        Ok(target) => findings.extend(check_host_and_data(&target).await),
+        Err(error) => findings.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
+    }
+    let rest = Vec::from_iter(findings.iter().map(|(subject, finding)| finding.render(subject)));
+    let render = |show: fn(&str) -> &str| {
+        let errors = options.config_errors.iter();
+        let errors = errors
+            .map(|error| PreflightCheckResult::failure(show(error), "correct the file").render("config"));
+        Vec::from_iter(errors.chain(rest.iter().cloned())).join("\n")
+    };
+    Progress::new().say(&render(|error| error));
+    if let Some(file) = &options.bundle {
+        // The cause of an error may quote the file, so the bundle gets only its location.
+        let results = render(|error| error.split(": ").next().unwrap_or_default());
+        let mut machine = machine;
+        node_name::load_into(&mut machine);
+        bundle::write(&machine, results, file).await?;
+        Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
+    }
+    let failures = findings.iter().filter(|(_, finding)| finding.level == Some(Severity::Error));
+    match failures.count() + options.config_errors.len() {
+        0 => Ok(()),
+        1 => Err("1 check has failed".into()),
+        failed => Err(format!("{failed} checks have failed").into()),
+    }
+}
+
+async fn check_host_and_data(target: &PreflightCheckContext) -> Vec<(&'static str, PreflightCheckResult)> {
+    let is_rootless = rootless::is_requested(&target.machine);
+    let checks = [
+        ("kernel", kernel::kernel(&target.machine)),
+        ("runtime", runtime::check(&target.machine)),
+        ("cgroups", if is_rootless { Vec::new() } else { kernel::cgroups() }),
+        ("firewall", if is_rootless { Vec::new() } else { network::firewall(target).await }),
+        ("ports", network::ports(target)),
+        ("ranges", network::address_ranges(target)),
+        ("clock", certificates::clock(&target.machine.data_dir).await),
+        ("disk", disk::check(&target.machine)),
+        ("certificates", certificates::check(&target.machine)),
+        ("store", store::check(target).await),
+        ("health", if target.is_running { check_health(&target.machine).await } else { Vec::new() }),
+    ];
+    let with_subject =
+        |(subject, findings): (_, Vec<_>)| findings.into_iter().map(move |finding| (subject, finding));
+    checks.into_iter().flat_map(with_subject).collect()
+}
+
+/// Returns the conditions of the running machine, except for the parts that have a check of their own.
+async fn check_health(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
+    let report = match StatusReport::gather(&machine.data_dir).await {
+        Ok(report) => report,
+        Err(error) => return vec![PreflightCheckResult::failure(error.to_string(), "")],
+    };
+    let own = report.conditions.into_iter().filter(|it| it.node == report.node).map(|it| it.condition);
+    let unchecked = own.filter(|condition| {
+        !["disk", "certificates"].contains(&condition.part.as_str())
+            || condition.is(Reason::CertificateRenewalFailed)
+    });
+    PreflightCheckResult::problems_or_ok(unchecked.map(Into::into), "the running machine has no fault")
+}

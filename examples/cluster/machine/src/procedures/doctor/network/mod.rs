@@ -1,0 +1,108 @@
+//! Checks the firewall, the ports and the cluster's CIDRs.
+
+mod open_ports;
+
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener};
+
+use kube_cluster_programs::host;
+use kube_node::network::firewall::FirewallState as Firewall;
+
+use super::PreflightCheckContext;
+use crate::components::dns;
+use crate::config::{MachineConfig, cidrs};
+use crate::host::preflight::PreflightCheckResult;
+use crate::host::{addresses, firewall, rootless};
+use crate::resolve::ranges;
+
+pub(super) async fn firewall(
+    PreflightCheckContext { machine, is_running: runs, .. }: &PreflightCheckContext,
+) -> Vec<PreflightCheckResult> {
+    if !host::is_root() {
+        return vec![PreflightCheckResult::warning("only root can read it", "run as root")];
+    }
+    let found = match firewall::for_machine(machine).inspect().await {
+        Ok(found) => found,
+        Err(error) => {
+            return vec![PreflightCheckResult::failure(error.to_string(), "load the module nf_tables")];
+        }
+    };
+    let findings = found.iter().map(|finding| match finding {
+        Firewall::Blocked { firewall, can_open: true, .. } if machine.manages_firewall() && !runs => {
+            PreflightCheckResult::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
+        }
+        Firewall::Blocked { firewall, remedy, .. } => {
+            PreflightCheckResult::failure(format!("{firewall} may drop the traffic of pods"), remedy)
+        }
+        open => PreflightCheckResult::ok(open.to_string()),
+    });
+    PreflightCheckResult::problems_or_ok(
+        findings.chain(found.iter().filter_map(|finding| open_ports_hint(finding, machine))),
+        "none that drops by default",
+    )
+}
+
+/// Suggests the commands that open the cluster's ports. Opening them is left to the administrator, and
+/// matters only in a multi-node cluster.
+fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<PreflightCheckResult> {
+    let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
+    let commands = open_ports::commands(firewall, machine)?;
+    Some(PreflightCheckResult::ok(format!("for other machines: {commands}")))
+}
+
+pub(super) fn ports(
+    PreflightCheckContext { machine, is_running: runs, is_worker, .. }: &PreflightCheckContext,
+) -> Vec<PreflightCheckResult> {
+    if *runs {
+        return vec![PreflightCheckResult::ok("the cluster is running")];
+    }
+    // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
+    let shares_network = !rootless::is_requested(machine);
+    let ports = [
+        (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), shares_network),
+        (if dns::has_standby() { 0 } else { dns::PORT }, "cluster DNS", None, shares_network),
+        (machine.control_plane.secure_port, "the API server", Some("secure-port"), true),
+        (machine.cluster.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
+        (machine.cluster.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),
+        (2379, "etcdctl", None, false),
+    ];
+    let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);
+    let is_in_use = |port| {
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
+            .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    };
+    let taken = ports.clone().filter(|(port, ..)| is_in_use(*port)).map(|(port, user, flag, is_required)| {
+        let other = flag.map(|flag| format!(", or name another with --{flag}")).unwrap_or_default();
+        let message = format!("{port}, for {user}, is in use");
+        let remedy = format!("stop what `ss -ltnp sport = {port}` shows{other}");
+        if *is_required {
+            PreflightCheckResult::failure(message, remedy)
+        } else {
+            PreflightCheckResult::warning(message, remedy)
+        }
+    });
+    let numbers: Vec<_> = ports.map(|(port, ..)| port.to_string()).collect();
+    PreflightCheckResult::problems_or_ok(taken, format!("{} are free", numbers.join(", ")))
+}
+
+pub(super) fn address_ranges(
+    PreflightCheckContext { machine, is_new, .. }: &PreflightCheckContext,
+) -> Vec<PreflightCheckResult> {
+    let checked = || {
+        let chosen =
+            if *is_new { ranges::choose_initial(machine, drop)? } else { cidrs::primary_cidrs(machine) };
+        let remedy = "move the machine to another network, or narrow the range with its flag";
+        let conflicts = ranges::conflicts(chosen, &addresses::host_networks(machine)?).into_iter();
+        let [services, pods, balancers] = chosen;
+        let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
+        Ok(PreflightCheckResult::problems_or_ok(
+            conflicts.map(|conflict| PreflightCheckResult::warning(conflict, remedy)),
+            ok_message,
+        ))
+    };
+    checked().unwrap_or_else(|error: kube_cluster_compose::Failure| {
+        let error = error.to_string();
+        let (message, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));
+        vec![PreflightCheckResult::failure(message, remedy)]
+    })
+}

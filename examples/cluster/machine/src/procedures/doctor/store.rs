@@ -1,0 +1,46 @@
+//! Checks the files of the embedded store.
+
+use std::io::ErrorKind;
+
+use kube_store::engine::LogEngine;
+
+use super::PreflightCheckContext;
+use crate::components::health::Reason;
+use crate::host::preflight::PreflightCheckResult;
+use crate::state::history::DataDirState;
+
+pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckResult> {
+    let data_dir = &target.machine.data_dir;
+    if target.is_worker || target.is_new || !target.machine.has_store_on_disk() {
+        return Vec::new();
+    }
+    let state = DataDirState::read(data_dir).unwrap_or_default();
+    if target.is_running && state.external_store {
+        return Vec::new();
+    }
+    if let Err(error) = state.check_no_data_loss(data_dir) {
+        return vec![PreflightCheckResult::failure(error.to_string(), "")];
+    }
+    let dir = data_dir.join("store");
+    if !dir.is_dir() {
+        return Vec::new();
+    }
+    let verify = async || {
+        let dir = dir.clone();
+        tokio::task::spawn_blocking(move || LogEngine::verify(&dir)).await?
+    };
+    let Err(error) = verify().await else {
+        return vec![PreflightCheckResult::ok(format!("no damaged log segment in {}", dir.display()))];
+    };
+    // A write between two reads looks like damage, but not twice at the same place.
+    if target.is_running && !verify().await.is_err_and(|again| again.to_string() == error.to_string()) {
+        return vec![PreflightCheckResult::ok("it is being written; stop the cluster to verify all of it")];
+    }
+    let cause = format!("{}: {error}", dir.display());
+    vec![match error.kind() {
+        ErrorKind::InvalidData => Reason::StoreCorrupt.because(cause).into(),
+        _ => {
+            PreflightCheckResult::failure(cause, "check the disk, and run this as the owner of the directory")
+        }
+    }]
+}

@@ -1,0 +1,107 @@
+//! Executes the steps of a join. Each step is idempotent.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::Removal;
+use kube_cluster_programs::json_file;
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::make_private;
+
+use super::plan::JoinStep;
+use crate::components::bootstrap::discover;
+use crate::components::control_plane::version;
+use crate::components::ha::EtcdMembershipClient;
+use crate::config::{JoinRequest, MachineConfig};
+use crate::state::fence::{self, RecoveryEpoch};
+use crate::state::former_join::FORMER_JOIN_FILE;
+use crate::state::joined::JoinRecord;
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::shared_keys::SharedKeys;
+use crate::state::{history, settings, store};
+
+/// The files that describe a cluster that this machine created. They are kept if that cluster's store still exists.
+const OWN_CLUSTER_FILES: [&str; 5] =
+    [history::FILE, version::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
+
+/// The cluster details and keys obtained through token discovery, before they are saved to the data directory.
+pub(super) struct DiscoveredJoinData {
+    pub(super) joined: JoinRecord,
+    pub(super) control_plane: Option<ControlPlaneJoinData>,
+}
+
+pub(super) struct ControlPlaneJoinData {
+    pub(super) keys: SharedKeys,
+    pub(super) membership: ControlPlaneMembership,
+    pub(super) epochs: Vec<RecoveryEpoch>,
+}
+
+pub(super) struct JoinExecutor<'a> {
+    pub(super) machine: &'a MachineConfig,
+    pub(super) request: &'a JoinRequest,
+    pub(super) enrollment: DiscoveredJoinData,
+}
+
+impl JoinExecutor<'_> {
+    pub(super) async fn apply(&self, step: JoinStep) -> Result<(), Failure> {
+        let dir = self.machine.data_dir.as_path();
+        match step {
+            JoinStep::DiscardKeys => {
+                Removal::below(dir, &["pki"]).run()?;
+                ControlPlaneMembership::forget(dir)
+            }
+            JoinStep::RemoveLeftovers => remove_leftovers(dir),
+            JoinStep::RequestCertificate => {
+                let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
+                discover::request_certificate(&self.enrollment.joined, dir, token).await
+            }
+            JoinStep::RemoveMember { id, name } => self.remove_member(&id, &name).await,
+            JoinStep::WriteMembership => self.control_plane()?.membership.write(dir),
+            JoinStep::WriteKeys => self.write_keys(dir),
+            JoinStep::Save => self.save(dir),
+            // The caller starts and runs the components.
+            JoinStep::StartWorker
+            | JoinStep::StartLearner
+            | JoinStep::StartControlPlane
+            | JoinStep::StartOwnCluster => Ok(()),
+        }
+    }
+
+    fn control_plane(&self) -> Result<&ControlPlaneJoinData, Failure> {
+        Ok(self.enrollment.control_plane.as_ref().ok_or("the cluster's keys were not downloaded")?)
+    }
+
+    async fn remove_member(&self, id: &str, name: &str) -> Result<(), Failure> {
+        let ControlPlaneJoinData { keys, membership, .. } = self.control_plane()?;
+        let sponsor = membership.sponsor.unwrap_or(membership.address);
+        EtcdMembershipClient::with_ca(&keys.etcd_ca(), membership)?.remove(id, sponsor).await?;
+        Progress::new().say(&format!("  removed the etcd member {name}, which this machine replaces"));
+        Ok(())
+    }
+
+    /// Writes the recovery epochs (fencing timestamps), and then the shared CA and service account keys. The
+    /// keys come last, because their presence marks a control plane join as complete.
+    fn write_keys(&self, dir: &Path) -> Result<(), Failure> {
+        let ControlPlaneJoinData { keys, epochs, .. } = self.control_plane()?;
+        make_private(&dir.join("pki"))?;
+        fence::add_epochs(dir, epochs.clone())?;
+        keys.write(dir)
+    }
+
+    fn save(&self, dir: &Path) -> Result<(), Failure> {
+        self.machine.maintenance.store(dir)?;
+        self.enrollment.joined.write(dir)?;
+        // `joined.json` holds the node name from here on.
+        remove(dir, &["node.json"])
+    }
+}
+
+fn remove_leftovers(dir: &Path) -> Result<(), Failure> {
+    Removal::below(dir, &["kubelet/pki"]).run()?;
+    remove(dir, &["kubelet.kubeconfig"])?;
+    if store::exists(dir) { Ok(()) } else { remove(dir, &OWN_CLUSTER_FILES) }
+}
+
+fn remove(dir: &Path, files: &[&str]) -> Result<(), Failure> {
+    files.iter().try_for_each(|file| json_file::remove(&dir.join(file)))
+}

@@ -1,0 +1,43 @@
+//! Runs `cluster join` up to the point where the machine's components start.
+
+mod executor;
+mod observe;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::state_dir::StateDir;
+
+use super::plan::execute;
+use crate::config::{JoinRequest, MachineConfig};
+use crate::state::joined::JoinRecord;
+use executor::JoinExecutor;
+use plan::JoinStep;
+
+/// The action that the caller takes after the join procedure.
+pub(crate) enum JoinOutcome {
+    /// Nothing to start, because this was a dry run.
+    Nothing,
+    StartOwnCluster,
+    StartNode {
+        joined: Box<JoinRecord>,
+        lock: StateDir,
+    },
+}
+
+pub(crate) async fn run(machine: &MachineConfig, request: &JoinRequest) -> Result<JoinOutcome, Failure> {
+    let (facts, enrollment) = observe::observe(machine, request).await?;
+    let steps = plan::plan(&facts)?;
+    if request.dry_run {
+        return execute(steps, true, async |_| Ok(())).await.map(|()| JoinOutcome::Nothing);
+    }
+    let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
+        return Ok(JoinOutcome::StartOwnCluster);
+    };
+    let lock = DataDir::inspect(&machine.data_dir)?.open()?;
+    let executor = JoinExecutor { machine, request, enrollment };
+    execute(steps, false, async |step| executor.apply(step).await).await?;
+    Ok(JoinOutcome::StartNode { joined: Box::new(executor.enrollment.joined), lock })
+}

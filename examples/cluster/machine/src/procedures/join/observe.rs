@@ -1,0 +1,232 @@
+//! Reads the machine and cluster state that is needed to plan a join, without changing anything.
+
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::Node;
+use kube::{Client, ResourceExt};
+use kube_api::pki::is_signed_by;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::{reach, state_dir};
+use kube_node::identity::KeyHash;
+
+use super::executor::{ControlPlaneJoinData, DiscoveredJoinData};
+use super::plan::{
+    ConflictingEtcdMember, ControlPlaneJoinOutcome, DiscoveryOutcome, ExistingNodeOwnership, JoinPlanInput,
+};
+use crate::components::bootstrap::discover::{self, DiscoveredCluster};
+use crate::components::bootstrap::epochs;
+use crate::components::ha::{EtcdMember, EtcdMembershipClient};
+use crate::components::maintenance::s3;
+use crate::config::{CertificateKey, JoinRequest, MachineConfig};
+use crate::resolve::settings;
+use crate::state::joined::JoinRecord;
+use crate::state::keys::{TRUSTED_CAS, short_hash, split_certificates};
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::role::{MachineRole, PersistedJoinState};
+use crate::state::shared_keys::SharedKeys;
+use crate::state::{node_name, store};
+
+/// Returns the input for planning the join, and the cluster details to save. The details are `None` only if
+/// the plan will refuse the join or start the cluster that this machine created.
+pub(super) async fn observe(
+    machine: &MachineConfig,
+    request: &JoinRequest,
+) -> Result<(JoinPlanInput, Option<DiscoveredJoinData>), Failure> {
+    let records = PersistedJoinState::read(&machine.data_dir)?;
+    let mut machine = machine.clone();
+    if records.joined.is_none() {
+        // A machine that created a cluster and later left it keeps its node name, because its volumes are
+        // bound to that name.
+        node_name::load_into(&mut machine);
+    }
+    let mut facts = local_facts(&machine, &records, request);
+    if facts.is_running
+        || matches!(facts.role, MachineRole::First | MachineRole::FirstMember | MachineRole::Leaving)
+    {
+        return Ok((facts, None));
+    }
+    let is_control_plane = matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane);
+    s3::check(&machine.maintenance)?;
+    if !is_control_plane && request.certificate_key.is_none() {
+        machine.roles.check_worker()?;
+    }
+    let joined = match records.joined {
+        Some(joined) => {
+            Some(observe_joined_cluster(&mut facts, joined.updated_from(&machine)?, request).await?)
+        }
+        None => observe_new_cluster(&mut facts, &machine, request).await?,
+    };
+    let Some(joined) = joined else { return Ok((facts, None)) };
+    let mut enrollment = DiscoveredJoinData { joined, control_plane: None };
+    if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
+        match observe_control_plane(&machine, &enrollment.joined, request, key).await {
+            Ok((found, conflicts)) => {
+                enrollment.control_plane = Some(found);
+                facts.control_plane = ControlPlaneJoinOutcome::Available(conflicts);
+            }
+            Err(error) => facts.control_plane = ControlPlaneJoinOutcome::Failed(reach::explained(&*error)),
+        }
+    }
+    Ok((facts, Some(enrollment)))
+}
+
+pub(super) fn local_facts(
+    machine: &MachineConfig,
+    records: &PersistedJoinState,
+    request: &JoinRequest,
+) -> JoinPlanInput {
+    let dir = &machine.data_dir;
+    JoinPlanInput {
+        dir: dir.clone(),
+        role: records.role,
+        was_restored: records.was_restored,
+        has_store: store::exists(dir),
+        is_running: state_dir::holder(dir).is_some(),
+        node: records.joined.as_ref().map_or_else(|| machine.node_name(), |joined| joined.node_name.clone()),
+        joined_server: records.joined.as_ref().map(|joined| joined.server.clone()),
+        is_hash_known: true,
+        discovery: DiscoveryOutcome::Skipped,
+        control_plane: ControlPlaneJoinOutcome::NotRequested,
+        force: request.force,
+    }
+}
+
+async fn observe_new_cluster(
+    facts: &mut JoinPlanInput,
+    machine: &MachineConfig,
+    request: &JoinRequest,
+) -> Result<Option<JoinRecord>, Failure> {
+    if request.discovery_params().is_some() {
+        discover::check_name(&facts.node)?;
+    }
+    let Some(DiscoveredCluster { info, settings, .. }) = run_discovery(facts, None, request).await else {
+        return Ok(None);
+    };
+    let joined = JoinRecord::new(info, settings, machine);
+    discover::check_ranges(&joined, machine)?;
+    if request.certificate_key.is_none() {
+        settings::check_worker(machine, &joined.settings)?;
+    }
+    Ok(Some(joined))
+}
+
+/// Returns the record of the cluster that the machine has already joined, updated with a newer address or CA
+/// from the request.
+async fn observe_joined_cluster(
+    facts: &mut JoinPlanInput,
+    mut joined: JoinRecord,
+    request: &JoinRequest,
+) -> Result<JoinRecord, Failure> {
+    // A control plane node tracks a CA rotation in its own PKI directory.
+    let own_cas = std::fs::read_to_string(facts.dir.join("pki/ca.crt")).unwrap_or_default();
+    let hashes = Vec::from_iter(
+        split_certificates(&joined.ca)
+            .chain(split_certificates(&own_cas))
+            .filter_map(|ca| KeyHash::of_certificate(ca).ok()),
+    );
+    facts.is_hash_known = request.ca_hash.is_none_or(|hash| hashes.contains(&hash));
+    let certificate = std::fs::read_to_string(discover::config(&joined, &facts.dir).client_file());
+    let is_current = request.ca_hash.as_ref() == hashes.first()
+        && certificate.ok().is_none_or(|certificate| is_signed_by(&certificate, &joined.ca));
+    if facts.role == MachineRole::Worker
+        && !is_current
+        && let Some(DiscoveredCluster { info, .. }) = run_discovery(facts, Some(&joined), request).await
+    {
+        joined.server = info.server;
+        joined.ca = info.ca_pem;
+        return Ok(joined);
+    }
+    let Some(requested) = request.address.as_deref().map(discover::url).transpose()? else {
+        return Ok(joined);
+    };
+    if requested != joined.server || !facts.is_hash_known {
+        // A config file may still contain the address and CA hash of the original join.
+        match discover::fetch_cluster_info_with_ca(&requested, &format!("{}\n{own_cas}", joined.ca)).await {
+            Ok(info) => (joined.server, facts.is_hash_known) = (info.server, true),
+            Err(error) if facts.is_hash_known => {
+                tracing::warn!("{}; continuing with {}", reach::explained(&*error), joined.server);
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(joined)
+}
+
+async fn run_discovery(
+    facts: &mut JoinPlanInput,
+    joined: Option<&JoinRecord>,
+    request: &JoinRequest,
+) -> Option<DiscoveredCluster> {
+    let discovered = discover::discover(&request.discovery_params()?, &facts.node).await;
+    facts.discovery = match &discovered {
+        Ok(DiscoveredCluster { info, settings, node }) => DiscoveryOutcome::Verified {
+            server: info.server.clone(),
+            node: node.as_ref().map_or(ExistingNodeOwnership::Absent, |node| {
+                classify_node(
+                    node.annotations().get(TRUSTED_CAS).map(String::as_str),
+                    joined.map_or("", |joined| &joined.ca),
+                )
+            }),
+            has_other_ranges: joined.is_some_and(|joined| {
+                let before = joined.settings.ranges();
+                let now = settings.ranges();
+                (before.pods, before.services) != (now.pods, now.services)
+            }),
+        },
+        Err(error) => DiscoveryOutcome::Failed(reach::explained(&**error)),
+    };
+    discovered.ok()
+}
+
+/// Uses a Node's trusted CAs annotation to decide whether the Node belongs to the machine that trusts `ca_pem`.
+pub(super) fn classify_node(trusted_cas: Option<&str>, ca_pem: &str) -> ExistingNodeOwnership {
+    let Some(listed) = trusted_cas else { return ExistingNodeOwnership::Unattributed };
+    let own = split_certificates(ca_pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
+    match own
+        .map(|hash| short_hash(hash.to_string().as_bytes()))
+        .any(|own| listed.split(',').any(|ca| ca == own))
+    {
+        true => ExistingNodeOwnership::Own,
+        false => ExistingNodeOwnership::Foreign,
+    }
+}
+
+async fn observe_control_plane(
+    machine: &MachineConfig,
+    joined: &JoinRecord,
+    request: &JoinRequest,
+    key: &CertificateKey,
+) -> Result<(ControlPlaneJoinData, Vec<ConflictingEtcdMember>), Failure> {
+    let token = request.token.as_ref().ok_or("a certificate key needs a token")?;
+    let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
+    let (keys, membership) =
+        SharedKeys::download(&client, key, &joined.node_name, &joined.apply(machine.clone())).await?;
+    let sponsor = membership.sponsor.unwrap_or(membership.address);
+    let server = membership.server(sponsor);
+    let epochs = epochs::fetch_epochs(server.trim_start_matches("https://"), &joined.ca).await;
+    let epochs = epochs.map_err(|error| format!("the API server at {server}: {error}"))?;
+    let members =
+        EtcdMembershipClient::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
+    let mut conflicts = Vec::new();
+    for member in &members {
+        conflicts.extend(find_conflict(&client, member, &membership).await?);
+    }
+    Ok((ControlPlaneJoinData { keys, membership, epochs }, conflicts))
+}
+
+/// Returns the conflict if an etcd member has this machine's name or address. An unnamed member has never run
+/// and is no conflict: if it has this machine's address, the machine takes it over.
+async fn find_conflict(
+    client: &Client,
+    member: &EtcdMember,
+    own: &ControlPlaneMembership,
+) -> Result<Option<ConflictingEtcdMember>, Failure> {
+    let collides = |address: &IpAddr| *address == own.address || member.name == own.node;
+    let Some(address) = member.address().filter(collides).filter(|_| !member.name.is_empty()) else {
+        return Ok(None);
+    };
+    let id = member.id.clone();
+    let name = member.name.clone();
+    let has_node = name != own.node && objects::all::<Node>(client).get_metadata_opt(&name).await?.is_some();
+    Ok(Some(ConflictingEtcdMember { id, name, address, is_listening: member.is_listening().await, has_node }))
+}

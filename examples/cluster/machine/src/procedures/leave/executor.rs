@@ -1,0 +1,160 @@
+//! Executes the steps of `cluster leave`.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Node;
+use kube::Client;
+use kube::api::DeleteParams;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::reach;
+use kube_cluster_programs::state_dir::{StateDir, holder};
+use rustix::process::{Signal, kill_process};
+use tokio::time::{Instant, sleep};
+
+use super::plan::{LeavePlanInput, LeaveStep, refusal_message};
+use super::{LeaveProcedure, files};
+use crate::components::ha::EtcdMembershipClient;
+use crate::components::static_pods::{self, ROLES};
+use crate::config::MachineConfig;
+use crate::procedures::clean;
+use crate::procedures::drain::drain;
+use crate::state::pki;
+use crate::state::role::{LeaveMarker, MachineRole, PersistedJoinState};
+
+/// How long to wait for the node's process to exit.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct LeaveExecutor<'a, F> {
+    leave: &'a LeaveProcedure,
+    records: &'a PersistedJoinState,
+    facts: &'a LeavePlanInput,
+    remove_service: F,
+    lock: Option<StateDir>,
+    server: String,
+    /// Whether `--force` skipped a failed etcd member removal. If so, the data is kept even though the plan
+    /// deletes it.
+    is_still_member: bool,
+}
+
+impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
+    pub(super) fn new(
+        leave: &'a LeaveProcedure,
+        records: &'a PersistedJoinState,
+        facts: &'a LeavePlanInput,
+        remove_service: F,
+    ) -> Result<Self, Failure> {
+        let lock =
+            (!facts.is_running && !leave.dry_run).then(|| StateDir::lock(&leave.data_dir)).transpose()?;
+        Ok(Self {
+            leave,
+            records,
+            facts,
+            remove_service,
+            lock,
+            server: facts.server.clone(),
+            is_still_member: false,
+        })
+    }
+
+    /// Returns the URL of an API server of the cluster that the machine has left.
+    pub(super) fn server(&self) -> &str {
+        &self.server
+    }
+
+    pub(super) async fn apply(&mut self, step: LeaveStep) -> Result<(), Failure> {
+        let dir = self.leave.data_dir.as_path();
+        match step {
+            LeaveStep::Override(obstacle) => Progress::new().say(&format!("  continuing: {obstacle}")),
+            LeaveStep::Drain { server } => self.ignore_if_forced(self.drain(&server).await)?,
+            LeaveStep::StopProcess => self.lock = Some(stop_process(dir).await?),
+            LeaveStep::DeleteNode { server } => self.ignore_if_forced(self.delete_node(&server).await)?,
+            LeaveStep::StopRoles => static_pods::stop(&self.machine()?, &ROLES[1..]).await.map(drop)?,
+            LeaveStep::RemoveMember { id, through } => {
+                let removed = self.remove_member(&id, through).await;
+                self.is_still_member = removed.is_err();
+                self.ignore_if_forced(removed)?;
+            }
+            LeaveStep::RecordDeparture(LeaveMarker { server, keeps_data }) => {
+                self.server.clone_from(&server);
+                files::record_departure(
+                    dir,
+                    LeaveMarker { server, keeps_data: keeps_data || self.is_still_member },
+                )?;
+            }
+            LeaveStep::CleanHost => clean::clean_locked(&self.machine()?).await?,
+            LeaveStep::SetDataAside => files::set_data_aside(dir)?,
+            LeaveStep::RemoveFiles if self.is_still_member => {
+                files::set_data_aside(dir).and_then(|()| files::remove(dir))?
+            }
+            LeaveStep::RemoveFiles => files::remove(dir)?,
+            LeaveStep::RemoveService => (self.remove_service)().await?,
+            LeaveStep::Forget => files::remove_records(dir)?,
+        }
+        Ok(())
+    }
+
+    fn machine(&self) -> Result<MachineConfig, Failure> {
+        match (&self.records.joined, &self.records.membership) {
+            (Some(joined), None) => Ok(joined.apply(MachineConfig::new(&self.leave.data_dir))),
+            _ => MachineConfig::stored(&self.leave.data_dir),
+        }
+    }
+
+    async fn client(&self, server: &str) -> Result<Client, Failure> {
+        match (self.records.role, &self.records.joined) {
+            (MachineRole::Worker | MachineRole::Enrolling, Some(joined)) => {
+                joined.node_client(&self.leave.data_dir).await
+            }
+            _ => pki::admin_client(&self.machine()?, server).await,
+        }
+    }
+
+    async fn drain(&self, server: &str) -> Result<(), Failure> {
+        let node = &self.facts.node;
+        let mut progress = Progress::new();
+        progress.say(&format!("draining node {node}"));
+        drain(&self.client(server).await?, node, Duration::from_secs(self.leave.timeout)).await?;
+        progress.ready("pods", "none is left");
+        Ok(())
+    }
+
+    async fn delete_node(&self, server: &str) -> Result<(), Failure> {
+        let nodes = objects::all::<Node>(&self.client(server).await?);
+        match nodes.delete(&self.facts.node, &DeleteParams::default()).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            deleted => Ok(deleted.map(drop)?),
+        }
+    }
+
+    async fn remove_member(&self, id: &str, through: IpAddr) -> Result<(), Failure> {
+        let membership = self.records.membership.as_ref().ok_or("this machine has no etcd member")?;
+        EtcdMembershipClient::new(&self.leave.data_dir, membership)?.remove(id, through).await
+    }
+
+    fn ignore_if_forced(&self, outcome: Result<(), Failure>) -> Result<(), Failure> {
+        let Err(error) = outcome else { return Ok(()) };
+        let obstacle = reach::explained(&*error);
+        if !self.leave.force {
+            return Err(refusal_message(&self.server, &obstacle).into());
+        }
+        Progress::new().say(&format!("  continuing: {obstacle}"));
+        Ok(())
+    }
+}
+
+/// Terminates the process that holds the data directory's lock, then acquires the lock.
+pub(crate) async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
+    if let Some(process) = holder(dir) {
+        kill_process(process, Signal::TERM).map_err(|error| format!("stopping the kubelet: {error}"))?;
+    }
+    let started = Instant::now();
+    loop {
+        match StateDir::lock(dir) {
+            Err(_) if started.elapsed() <= STOP_TIMEOUT => sleep(Duration::from_millis(50)).await,
+            lock => return lock,
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! `cluster leave`: removes a machine from its cluster.
+
+mod executor;
+mod files;
+mod observe;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+
+use super::plan::execute;
+use crate::host::neighbors;
+use crate::state::role::PersistedJoinState;
+use executor::LeaveExecutor;
+
+pub(crate) use executor::stop_process;
+
+/// Removes a machine from its cluster: drains and deletes its Node, removes its etcd member, and reverts the
+/// changes to the host.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct LeaveProcedure {
+    /// The machine's data directory.
+    pub data_dir: std::path::PathBuf,
+    /// How long to wait for the drain, in seconds.
+    pub timeout: u64,
+    /// Leave even if the drain fails or the cluster is unreachable.
+    pub force: bool,
+    /// Runs the checks and prints the steps without changing anything.
+    pub dry_run: bool,
+}
+
+impl LeaveProcedure {
+    /// Removes the machine from its cluster.
+    ///
+    /// # Errors
+    /// Fails if the machine has not joined a cluster, or the data directory is a copy.
+    /// Without `force`, also fails if the cluster is
+    /// unreachable or etcd would lose quorum.
+    pub async fn run(self) -> Result<(), Failure> {
+        self.run_with(async || Ok(())).await
+    }
+
+    /// Like [`run`](Self::run), for a machine that a service manager starts. `remove_service` is called while
+    /// the leave marker in the data directory still blocks startup, because a service that restarted later
+    /// would create a new cluster there.
+    ///
+    /// # Errors
+    /// Returns the errors of `run` and of `remove_service`.
+    pub async fn run_with(
+        self,
+        remove_service: impl AsyncFn() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let records = PersistedJoinState::read(&self.data_dir)?;
+        neighbors::refuse_copy(&self.data_dir, self.force)?;
+        let facts = observe::observe(&self, &records).await;
+        let steps = plan::plan(&facts)?;
+        let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service)?;
+        execute(steps, self.dry_run, async |step| executor.apply(step).await).await?;
+        if !self.dry_run {
+            Progress::new().say(&format!("{} has left {}", facts.node, executor.server()));
+        }
+        Ok(())
+    }
+}

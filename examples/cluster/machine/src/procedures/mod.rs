@@ -1,0 +1,21 @@
+//! Operations on a machine from outside its components: membership changes, restore, admin commands and `doctor`.
+
+pub mod admin;
+pub(crate) mod clean;
+pub(crate) mod doctor;
+mod drain;
+pub(crate) mod join;
+mod leave;
+mod plan;
+mod raise_version;
+mod recover;
+mod restore;
+mod rotate_ca;
+mod uninstall;
+
+pub use leave::LeaveProcedure;
+pub use raise_version::VersionUpgradeProcedure;
+pub use recover::QuorumRecoveryProcedure;
+pub use restore::Restore;
+pub use rotate_ca::CaRotationProcedure;
+pub use uninstall::UninstallProcedure;

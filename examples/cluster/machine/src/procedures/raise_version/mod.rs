@@ -1,0 +1,273 @@
+//! Upgrades the emulated Kubernetes version of a running cluster. Every control plane node picks up the new
+//! version automatically.
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::api::{DynamicObject, ListParams};
+use kube::{Client, ResourceExt};
+use kube_api::{ApiServer, Level};
+use kube_api_storage::level::ClusterVersionRecord;
+use kube_cluster_backup::BackupReason;
+use kube_cluster_compose::{Failure, explained, objects};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir;
+use kube_store::MemoryStore;
+
+use super::plan::execute;
+use crate::components::admin_client::admin_client;
+use crate::components::control_plane::version::{LocalStoreClient, served_version};
+use crate::components::ha::{self, retry};
+use crate::components::maintenance::backups;
+use crate::components::static_pods::PROGRAM;
+use crate::config::{MachineConfig, MaintenanceConfig, Store};
+use crate::state::history::DataDirState;
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::pki;
+
+/// Upgrades the emulated Kubernetes version that the cluster serves. Downgrades are refused.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct VersionUpgradeProcedure {
+    /// The data directory of a running control plane node.
+    pub data_dir: PathBuf,
+    /// The target Kubernetes version.
+    pub version: Level,
+    /// Proceeds even if a control plane node is down or runs a different build, which may not support the version.
+    pub force: bool,
+    /// Prints the steps without applying them.
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug)]
+enum VersionUpgradePlanInput {
+    Worker,
+    Stopped,
+    /// The store is in memory, an external etcd, or a custom backend.
+    OtherStore,
+    Running {
+        stored: Level,
+        /// The reason why the cluster would not work at the new version, if any.
+        obstacle: Option<String>,
+        /// The cluster's API servers, starting with this machine's.
+        servers: Vec<ApiServerInfo>,
+    },
+}
+
+#[derive(Clone, Debug)]
+struct ApiServerInfo {
+    node: String,
+    url: String,
+    /// The version that the API server serves, or `None` if it does not respond.
+    served_version: Option<Level>,
+    build: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum VersionUpgradeStep {
+    Backup,
+    Store(Level),
+    Await { node: String, url: String, version: Level },
+}
+
+impl fmt::Display for VersionUpgradeStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Backup => f.write_str("take a backup"),
+            Self::Store(version) => write!(f, "store the version {version}"),
+            Self::Await { node, version, .. } => write!(f, "wait until {node} serves {version}"),
+        }
+    }
+}
+
+fn plan(
+    facts: &VersionUpgradePlanInput,
+    version: Level,
+    force: bool,
+) -> Result<Vec<VersionUpgradeStep>, String> {
+    let (stored, obstacle, servers) = match facts {
+        VersionUpgradePlanInput::Worker => {
+            return Err("this machine has no control plane: run this on a control plane node".into());
+        }
+        VersionUpgradePlanInput::Stopped => {
+            return Err(
+                "the cluster is not running here: start it, or start it with --emulated-version".into()
+            );
+        }
+        VersionUpgradePlanInput::OtherStore => {
+            return Err(
+                "the store is not in this data directory: start every API server with --emulated-version"
+                    .into(),
+            );
+        }
+        VersionUpgradePlanInput::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
+    };
+    if version < stored {
+        return Err(format!(
+            "the cluster is at {stored}, and a version is never lowered: restore a backup from before"
+        ));
+    }
+    let mut steps = Vec::new();
+    if version > stored {
+        obstacle
+            .clone()
+            .map_or(Ok(()), Err)
+            .and_then(|()| if force { Ok(()) } else { check_servers(servers) })?;
+        steps = vec![VersionUpgradeStep::Backup, VersionUpgradeStep::Store(version)];
+    }
+    let behind = servers.iter().filter(|server| server.served_version.is_some_and(|serves| serves < version));
+    steps.extend(behind.map(|ApiServerInfo { node, url, .. }| VersionUpgradeStep::Await {
+        node: node.clone(),
+        url: url.clone(),
+        version,
+    }));
+    Ok(steps)
+}
+
+/// Checks that all API servers respond and run the same build, because one that does not support the stored
+/// version refuses to start.
+fn check_servers(servers: &[ApiServerInfo]) -> Result<(), String> {
+    if let Some(down) = servers.iter().find(|server| server.served_version.is_none()) {
+        return Err(format!(
+            "cannot tell whether {} knows that version, since it does not answer: start it, or use --force",
+            down.node
+        ));
+    }
+    let other = servers.iter().find(|server| servers.first().is_some_and(|own| own.build != server.build));
+    other.map_or(Ok(()), |other| {
+        Err(format!(
+            "{} runs another build than this machine: upgrade every machine first, or use --force",
+            other.node
+        ))
+    })
+}
+
+impl VersionUpgradeProcedure {
+    /// Creates the procedure with `force` and `dry_run` off.
+    pub fn new(data_dir: PathBuf, version: Level) -> Self {
+        Self { data_dir, version, force: false, dry_run: false }
+    }
+
+    /// Upgrades the cluster's emulated Kubernetes version, and returns once every reachable control plane
+    /// node serves the new version.
+    ///
+    /// # Errors
+    /// Fails without changing anything if the plan is refused. Also fails if a node does not serve the new
+    /// version within three minutes.
+    pub async fn run(self) -> Result<(), Failure> {
+        let steps = plan(&self.observe().await?, self.version, self.force)
+            .map_err(|refusal| format!("{refusal}; nothing was changed"))?;
+        execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
+        if !self.dry_run {
+            Progress::new().say(&format!("the cluster is at {}", self.version));
+        }
+        Ok(())
+    }
+
+    async fn observe(&self) -> Result<VersionUpgradePlanInput, Failure> {
+        let dir = &self.data_dir;
+        let state = DataDirState::read(&self.data_dir)?;
+        if !dir.join("pki/ca.crt").exists() {
+            return Ok(VersionUpgradePlanInput::Worker);
+        } else if state_dir::holder(dir).is_none() {
+            return Ok(VersionUpgradePlanInput::Stopped);
+        } else if state.external_store || !state.has_store {
+            return Ok(VersionUpgradePlanInput::OtherStore);
+        }
+        let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
+        let record = ClusterVersionRecord::read(store).await?;
+        let checked = match record.check_raise(store, self.version).await {
+            Ok(()) => check_features(state.api_features, self.version).await,
+            Err(error) => Err(error.into()),
+        };
+        let obstacle = checked.err().map(|error| explained(&*error));
+        let servers = list_api_servers(dir, state.server).await?;
+        Ok(VersionUpgradePlanInput::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
+    }
+}
+
+/// Validates this machine's feature gates, which the new version may have locked, by building an in-memory
+/// API server with them.
+async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Failure> {
+    let mut machine = MachineConfig::new("/nonexistent");
+    machine.control_plane.store = Store::Memory;
+    machine.roles.kube_apiserver_arg = arguments;
+    let options = machine.api_server_options()?;
+    let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);
+    Ok(options.apply(builder).await?.builder.level(version).build().await.map(drop)?)
+}
+
+async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {
+    let admin = admin_client(dir).await?;
+    let machine = MachineConfig::stored(dir)?;
+    let mut urls = vec![(machine.node_name(), own_url)];
+    if let Some(membership) = ControlPlaneMembership::read(dir)? {
+        let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;
+        let others = nodes.iter().filter(|node| node.name_any() != membership.node);
+        urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
+    }
+    // A single server has nothing to be compared with, and may not be a pod.
+    let compares_builds = urls.len() > 1;
+    let describe = async |(node, url): (String, String)| {
+        let serves = fetch_served_version(&machine, &url).await.ok();
+        let build =
+            if compares_builds && serves.is_some() { fetch_build_id(&admin, &node).await } else { None };
+        ApiServerInfo { node, url, served_version: serves, build }
+    };
+    Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
+}
+
+fn internal_ip(node: &DynamicObject) -> Option<std::net::IpAddr> {
+    let mut addresses = node.data["status"]["addresses"].as_array()?.iter();
+    addresses.find(|address| address["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
+}
+
+async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {
+    let request = async { served_version(&pki::admin_client(machine, url).await?).await };
+    tokio::time::timeout(std::time::Duration::from_secs(5), request).await?
+}
+
+/// Reads a build ID from the API server's mirror pod, which is missing for a moment after the pod is replaced.
+async fn fetch_build_id(admin: &Client, node: &str) -> Option<String> {
+    let pods = objects::namespaced::<Pod>(admin, "kube-system");
+    for _ in 0..30 {
+        if let Ok(pod) = pods.get(&format!("kube-apiserver-{node}")).await {
+            return pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned);
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    None
+}
+
+async fn apply(dir: &Path, step: VersionUpgradeStep) -> Result<(), Failure> {
+    match step {
+        VersionUpgradeStep::Backup => {
+            let (_, file) =
+                backups::take(dir, &MaintenanceConfig::stored(dir)?, BackupReason::Manual, None).await?;
+            Progress::new().say(&format!("{} is written and verified", file.display()));
+        }
+        VersionUpgradeStep::Store(version) => {
+            let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
+            ClusterVersionRecord::read(store).await?.raise(store, version).await?;
+        }
+        VersionUpgradeStep::Await { node, url, version } => {
+            let machine = MachineConfig::stored(dir)?;
+            let behind = |serves| {
+                format!("{node} still serves {serves}: restart its `cluster`, and run this again").into()
+            };
+            retry(|| async {
+                fetch_served_version(&machine, &url)
+                    .await
+                    .and_then(|serves| if serves < version { Err(behind(serves)) } else { Ok(()) })
+            })
+            .await?;
+            Progress::new().say(&format!("{node} serves {version}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! `cluster recover`: after etcd has lost quorum, makes a surviving node the only control plane node.
+
+mod executor;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::{StateDir, holder};
+
+use super::plan::execute;
+use crate::components::ha::EtcdMembershipClient;
+use crate::components::store::local_store;
+use crate::config::MachineConfig;
+use crate::host::neighbors;
+use crate::state::history::DataDirState;
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::{fence, store};
+use executor::RecoverExecutor;
+use plan::{LocalMemberState, RecoveryPlanInput, plan};
+
+pub(crate) use executor::stop_static_pods;
+
+/// Recovers from a loss of etcd quorum by making a surviving control plane node the only member.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct QuorumRecoveryProcedure {
+    /// The machine's data directory.
+    pub data_dir: PathBuf,
+    /// Proceeds even if the other control plane nodes cannot be reached.
+    pub force: bool,
+    /// Prints the steps without applying them.
+    pub dry_run: bool,
+}
+
+impl QuorumRecoveryProcedure {
+    /// Runs the recovery.
+    ///
+    /// # Errors
+    /// Fails if this machine is not an etcd member, the other members may have quorum, or a step fails.
+    pub async fn run(self) -> Result<(), Failure> {
+        let dir = &self.data_dir;
+        neighbors::refuse_copy(dir, self.force)?;
+        // Lock only an existing store, so that locking does not create a mistyped directory.
+        let lock = if self.dry_run || !store::exists(dir) { None } else { StateDir::lock(dir).ok() };
+        let is_running = if self.dry_run { holder(dir).is_some() } else { lock.is_none() };
+        let steps = plan(&self.observe(is_running).await?)?;
+        let executor = RecoverExecutor::new(MachineConfig::stored(dir)?);
+        let outcome = execute(steps, self.dry_run, async |step| executor.apply(step).await).await;
+        outcome.inspect_err(|_| executor.restart_etcd_after_failure())?;
+        if lock.is_some() {
+            Progress::new().say("start this machine's `cluster` as before");
+        }
+        Ok(())
+    }
+
+    async fn observe(&self, is_running: bool) -> Result<RecoveryPlanInput, Failure> {
+        let dir = &self.data_dir;
+        DataDirState::read(dir)?;
+        let member = match ControlPlaneMembership::read(dir)?
+            .filter(|membership| membership.votes && store::exists(dir))
+        {
+            None => LocalMemberState::None,
+            Some(own) if own.departure.is_some() || store::refuse_removed(dir).is_err() => {
+                LocalMemberState::Removed
+            }
+            Some(_) if local_store::has_quorum(dir).await => LocalMemberState::HasQuorum,
+            Some(membership) => LocalMemberState::NoQuorum(
+                EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await?,
+            ),
+        };
+        let has_epoch = !fence::read_epochs(dir)?.is_empty();
+        Ok(RecoveryPlanInput { member, has_epoch, is_running, force: self.force })
+    }
+}

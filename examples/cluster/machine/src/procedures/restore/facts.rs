@@ -1,0 +1,192 @@
+//! Reads the machine state that is needed to plan a restore. Corrupt files are a reason to restore, so they
+//! are never an error here.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::path::Path;
+
+use kube_cluster_backup::Restore as Staged;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_store::Store;
+use serde_json::Value;
+
+use super::config_file::ConfigFileSummary;
+use super::plan::{BackupMetadata, PreflightResults, RestorePlanInput, RestoreTargetKind, StoreKind};
+use crate::components::bootstrap::epochs;
+use crate::components::ha::EtcdMembershipClient;
+use crate::components::ha::peers::{ControlPlanePeer, PeerState};
+use crate::config::{MachineConfig, MaintenanceConfig, cidrs};
+use crate::host::addresses;
+use crate::resolve::ranges;
+use crate::state::former_join::FORMER_JOIN_FILE;
+use crate::state::history::DataDirState;
+use crate::state::joined::{JoinRecord, has_joined};
+use crate::state::keys::TrustedKeys;
+use crate::state::membership::ControlPlaneMembership;
+use crate::state::{fence, node_name, settings, store};
+
+pub(super) const NODE_FILE: &str = "node.json";
+
+/// Like [`MachineConfig::stored`], but skips files that cannot be read.
+pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
+    let mut machine = MachineConfig::new(dir);
+    machine = match JoinRecord::read(dir).ok().flatten() {
+        Some(joined) => joined.apply(machine),
+        None => ranges::load_saved(&machine).ok().flatten().unwrap_or(machine),
+    };
+    if let Ok(Some(published)) = settings::cached(dir) {
+        machine.cluster = published.settings();
+    }
+    machine.node.name = machine.node.name.take().or_else(|| node_name::recorded(dir).ok().flatten());
+    node_name::load_into(&mut machine);
+    let membership = ControlPlaneMembership::read(dir).ok().flatten();
+    membership.and_then(|membership| membership.apply(machine.clone()).ok()).unwrap_or(machine)
+}
+
+/// Reads the restore plan's input from local files, which covers everything except the [`preflight`] checks.
+pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force: bool) -> RestorePlanInput {
+    let dir = &machine.data_dir;
+    let role = role(&machine.data_dir);
+    let is_node = role != RestoreTargetKind::Founder
+        || ["kubelet", NODE_FILE].iter().any(|name| dir.join(name).exists());
+    let [own_ca, restored_ca] = [dir, staged.dir()].map(|dir| read_ca(dir).map(|pem| TrustedKeys::cas(&pem)));
+    let backup = staged.manifest().map(|manifest| BackupMetadata {
+        node: manifest.node.clone(),
+        config: ConfigFileSummary::read(staged.dir(), dir),
+        has_addons: staged.dir().join("addons").exists(),
+    });
+    RestorePlanInput {
+        role,
+        node_name: machine.node.name.clone().filter(|_| is_node),
+        host_name: host::host_name(),
+        store: store_kind(machine),
+        has_ca: own_ca.is_some(),
+        ca_differs: own_ca.zip(restored_ca).is_some_and(|(own, restored)| own != restored),
+        config: ConfigFileSummary::read(dir, dir),
+        damaged: damaged_files(machine),
+        backup,
+        preflight: PreflightResults::default(),
+        force,
+    }
+}
+
+fn role(dir: &Path) -> RestoreTargetKind {
+    match (has_joined(dir), ControlPlaneMembership::read(dir)) {
+        (true, Ok(None)) => RestoreTargetKind::Worker,
+        (true, _) => RestoreTargetKind::JoinedControlPlane,
+        (false, _) if dir.join(FORMER_JOIN_FILE).exists() => RestoreTargetKind::JoinedControlPlane,
+        (false, _) => RestoreTargetKind::Founder,
+    }
+}
+
+fn store_kind(machine: &MachineConfig) -> StoreKind {
+    match DataDirState::read(&machine.data_dir).is_ok_and(|state| state.external_store) {
+        _ if machine.backends.has_store() => StoreKind::Custom,
+        true => StoreKind::External,
+        false => StoreKind::Local,
+    }
+}
+
+/// Returns the corrupt files among those that a restore would otherwise leave in place.
+fn damaged_files(machine: &MachineConfig) -> Vec<&'static str> {
+    let dir = &machine.data_dir;
+    let files = [
+        ("maintenance.json", MaintenanceConfig::stored(dir).is_ok()),
+        // A corrupt `node.json` does not matter if another file supplies the node name, because the restore
+        // rewrites it.
+        (NODE_FILE, machine.node.name.is_some() || node_name::recorded(dir).is_ok()),
+        (fence::FILE, fence::read_epochs(dir).is_ok()),
+    ];
+    files
+        .into_iter()
+        .filter(|(name, is_intact)| !is_intact && dir.join(name).exists())
+        .map(|(name, _)| name)
+        .collect()
+}
+
+/// Runs the preflight checks. `current` is the configuration of this machine's data, and `restored` is that
+/// of the staged data, whose store is `staged`.
+pub(super) async fn preflight(
+    current: &MachineConfig,
+    restored: &MachineConfig,
+    staged: &dyn Store,
+) -> PreflightResults {
+    let (members, servers) =
+        tokio::join!(probe_members(&current.data_dir), running_servers(current, &restored.data_dir, staged));
+    let unknown = members.as_ref().and(servers.as_ref()).err().map(ToString::to_string);
+    // Skip the overlap check on a machine that has run pods, where the CIDRs would overlap the cluster's own
+    // networks.
+    let networks = (!current.data_dir.join("kubelet").exists()).then(|| addresses::host_networks(restored));
+    let overlap = networks.and_then(|networks| match networks {
+        Ok(networks) => {
+            ranges::conflicts(cidrs::primary_cidrs(restored), &networks).first().map(ToString::to_string)
+        }
+        Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
+    });
+    PreflightResults {
+        members: members.unwrap_or_default(),
+        servers: servers.unwrap_or_default(),
+        unknown,
+        overlap,
+    }
+}
+
+async fn probe_members(dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
+    match ControlPlaneMembership::read(dir)? {
+        Some(membership) if store::exists(dir) && dir.join("pki/etcd/ca.crt").exists() => {
+            EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
+fn read_ca(dir: &Path) -> Option<String> {
+    std::fs::read_to_string(dir.join("pki/ca.crt")).ok()
+}
+
+/// Returns the API servers on other machines that the backup lists and that respond with a certificate from
+/// its CA. Unreachable servers are ignored, because restoring on a new machine is meant for when they are
+/// lost.
+async fn running_servers(
+    current: &MachineConfig,
+    staged_dir: &Path,
+    staged: &dyn Store,
+) -> Result<Vec<ControlPlanePeer>, Failure> {
+    let Some(ca) = read_ca(staged_dir).or_else(|| read_ca(&current.data_dir)) else { return Ok(Vec::new()) };
+    // Exclude this machine's own API server: its static pods may still be running behind an address that is
+    // on no interface.
+    let own_server = DataDirState::read(&current.data_dir).unwrap_or_default().server;
+    let mut addresses = api_addresses(staged).await?;
+    addresses.retain(|address| !is_local(address.ip()) && own_server != format!("https://{address}"));
+    let probe = async |address: &SocketAddr| {
+        let handshake = epochs::fetch_epochs(&address.to_string(), &ca).await;
+        handshake.ok().map(|_| ControlPlanePeer { name: address.ip().to_string(), state: PeerState::Running })
+    };
+    Ok(futures::future::join_all(addresses.iter().map(probe)).await.into_iter().flatten().collect())
+}
+
+/// Returns the endpoints of the `kubernetes` Service, plus the `controlPlaneEndpoint`, because a stopped API
+/// server removes itself from the endpoints.
+async fn api_addresses(store: &dyn Store) -> Result<Vec<SocketAddr>, Failure> {
+    let endpoints = store::peek(store, "core/endpoints/default/kubernetes").await?;
+    let subset = &endpoints["subsets"][0];
+    let address = |address: &Value| {
+        let port = u16::try_from(subset["ports"][0]["port"].as_u64()?).ok()?;
+        Some(SocketAddr::new(address["ip"].as_str()?.parse().ok()?, port))
+    };
+    let map = store::peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
+    let text = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
+    let configuration: Value = kube_api_compat::yaml::from_str(text).unwrap_or_default();
+    let first = configuration["controlPlaneEndpoint"].as_str().and_then(|address| address.parse().ok());
+    Ok(subset["addresses"].as_array().into_iter().flatten().filter_map(address).chain(first).collect())
+}
+
+/// Whether `ip` is a local address, judged by the source address that the kernel picks for it. Connecting a
+/// UDP socket sends no packet.
+pub(super) fn is_local(ip: IpAddr) -> bool {
+    let source = || {
+        let socket = UdpSocket::bind(if ip.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+        socket.connect((ip, 9)).and_then(|()| socket.local_addr())
+    };
+    ip.is_loopback() || source().is_ok_and(|source| source.ip() == ip)
+}

@@ -1,0 +1,177 @@
+//! `cluster restore`: replaces a machine's data with a backup.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `facts` | inspects the machine, its peers and the staged backup |
+//! | `plan` | computes the steps, or refuses the restore |
+//! | `executor` | applies the steps |
+//! | `config_file` | adapts a `config.yaml` to the restored machine |
+//! | `report` | lists the nodes and volumes that need attention after the restore |
+
+mod config_file;
+mod executor;
+mod facts;
+mod plan;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use ipnet::IpNet;
+use jiff::Timestamp;
+use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::activity::Activity;
+use kube_cluster_programs::data_dir::{DataDir, Removal};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::{StateDir, holder};
+use kube_store::{Config, EmbeddedStore};
+
+use super::plan::execute;
+use crate::components::maintenance::{backups, s3};
+use crate::config::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig};
+use crate::host::neighbors;
+use crate::resolve::ranges;
+use crate::state::history;
+use executor::RestoreExecutor;
+use plan::{RestorePlanInput, plan};
+use report::NodeAndVolumeInventory;
+
+/// Replaces a machine's data with a backup.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Restore {
+    /// A file from `cluster backup` or `etcdctl snapshot save`, or `s3:NAME` as printed by `cluster backup --list`.
+    pub file: PathBuf,
+    /// The age identity file that decrypts the backup.
+    pub identity: Option<PathBuf>,
+    /// Validates the file and prints the steps, or the reason why the restore would be refused. The cluster
+    /// may be running.
+    pub dry_run: bool,
+    /// Restores even if this machine is a worker, other control plane nodes are running or unreachable, or a
+    /// CIDR overlaps a host network.
+    pub force: bool,
+    /// The Service CIDR, for a snapshot that does not record one.
+    pub service_cidr: Option<IpNet>,
+    /// The pod CIDR, for a snapshot that does not record one.
+    pub cluster_cidr: Option<IpNet>,
+    /// The machine's data directory.
+    pub data_dir: PathBuf,
+    /// The S3 location from which `s3:NAME` is downloaded.
+    pub target: BackupTarget,
+    /// The caller's custom backends. The restore is refused if they include a custom store.
+    pub backends: CustomBackends,
+}
+
+/// An unpacked and verified backup, with the machine state that is needed to plan its restore.
+struct PreparedRestore {
+    executor: RestoreExecutor,
+    facts: RestorePlanInput,
+    inventory: NodeAndVolumeInventory,
+}
+
+impl Restore {
+    /// Runs the restore.
+    ///
+    /// # Errors
+    /// Fails if the file is unusable. Except in a dry run, also fails if the restore is refused or a step fails.
+    pub async fn run(self) -> Result<(), Failure> {
+        let dir = &self.data_dir;
+        let is_new = !dir.exists();
+        let inspected = DataDir::inspect(dir)?;
+        inspected.make_private()?;
+
+        let outcome = if self.dry_run { self.run_dry().await } else { self.restore(&inspected).await };
+        if is_new && !dir.join(history::FILE).exists() {
+            Removal::all(dir).run()?;
+            std::fs::remove_dir(dir)?;
+        }
+        outcome
+    }
+
+    async fn restore(&self, dir: &DataDir) -> Result<(), Failure> {
+        neighbors::refuse_copy_of_running(&self.data_dir)?;
+        let staged = self.stage(&self.data_dir).await?;
+        let description = describe_backup(&staged);
+        let _lock = StateDir::lock(&self.data_dir)?;
+        let PreparedRestore { mut executor, facts, inventory } = self.prepare(staged).await?;
+        let steps = plan(&facts)?;
+
+        dir.claim()?;
+        execute(steps, false, async |step| executor.apply(step).await).await?;
+        dir.record_created();
+
+        let closing = format!("{description} is restored: {}", report::how_to_start(&facts));
+        for line in report::notes(&facts, &inventory).iter().chain([&closing]) {
+            Progress::new().say(line);
+        }
+        Ok(())
+    }
+
+    async fn run_dry(&self) -> Result<(), Failure> {
+        let staged = self.stage(&self.data_dir).await?;
+        let terminal = Progress::new();
+        let description = describe_backup(&staged);
+        let PreparedRestore { facts, inventory, .. } = self.prepare(staged).await?;
+        terminal.say(&format!("{description} can be restored"));
+        match plan(&facts) {
+            Ok(steps) => execute(steps, true, async |_| Ok(())).await?,
+            Err(refusal) => terminal.say(&format!("dry run: a restore here would be refused now: {refusal}")),
+        }
+        report::volumes(&facts, &inventory).iter().for_each(|line| terminal.say(line));
+        if holder(&self.data_dir).is_some() {
+            terminal.say("`cluster` is running: stop it before a restore");
+        }
+        Ok(())
+    }
+
+    async fn stage(&self, dir: &Path) -> Result<Staged, Failure> {
+        let _activity = Activity::start("reading and verifying the backup");
+        let mut config = RestoreConfig::new(Timestamp::now());
+        config.identity.clone_from(&self.identity);
+        let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
+            return Ok(Staged::stage(&self.file, dir, &config).await?);
+        };
+        let copy = backups::create_temp_file(dir)?;
+        s3::download(&self.target.clone().or_stored(dir)?, &name.parse()?, copy.path()).await?;
+        Ok(Staged::stage(copy.path(), dir, &config).await?)
+    }
+
+    async fn prepare(&self, staged: Staged) -> Result<PreparedRestore, Failure> {
+        let _activity = Activity::start("checking the restored objects against this machine");
+        let machine = MachineConfig {
+            backends: self.backends.clone(),
+            ..facts::read_config_best_effort(&self.data_dir)
+        };
+        let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
+        let restored = self.resolve_ranges(&machine, &staged, &store).await?;
+        let mut facts = facts::gather_from_files(&machine, &staged, self.force);
+        if !self.force {
+            facts.preflight = facts::preflight(&machine, &restored, &store).await;
+        }
+        let inventory = NodeAndVolumeInventory::read(&machine.data_dir, &store).await?;
+        Ok(PreparedRestore { executor: RestoreExecutor::new(machine, staged), facts, inventory })
+    }
+
+    /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the configuration of the restored cluster.
+    async fn resolve_ranges(
+        &self,
+        machine: &MachineConfig,
+        staged: &Staged,
+        store: &EmbeddedStore,
+    ) -> Result<MachineConfig, Failure> {
+        let mut ranges = ClusterCidrs::default();
+        ranges.services = self.service_cidr.unwrap_or(ranges.services);
+        ranges.pods = self.cluster_cidr.unwrap_or(ranges.pods);
+        let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
+        let settled = ranges::resolve_and_save(&restored, Some(store), &Progress::new()).await;
+        Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
+    }
+}
+
+fn describe_backup(staged: &Staged) -> String {
+    let backup =
+        |it: &Manifest| format!("the backup of {} from {}", it.node, it.created.strftime("%F %T UTC"));
+    staged.manifest().map_or_else(|| "the etcd snapshot".to_owned(), backup)
+}

@@ -1,0 +1,199 @@
+//! Plans the steps of a restore. Does no I/O.
+
+use std::fmt;
+
+use super::config_file::{ConfigFileSummary, JOIN_KEYS};
+use crate::components::ha::peers::{self, ControlPlanePeer};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct RestorePlanInput {
+    pub(super) role: RestoreTargetKind,
+    /// This machine's node name, if it has ever been a node.
+    pub(super) node_name: Option<String>,
+    pub(super) host_name: String,
+    pub(super) store: StoreKind,
+    /// Whether the machine has a CA. `ca_differs` tells whether that CA differs from the backup's.
+    pub(super) has_ca: bool,
+    pub(super) ca_differs: bool,
+    /// The keys of the machine's own `config.yaml`.
+    pub(super) config: Option<ConfigFileSummary>,
+    /// The corrupt files that would prevent the restored cluster from starting.
+    pub(super) damaged: Vec<&'static str>,
+    /// The backup's metadata, or `None` for a plain etcd snapshot.
+    pub(super) backup: Option<BackupMetadata>,
+    pub(super) preflight: PreflightResults,
+    pub(super) force: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum RestoreTargetKind {
+    /// The machine has not joined a cluster: it is new, or it created its cluster.
+    #[default]
+    Founder,
+    /// A control plane node that is started by `cluster join`, including after an earlier restore.
+    JoinedControlPlane,
+    Worker,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum StoreKind {
+    /// The store is in the data directory, or does not exist yet.
+    #[default]
+    Local,
+    /// The last start used an external etcd, or a binary with a custom store.
+    External,
+    /// This binary uses a custom store backend.
+    Custom,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct BackupMetadata {
+    /// The node on which the backup was taken.
+    pub(super) node: String,
+    pub(super) config: Option<ConfigFileSummary>,
+    pub(super) has_addons: bool,
+}
+
+/// The results of the preflight checks, which `--force` skips.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PreflightResults {
+    /// The other voters in the local etcd member's list.
+    pub(super) members: Vec<ControlPlanePeer>,
+    /// The API servers that the backup lists and that respond.
+    pub(super) servers: Vec<ControlPlanePeer>,
+    /// The error that left `members` or `servers` incomplete.
+    pub(super) unknown: Option<String>,
+    /// A description of an overlap between the cluster's CIDRs and the host's networks.
+    pub(super) overlap: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum RestoreStep {
+    ExpectStore,
+    KeepNodeName(String),
+    KeepJoinSettings,
+    /// Keeps the machine's `config.yaml`, and moves the backup's aside.
+    KeepOwnConfig,
+    CommentOutOwnKeys(Vec<&'static str>),
+    CommentOutBackupKeys(Vec<&'static str>),
+    StopStaticPods,
+    SetStoreAside,
+    SetMembershipAside,
+    SetDamagedAside(Vec<&'static str>),
+    AdvanceEpoch,
+    Install,
+    ResetState,
+}
+
+/// Plans a restore that is safe to interrupt. Until the store is moved aside, the machine starts unchanged.
+/// From then until the backup is installed, it refuses to start.
+pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, String> {
+    if facts.store == StoreKind::Custom {
+        return Err("this program keeps the cluster's objects in its own store, which a restore cannot write; nothing was changed: \
+            restore that store with its own tools, and take pki/ from the backup with `tar -xf`"
+            .into());
+    }
+    if !facts.force {
+        check(facts)?;
+    }
+    let mut steps = vec![RestoreStep::ExpectStore];
+    steps.extend(facts.node_name.clone().map(RestoreStep::KeepNodeName));
+    steps.extend((facts.role != RestoreTargetKind::Founder).then_some(RestoreStep::KeepJoinSettings));
+    steps.extend(config_steps(facts));
+    steps.extend([RestoreStep::StopStaticPods, RestoreStep::SetStoreAside, RestoreStep::SetMembershipAside]);
+    steps.extend((!facts.damaged.is_empty()).then(|| RestoreStep::SetDamagedAside(facts.damaged.clone())));
+    // Without a CA no fencing is needed: the first start creates a new CA, which no former node has.
+    steps.extend(facts.will_have_ca().then_some(RestoreStep::AdvanceEpoch));
+    steps.extend([RestoreStep::Install, RestoreStep::ResetState]);
+    Ok(steps)
+}
+
+fn check(facts: &RestorePlanInput) -> Result<(), String> {
+    let PreflightResults { members, servers, unknown, overlap } = &facts.preflight;
+    if facts.role == RestoreTargetKind::Worker {
+        return Err("this machine is a worker, and a restore would found a second cluster with the same CA; nothing was changed: \
+            restore on a control plane node, or run `cluster leave --force` first, or use --force"
+            .into());
+    }
+    if facts.store == StoreKind::External && facts.ca_differs {
+        return Err("this cluster's objects are in an external etcd or another program's store, and the backup would replace its CA; \
+            nothing was changed: restore into another --data-dir, or use --force"
+            .into());
+    }
+    peers::check_restore(members)?;
+    peers::check_restore(servers)?;
+    match (unknown, overlap) {
+        (Some(error), _) => Err(format!(
+            "cannot tell whether the other control plane nodes run ({error}): stop them, and use --force"
+        )),
+        (_, Some(conflict)) => {
+            Err(format!("{conflict}; nothing was changed: restore on another network, or use --force"))
+        }
+        (None, None) => Ok(()),
+    }
+}
+
+fn config_steps(facts: &RestorePlanInput) -> Vec<RestoreStep> {
+    if let Some(config) = facts.restored_config() {
+        let keys = config.incompatible_keys(facts.node_name.as_deref());
+        return Vec::from_iter((!keys.is_empty()).then_some(RestoreStep::CommentOutBackupKeys(keys)));
+    }
+    let keys = Vec::from_iter(
+        JOIN_KEYS.into_iter().filter(|key| facts.config.as_ref().is_some_and(|own| own.has(key))),
+    );
+    let has_other = facts.backup.as_ref().is_some_and(|backup| backup.config.is_some());
+    let steps = [
+        has_other.then_some(RestoreStep::KeepOwnConfig),
+        (!keys.is_empty()).then_some(RestoreStep::CommentOutOwnKeys(keys)),
+    ];
+    steps.into_iter().flatten().collect()
+}
+
+impl RestorePlanInput {
+    pub(super) fn will_have_ca(&self) -> bool {
+        self.has_ca || self.backup.is_some()
+    }
+
+    /// Returns the backup's `config.yaml` if it will be installed. It is not installed on a joined machine,
+    /// because `cluster join` cannot read the config of the machine that created the cluster.
+    fn restored_config(&self) -> Option<&ConfigFileSummary> {
+        let backup = self.backup.as_ref().filter(|_| self.role == RestoreTargetKind::Founder)?;
+        backup
+            .config
+            .as_ref()
+            .filter(|_| self.config.is_none() || self.node_name.as_ref() == Some(&backup.node))
+    }
+
+    /// Returns this machine's node name after the restore, unless a flag overrides it.
+    pub(super) fn future_node_name(&self) -> &str {
+        let configured =
+            self.restored_config().or(self.config.as_ref()).and_then(|config| config.node_name.as_ref());
+        self.node_name.as_ref().or(configured).unwrap_or(&self.host_name)
+    }
+}
+
+impl fmt::Display for RestoreStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ExpectStore => {
+                f.write_str("make a start without a store fail, rather than found a new cluster")
+            }
+            Self::KeepNodeName(name) => write!(f, "keep the node name {name}"),
+            Self::KeepJoinSettings => f.write_str("keep the settings of `cluster join`"),
+            Self::KeepOwnConfig => {
+                f.write_str("keep this machine's configuration instead of the backup's config.yaml")
+            }
+            Self::CommentOutOwnKeys(keys) => write!(f, "comment out {} in config.yaml", keys.join(", ")),
+            Self::CommentOutBackupKeys(keys) => {
+                write!(f, "comment out {} in the backup's config.yaml", keys.join(", "))
+            }
+            Self::StopStaticPods => f.write_str("stop the control plane's static pods, if there are any"),
+            Self::SetStoreAside => f.write_str("move the store to replaced-TIME"),
+            Self::SetMembershipAside => f.write_str("move the records of the former cluster there too"),
+            Self::SetDamagedAside(files) => write!(f, "move the damaged {} there too", files.join(", ")),
+            Self::AdvanceEpoch => f.write_str("fence off the former control plane nodes"),
+            Self::Install => f.write_str("install the restored files"),
+            Self::ResetState => f.write_str("record that the store is in the data directory"),
+        }
+    }
+}

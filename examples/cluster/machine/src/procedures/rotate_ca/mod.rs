@@ -1,0 +1,154 @@
+//! `cluster certificate rotate-ca`: rotates the cluster's CAs and service account key in phases.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt;
+use kube_api::pki::{Rotation, RotationStep};
+use kube_cluster_compose::certificates::AUTHORITIES;
+use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::{json_file, reach, state_dir};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::plan::execute;
+use crate::components::admin_client;
+use crate::components::ha::retry;
+use crate::state::history::DataDirState;
+use crate::state::keys::{self, TrustedKeys};
+use crate::state::membership::ControlPlaneMembership;
+use plan::{RotateCaStep, RotationPhase, RotationPlanInput, plan};
+
+/// How long to wait for the other nodes to complete the previous phase.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Rotates the CAs and the service account key on one control plane node. Run each phase on every control
+/// plane node before starting the next.
+///
+/// A phase fails unless the previous phase is complete on this machine and on all other nodes.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct CaRotationProcedure {
+    /// The machine's data directory.
+    pub data_dir: PathBuf,
+    /// Proceeds regardless of which phase the other nodes are in.
+    pub force: bool,
+    /// Prints the steps without applying them.
+    pub dry_run: bool,
+}
+
+impl CaRotationProcedure {
+    /// Generates new keys and writes them to `file`, which must not exist.
+    pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
+        let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
+        if file.exists() {
+            return Err(format!("{} exists", file.display()).into());
+        }
+        let with_ca = |rotation: Rotation, directory: &&str| rotation.with_ca(directory, Timestamp::now());
+        let rotation =
+            authorities.iter().try_fold(Rotation::default().with_service_account_key()?, with_ca)?;
+        json_file::write(file, &rotation)?;
+        let file = file.display();
+        Progress::new()
+            .say(&format!("{file} holds the new keys; keep it secret, and delete it after `trust`"));
+        Ok(())
+    }
+
+    /// Phase 1: trusts the keys in `file` in addition to the old keys.
+    pub async fn trust(&self, file: &Path) -> Result<(), Failure> {
+        let rotation: Rotation =
+            json_file::read(file)?.ok_or_else(|| format!("{} does not exist", file.display()))?;
+        TrustedKeys::read(&self.data_dir)?;
+        rotation.validate(&self.data_dir.join("pki"))?;
+        self.run(RotationPhase::Trust(rotation)).await
+    }
+
+    /// Phase 2: signs with the new keys.
+    pub async fn switch(&self) -> Result<(), Failure> {
+        self.run(RotationPhase::Switch).await
+    }
+
+    /// Phase 3: deletes the old keys.
+    pub async fn finish(&self) -> Result<(), Failure> {
+        self.run(RotationPhase::Finish).await
+    }
+
+    /// Aborts the rotation after phase 1 by deleting the new keys.
+    pub async fn abort(&self) -> Result<(), Failure> {
+        self.run(RotationPhase::Abort).await
+    }
+
+    async fn run(&self, phase: RotationPhase) -> Result<(), Failure> {
+        let steps = plan(&phase, &self.observe(&phase).await?)?;
+        execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
+        if !self.dry_run {
+            Progress::new().say(phase.closing_message());
+        }
+        Ok(())
+    }
+
+    async fn observe(&self, phase: &RotationPhase) -> Result<RotationPlanInput, Failure> {
+        let dir = &self.data_dir;
+        let pki = self.data_dir.join("pki");
+        let own = TrustedKeys::read(dir)?;
+        let mut facts = RotationPlanInput {
+            reached_step: Rotation::step(&pki)?,
+            interrupted: Rotation::interrupted(&pki)?,
+            is_redundant: !own.has_overlap(),
+            is_running: state_dir::holder(dir).is_some(),
+            has_peers: ControlPlaneMembership::read(dir)?.is_some(),
+            blocking_nodes: Ok(Vec::new()),
+            force: self.force,
+        };
+        if plan::needs_node_check(phase, &facts) {
+            facts.blocking_nodes =
+                self.wait_for_nodes(phase, &own).await.map_err(|error| reach::explained(&*error));
+        }
+        Ok(facts)
+    }
+
+    /// Returns the nodes that block the phase, after giving lagging nodes time to catch up.
+    async fn wait_for_nodes(&self, phase: &RotationPhase, own: &TrustedKeys) -> Result<Vec<String>, Failure> {
+        let is_blocking = |node: &&kube::api::DynamicObject| match phase {
+            RotationPhase::Abort => own.is_overtaken_by(node.annotations()),
+            RotationPhase::Finish => !own.is_shared_by(node.annotations(), RotationStep::Switched),
+            _ => !own.is_shared_by(node.annotations(), RotationStep::Trusted),
+        };
+        let deadline = Instant::now()
+            + if self.dry_run || *phase == RotationPhase::Abort { Duration::ZERO } else { TIMEOUT };
+        loop {
+            let api = objects::all::<Node>(&admin_client::admin_client(&self.data_dir).await?);
+            let nodes = timeout(TIMEOUT, api.list(&Default::default())).await??;
+            let names = Vec::from_iter(nodes.iter().filter(is_blocking).map(ResourceExt::name_any));
+            if names.is_empty() || Instant::now() >= deadline {
+                return Ok(names);
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+async fn apply(dir: &Path, step: RotateCaStep) -> Result<(), Failure> {
+    let pki = dir.join("pki");
+    match step {
+        RotateCaStep::Edit(RotationPhase::Trust(rotation)) => Ok(rotation.trust(&pki)?),
+        RotateCaStep::Edit(RotationPhase::Switch) => Ok(Rotation::switch(&pki)?),
+        RotateCaStep::Edit(RotationPhase::Finish) => Ok(Rotation::finish(&pki)?),
+        RotateCaStep::Edit(RotationPhase::Abort) => Ok(Rotation::abort(&pki)?),
+        RotateCaStep::WaitForRestart => retry(|| async { check_loaded(dir) }).await,
+    }
+}
+
+fn check_loaded(dir: &Path) -> Result<(), Failure> {
+    let state = DataDirState::read(dir)?;
+    match state.is_ready && state.keys == keys::digest(dir) {
+        true => Ok(()),
+        false => Err("the files are changed, but `cluster` has not loaded them: see its log".into()),
+    }
+}

@@ -1,0 +1,136 @@
+use RotationStep::{Switched, Trusted};
+
+use super::*;
+use crate::config::MachineConfig;
+use crate::state::pki;
+
+fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationPlanInput {
+    RotationPlanInput {
+        reached_step: taken,
+        interrupted: None,
+        is_redundant: false,
+        is_running: true,
+        has_peers: true,
+        blocking_nodes: obstacles,
+        force: false,
+    }
+}
+
+#[track_caller]
+fn check(phase: &RotationPhase, facts: &RotationPlanInput, expected: &str) {
+    let refusal = plan(phase, facts).err().unwrap_or_default();
+    assert!(
+        refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
+        "{phase:?} {facts:?}: {refusal}"
+    );
+}
+
+#[test]
+fn ca_rotation_phase_requires_previous_phase_on_local_node() {
+    for (taken, interrupted, expected) in [
+        (None, None, ["no rotation", "no rotation", ""]),
+        (Some(Trusted), Some(Trusted), ["was interrupted", "was interrupted", ""]),
+        (Some(Trusted), None, ["", "do not sign yet", ""]),
+        (Some(Trusted), Some(Switched), ["", "do not sign yet", "sign in part"]),
+        (Some(Switched), None, ["", "", "sign already"]),
+    ] {
+        for (phase, expected) in
+            [RotationPhase::Switch, RotationPhase::Finish, RotationPhase::Abort].iter().zip(expected)
+        {
+            for force in [false, true] {
+                check(
+                    phase,
+                    &RotationPlanInput { interrupted, force, ..facts(taken, Ok(Vec::new())) },
+                    expected,
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn ca_rotation_phase_requires_force_if_other_nodes_are_in_wrong_phase() {
+    let two = || Ok(vec!["two".to_owned()]);
+    let down = || Err("refused".to_owned());
+    for (phase, taken, expected) in [
+        (RotationPhase::Switch, Trusted, "have not taken the step before: two"),
+        (RotationPhase::Finish, Switched, "have not taken the step before: two"),
+        (RotationPhase::Abort, Trusted, "have switched to the new keys: two"),
+    ] {
+        for (obstacles, expected) in [(two(), expected), (down(), "cannot tell")] {
+            check(&phase, &facts(Some(taken), obstacles.clone()), expected);
+            check(&phase, &RotationPlanInput { force: true, ..facts(Some(taken), obstacles) }, "");
+        }
+    }
+    check(&RotationPhase::Abort, &RotationPlanInput { has_peers: false, ..facts(Some(Trusted), down()) }, "");
+    check(&RotationPhase::Trust(Rotation::default()), &facts(None, down()), "");
+}
+
+/// Creates a stopped control plane node, and two files with new CA keys, named `right` and `wrong`.
+fn machine(dir: &Path) -> CaRotationProcedure {
+    let machine = MachineConfig::new(dir);
+    pki::write_all(&machine).unwrap();
+    kube_api::pki::Pki::open(dir.join("pki/etcd"), Timestamp::now()).unwrap();
+    for file in ["right", "wrong"] {
+        CaRotationProcedure::create(&dir.join(file), false).unwrap();
+    }
+    CaRotationProcedure { data_dir: dir.to_owned(), force: true, dry_run: false }
+}
+
+#[tokio::test]
+async fn rotation_abort_undoes_trust_of_wrong_key_file() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    let rotate = CaRotationProcedure { force: false, ..machine(dir) };
+    let before = keys::digest(dir);
+    let dry_run = CaRotationProcedure { data_dir: dir.to_owned(), force: false, dry_run: true };
+    dry_run.trust(&dir.join("wrong")).await.unwrap();
+    assert_eq!(keys::digest(dir), before);
+    rotate.trust(&dir.join("wrong")).await.unwrap();
+    dry_run.abort().await.unwrap();
+    assert!(rotate.trust(&dir.join("right")).await.unwrap_err().to_string().contains("abort"));
+    for _ in 0..2 {
+        rotate.abort().await.unwrap();
+        assert_eq!(keys::digest(dir), before);
+    }
+    rotate.trust(&dir.join("right")).await.unwrap();
+}
+
+#[tokio::test]
+async fn rotation_is_refused_without_ca() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let rotate =
+        CaRotationProcedure { data_dir: temp_dir.path().to_owned(), ..CaRotationProcedure::default() };
+    assert!(rotate.abort().await.unwrap_err().to_string().contains("is this a control plane node?"));
+}
+
+#[tokio::test]
+async fn rotation_resumes_after_interruption_at_any_file() {
+    for file in [".ca.crt", "etcd/.ca.crt", "front-proxy/.ca.crt", ".sa.key"] {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path();
+        let rotate = machine(temp_dir.path());
+        let [right, wrong] = ["right", "wrong"]
+            .map(|name| RotationPhase::Trust(json_file::read(&dir.join(name)).unwrap().unwrap()));
+        let old = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
+        for phase in
+            [wrong, RotationPhase::Abort, right.clone(), RotationPhase::Switch, RotationPhase::Finish]
+        {
+            // A directory at the temporary file's path makes the write fail.
+            let obstacle = dir.join(format!("pki/{file}.tmp"));
+            std::fs::create_dir(&obstacle).unwrap();
+            rotate.run(phase.clone()).await.unwrap_err();
+            std::fs::remove_dir(obstacle).unwrap();
+            pki::write_all(&MachineConfig::new(dir)).expect("the machine can start");
+            rotate.run(phase).await.unwrap();
+        }
+
+        // Trusting the current keys again and aborting that rewrites none of these files.
+        for phase in [right, RotationPhase::Abort] {
+            rotate.run(phase).await.unwrap();
+        }
+        let new = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
+        assert!(keys::split_certificates(&new).count() == 1 && new != old, "{file}");
+        assert_eq!(Rotation::step(&dir.join("pki")).unwrap(), None);
+    }
+}

@@ -1,0 +1,236 @@
+//! `cluster uninstall`: removes the cluster from a machine, with its data.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::{DataDir, Removal};
+use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::state_dir::StateDir;
+
+use super::clean::clean;
+use super::leave::stop_process;
+use super::plan::execute;
+use crate::config::{CustomBackends, MachineConfig, Runtime};
+use crate::host::mounts::mount_points;
+use crate::host::neighbors::Neighbors;
+use crate::state::history::DataDirState;
+use crate::state::last_runtime;
+use crate::state::role::{MachineRole, PersistedJoinState};
+
+/// Stops the cluster's process and pods on this machine, reverts the changes to the host, and deletes the data.
+/// Files in the data directory that the cluster has not created are kept.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct UninstallProcedure {
+    /// The machine's data directory.
+    pub data_dir: PathBuf,
+    /// The container runtime that has the pods. Default: the one that the data directory shows.
+    pub runtime: Option<Runtime>,
+    /// Uninstall even if the machine has not left a cluster of several machines.
+    pub force: bool,
+    /// Runs the checks and prints the steps without changing anything.
+    pub dry_run: bool,
+    /// The caller's custom backends.
+    pub backends: CustomBackends,
+}
+
+#[derive(Debug, PartialEq)]
+enum UninstallStep {
+    RemoveService,
+    StopProcess,
+    CleanHost,
+    DeleteData(Vec<String>),
+}
+
+impl fmt::Display for UninstallStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RemoveService => f.write_str("remove the systemd unit, if it uses this data directory"),
+            Self::StopProcess => f.write_str("stop `cluster`, if it runs"),
+            Self::CleanHost => f.write_str("remove the pods, and undo the changes to the host"),
+            Self::DeleteData(entries) => write!(f, "delete the cluster's files among {}", entries.join(", ")),
+        }
+    }
+}
+
+impl UninstallProcedure {
+    /// Uninstalls, if `confirm` accepts a description of what will be lost. `remove_service` keeps a service
+    /// manager from starting the machine again.
+    ///
+    /// # Errors
+    /// Fails if the directory is no data directory, if something else is mounted below it, or with the errors of the
+    /// two functions. Without `force`, also fails if the machine is still a member of a larger cluster.
+    pub async fn run(
+        self,
+        confirm: impl AsyncFnOnce(String) -> Result<(), Failure>,
+        remove_service: impl AsyncFn() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let dir = self.data_dir.as_path();
+        DataDir::inspect(dir)?.require_ours()?;
+        if !self.force {
+            DataDirState::read(dir).map_err(|error| format!("{error}; or use --force"))?;
+        }
+
+        // Deleting a copy takes no node out of a cluster.
+        let role = match Neighbors::find(dir).original() {
+            None => {
+                PersistedJoinState::read(dir).map(|records| records.role).map_err(|error| error.to_string())
+            }
+            Some(_) => Ok(MachineRole::New),
+        };
+        let entries = Removal::all(dir).entries();
+        let machine = self.machine()?;
+        let scope = match role {
+            Ok(MachineRole::First) => "This ends the cluster, also for any nodes that have joined it. It",
+            _ => "This",
+        };
+        let steps = plan(role, entries.clone(), self.force)?;
+        if !self.dry_run {
+            confirm(format!(
+                "{scope} stops this directory's pods, and deletes the store, keys, volumes, images and backups in {}:\n  {}",
+                dir.display(),
+                entries.join(" ")
+            ))
+            .await?;
+        }
+        execute(steps, self.dry_run, async |step| match step {
+            UninstallStep::RemoveService => remove_service().await,
+            UninstallStep::StopProcess => stop_process(dir).await.map(drop),
+            UninstallStep::CleanHost => clean(machine.clone()).await,
+            UninstallStep::DeleteData(_) => delete(dir).await,
+        })
+        .await
+    }
+
+    fn machine(&self) -> Result<MachineConfig, Failure> {
+        let dir = &self.data_dir;
+        let mut machine = MachineConfig::stored(dir).unwrap_or_else(|_| MachineConfig::new(dir));
+        machine.backends = self.backends.clone();
+        machine.node.runtime = self.runtime.clone().or(machine.node.runtime.take());
+        last_runtime::check_is_known(&machine)?;
+        Ok(machine)
+    }
+}
+
+fn plan(
+    role: Result<MachineRole, String>,
+    entries: Vec<String>,
+    force: bool,
+) -> Result<Vec<UninstallStep>, String> {
+    match role {
+        _ if force => {}
+        Ok(MachineRole::New | MachineRole::First) => {}
+        Ok(MachineRole::Leaving) => {
+            return Err("`cluster leave` was interrupted: run it again first, or use --force".into());
+        }
+        Ok(MachineRole::Worker) => {
+            return Err("this machine is a node of a cluster: run `cluster leave` first, or use --force and `kubectl delete node`".into());
+        }
+        Ok(_) => {
+            return Err("this machine is an etcd member, and the others may lose their quorum without it: run `cluster leave` first. \
+                Use --force for the last member, or if the whole cluster goes"
+                .into());
+        }
+        Err(error) => {
+            return Err(format!(
+                "cannot tell whether this machine has left its cluster ({error}): use --force"
+            ));
+        }
+    }
+    use UninstallStep::{CleanHost, DeleteData, RemoveService, StopProcess};
+    Ok(vec![RemoveService, StopProcess, CleanHost, DeleteData(entries)])
+}
+
+async fn delete(dir: &Path) -> Result<(), Failure> {
+    let _lock = StateDir::lock(dir)?;
+    let path = dir.canonicalize()?;
+    let mounts = std::fs::read("/proc/self/mounts")?;
+    let kept = tokio::task::spawn_blocking(move || delete_files(&path, &mounts)).await??;
+
+    Progress::new().say(&match kept.is_empty() {
+        true => format!("the cluster's data in {} is deleted", dir.display()),
+        false => format!(
+            "the cluster's data in {} is deleted; other files stay: {}",
+            dir.display(),
+            kept.join(" ")
+        ),
+    });
+    Ok(())
+}
+
+/// Deletes the cluster's files in the canonical path `dir`, unless one of `mounts` is in the way. Returns what stays:
+/// the other entries, and the targets of symbolic links.
+fn delete_files(dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> {
+    let removal = Removal::all(dir);
+    let paths = Vec::from_iter(removal.paths());
+
+    let mut points = mount_points(mounts).filter(|point| !dir.starts_with(point));
+    let overlaps =
+        |point: &PathBuf| paths.iter().any(|path| point.starts_with(path) || path.starts_with(point));
+    if let Some(point) = points.find(overlaps) {
+        let point = point.display();
+        return Err(format!(
+            "{point} is a mount point, so no data was deleted: unmount it, and run this again"
+        )
+        .into());
+    }
+
+    let targets = paths.iter().filter(|path| path.is_symlink()).filter_map(|link| link.canonicalize().ok());
+    let targets = Vec::from_iter(targets.filter(|target| !target.starts_with(dir)));
+    let mut kept = removal.run()?;
+    kept.extend(targets.iter().map(|target| target.display().to_string()));
+
+    // The directory stays if it has other files, or is a mount point itself.
+    let _ = std::fs::remove_dir(dir);
+    Ok(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uninstall_of_cluster_member_needs_leave_or_force() {
+        use MachineRole::*;
+        for role in [Worker, FirstMember, ControlPlane, Learner, Enrolling, Leaving] {
+            let refusal = plan(Ok(role), Vec::new(), false).unwrap_err();
+            assert!(refusal.contains("`cluster leave`") && refusal.contains("--force"), "{refusal}");
+            assert!(plan(Ok(role), Vec::new(), true).is_ok());
+        }
+        assert!(plan(Err("corrupt".into()), Vec::new(), false).is_err());
+        assert!([New, First].into_iter().all(|role| plan(Ok(role), Vec::new(), false).is_ok()));
+    }
+
+    #[tokio::test]
+    async fn uninstall_changes_nothing_unless_confirmed() {
+        let dir = tempfile::tempdir().unwrap();
+        DataDirState::default().write(dir.path()).unwrap();
+        let procedure = UninstallProcedure { data_dir: dir.path().into(), ..UninstallProcedure::default() };
+        let refused =
+            procedure.run(async |_| Err("no".into()), async || Err("the service was touched".into())).await;
+        assert_eq!(refused.unwrap_err().to_string(), "no");
+        assert_eq!(Removal::all(dir.path()).entries(), ["state.json"]);
+    }
+
+    #[test]
+    fn uninstall_keeps_link_targets_and_mounts() {
+        let dir = MachineRole::First.example_dir();
+        let disk = tempfile::tempdir().unwrap();
+        let target = disk.path().canonicalize().unwrap().join("store");
+        std::fs::rename(dir.path().join("store"), &target).unwrap();
+        std::os::unix::fs::symlink(&target, dir.path().join("store")).unwrap();
+
+        for point in ["pki", "pki/ca.key"] {
+            let mounts = format!("/dev/sdb {}/{point} ext4 rw 0 0\n", dir.path().display());
+            let refusal = delete_files(dir.path(), mounts.as_bytes()).unwrap_err();
+            assert!(
+                refusal.to_string().contains("is a mount point") && dir.path().join("node.json").exists()
+            );
+        }
+
+        let kept = delete_files(dir.path(), b"").unwrap();
+        assert_eq!(kept.last().map(Path::new), Some(&*target));
+        assert!(target.join("00000001.log").exists() && !dir.path().join("store").exists());
+    }
+}

@@ -1,0 +1,103 @@
+//! The cluster's CIDRs. They are chosen at the first start to avoid the host's networks, and persisted from
+//! then on.
+
+mod choice;
+mod second;
+#[cfg(test)]
+mod tests;
+
+use ipnet::IpNet;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use kube_cluster_programs::progress::Progress;
+use kube_node::network::host::Network;
+use kube_store::Store;
+
+use crate::config::cidrs::{self, KINDS, PrimaryCidrs, primary_cidrs};
+use crate::config::{ClusterCidrs, MachineConfig};
+use crate::host::addresses::host_networks;
+use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
+
+pub(crate) use choice::{conflicts, refuse_overlap};
+
+/// Resolves and saves the effective CIDRs. Returns the updated configuration, and whether this is the
+/// cluster's first start. `store` is `None` if the store runs as a static pod.
+pub(crate) async fn resolve_and_save(
+    machine: &MachineConfig,
+    store: Option<&dyn Store>,
+    progress: &Progress,
+) -> Result<(MachineConfig, bool), Failure> {
+    let stored = StoredCidrs::read(machine, store).await?;
+    let settled = match &stored {
+        None => {
+            with_primary_cidrs(machine, choose_initial(machine, |line| progress.say(&format!("  {line}")))?)
+        }
+        Some(stored) => apply_stored(machine, stored)?,
+    };
+    json_file::write(&machine.data_dir.join(stored_cidrs::FILE), &RangesFile::from(&settled))?;
+    Ok((settled, stored.is_none()))
+}
+
+/// Returns the configuration with the CIDRs saved in the data directory, if there are any.
+pub(crate) fn load_saved(machine: &MachineConfig) -> Result<Option<MachineConfig>, Failure> {
+    StoredCidrs::from_data_dir(&machine.data_dir)?.map(|stored| apply_stored(machine, &stored)).transpose()
+}
+
+fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<MachineConfig, Failure> {
+    let mut config = with_primary_cidrs(machine, choice::resolve_existing(explicit_cidrs(machine), stored)?);
+    [config.ranges.second_services, config.ranges.second_pods] =
+        second::resolve_existing(cidrs::secondary_cidrs(machine), stored.second)?;
+    Ok(config)
+}
+
+/// Refuses to join if a CIDR of the secondary IP family overlaps a host network. Routes into those CIDRs do
+/// not count.
+pub(crate) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failure> {
+    let mut host = host_networks(machine)?;
+    let second = cidrs::secondary_cidrs(machine);
+    host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
+    Ok(second::refuse_overlap(second, machine.ranges.load_balancers, &host)?)
+}
+
+/// Chooses a new cluster's CIDRs. Calls `report` for each default that overlaps a host network.
+pub(crate) fn choose_initial(
+    machine: &MachineConfig,
+    mut report: impl FnMut(String),
+) -> Result<PrimaryCidrs, Failure> {
+    second::check_families(machine)?;
+    let host = host_networks(machine)?;
+    let mut explicit = explicit_cidrs(machine);
+    explicit[2] = explicit[2].or(machine
+        .ranges
+        .services
+        .addr()
+        .is_ipv6()
+        .then_some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6));
+    let ranges = choice::choose(explicit, &host)?;
+    second::refuse_overlap(cidrs::secondary_cidrs(machine), ranges[2], &host)?;
+    for ((kind, range), explicit) in KINDS.iter().zip(ranges).zip(explicit) {
+        if let (None, Some(network)) = (explicit, host.overlap(kind.default)) {
+            report(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
+        }
+    }
+    Ok(ranges)
+}
+
+fn with_primary_cidrs(
+    machine: &MachineConfig,
+    [services, pods, load_balancers]: PrimaryCidrs,
+) -> MachineConfig {
+    MachineConfig {
+        ranges: ClusterCidrs { services, pods, load_balancers, ..machine.ranges },
+        ..machine.clone()
+    }
+}
+
+/// Returns the explicitly set CIDRs. A non-default value counts as explicit, because a library caller may set
+/// the field directly.
+fn explicit_cidrs(machine: &MachineConfig) -> [Option<IpNet>; 3] {
+    let ranges = primary_cidrs(machine);
+    std::array::from_fn(|n| {
+        (machine.explicit.contains(KINDS[n].flag) || ranges[n] != KINDS[n].default).then_some(ranges[n])
+    })
+}

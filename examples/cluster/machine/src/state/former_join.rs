@@ -1,0 +1,64 @@
+//! Preserves the settings of a previously joined machine on which a backup was restored.
+//!
+//! After the restore the machine is the cluster's only control plane node, but its systemd unit still runs
+//! `cluster join` without flags.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use serde::{Deserialize, Serialize};
+
+use super::joined::has_joined;
+use crate::config::{ComponentOptions, ControlPlaneConfig, MachineConfig, NodeConfig};
+
+pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FormerJoinSettings {
+    node: NodeConfig,
+    roles: ComponentOptions,
+    secure_port: u16,
+    authorization_modes: Vec<String>,
+}
+
+pub(super) fn was_restored(dir: &Path) -> bool {
+    dir.join(FORMER_JOIN_FILE).exists()
+}
+
+/// Saves a joined machine's settings before a restore removes its `joined.json` and its HA membership record.
+/// Settings saved by an earlier restore are kept unless they are corrupt.
+pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure> {
+    let file = stored.data_dir.join(FORMER_JOIN_FILE);
+    if !has_joined(&stored.data_dir) && json_file::read::<FormerJoinSettings>(&file).is_ok() {
+        return Ok(());
+    }
+    let node = stored.node.clone();
+    let roles = stored.roles.clone();
+    let secure_port = stored.control_plane.secure_port;
+    let authorization_modes =
+        stored.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+    json_file::write(&file, &FormerJoinSettings { node, roles, secure_port, authorization_modes })
+}
+
+/// Fills in the saved settings wherever `machine` has the default.
+pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
+    let Some(former) = json_file::read::<FormerJoinSettings>(&machine.data_dir.join(FORMER_JOIN_FILE))?
+    else {
+        return Ok(machine);
+    };
+    machine.node = machine.node.or(former.node);
+    machine.roles = machine.roles.or(former.roles);
+    machine.maintenance = machine.maintenance.or_stored(&machine.data_dir)?;
+    let config = &mut machine.control_plane;
+    let defaults = ControlPlaneConfig::default();
+    if config.secure_port == defaults.secure_port {
+        config.secure_port = former.secure_port;
+    }
+    if config.authorization_modes == defaults.authorization_modes {
+        config.authorization_modes =
+            former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+    }
+    Ok(machine)
+}

@@ -1,0 +1,179 @@
+//! Records a data directory's history, so that lost or newer-format data is never mistaken for a first start.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::is_disk_full;
+use kube_cluster_programs::json_file;
+use serde::{Deserialize, Serialize};
+
+use super::membership::ControlPlaneMembership;
+use super::store;
+
+pub(crate) const FILE: &str = "state.json";
+/// The format version of the data directory. Increment it for every change that earlier releases would misread.
+const FORMAT: u32 = 3;
+const FULL_DISK_RETRY_DELAY: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct DataDirState {
+    format: u32,
+    /// The version of the release that started last.
+    pub(crate) version: String,
+    /// The fingerprint of the binary that started last.
+    pub(crate) program: String,
+    /// The API server URL used in the kubeconfigs.
+    pub(crate) server: String,
+    /// Whether a cluster has run with its store in this directory.
+    pub(crate) has_store: bool,
+    /// Whether the last start used `--store etcd=`.
+    pub(crate) external_store: bool,
+    /// Whether this cluster has ever run with an external etcd.
+    pub(crate) had_external_store: bool,
+    /// The digest of the CAs and service account keys that the process started with. `None` on a worker.
+    pub(crate) keys: Option<String>,
+    /// The API server's feature gates and runtime config at the last start, as command-line arguments.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) api_features: Vec<String>,
+    /// Whether the last start completed.
+    pub(crate) is_ready: bool,
+    /// Whether the release that wrote this file takes over the sockets of the DNS standby.
+    pub(crate) takes_over_dns: bool,
+}
+
+/// Identifies this binary by its size and modification time, because hashing it would take longer than startup.
+pub(crate) fn binary_fingerprint() -> String {
+    std::fs::metadata("/proc/self/exe")
+        .map(|file| format!("{}-{}", file.len(), file.mtime()))
+        .unwrap_or_default()
+}
+
+impl DataDirState {
+    /// Reads the state file. Rejects a newer format version before parsing any other field.
+    pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
+        let Some(stored) = json_file::read::<serde_json::Value>(&dir.join(FILE))? else {
+            return Ok(Self::default());
+        };
+        match stored["format"].as_u64().filter(|format| *format > FORMAT.into()) {
+            None => Ok(serde_json::from_value(stored).map_err(|error| format!("{FILE}: {error}"))?),
+            Some(format) => Err(format!(
+                "{} has format {format} of release {}, and this release reads up to {FORMAT}; nothing was changed: run the newer \
+                 release, or `cluster restore` the backup that it took before the upgrade",
+                dir.display(),
+                stored["version"].as_str().unwrap_or("unknown"),
+            )
+            .into()),
+        }
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        json_file::write(
+            &dir.join(FILE),
+            &Self { format: FORMAT, version, takes_over_dns: true, ..self.clone() },
+        )
+    }
+
+    /// Writes the state of a starting machine. A full disk is no error if the stored state misleads no later start.
+    pub(crate) fn write_at_start(&self, dir: &Path) -> Result<(), Failure> {
+        let mut stored = Self::read(dir)?;
+        stored.had_external_store = stored.has_external_objects();
+        stored.is_ready = self.is_ready;
+        stored.program.clone_from(&self.program);
+
+        match self.write(dir) {
+            Err(error) if is_disk_full(&error) && stored == *self && stored.format == FORMAT => Ok(()),
+            written => written,
+        }
+    }
+
+    pub(crate) async fn write_once_disk_has_room(&self, dir: &Path) -> Result<(), Failure> {
+        loop {
+            match self.write(dir) {
+                Err(error) if is_disk_full(&error) => tokio::time::sleep(FULL_DISK_RETRY_DELAY).await,
+                written => return written,
+            }
+        }
+    }
+
+    pub(crate) fn has_external_objects(&self) -> bool {
+        self.had_external_store || (self.external_store && self.is_ready)
+    }
+
+    /// Rejects a data directory that once had a store and keys but has lost one of them.
+    pub(crate) fn check_no_data_loss(&self, dir: &Path) -> Result<(), Failure> {
+        // With an empty or stale store, the kubelet would stop every pod.
+        if self.has_external_objects() {
+            return Err(format!(
+                "this cluster's objects are in an external etcd or another program's store: give --store etcd=URL again, or delete {} to go on without them",
+                dir.join(FILE).display()
+            )
+            .into());
+        }
+        let is_member = ControlPlaneMembership::read(dir)?.is_some_and(|membership| membership.votes);
+        let Some(lost) = self.lost_entry(dir, is_member).filter(|_| self.has_store || is_member) else {
+            return Ok(());
+        };
+
+        let remedy = match is_member {
+            true => "if other control plane nodes run, `cluster leave --force` and join again; if none is left, `cluster restore FILE`".to_owned(),
+            false if lost == "store" => format!("`cluster restore FILE`, or delete {} and the store's remaining files to start with a new one", dir.join(FILE).display()),
+            false => format!("`cluster restore FILE`, or delete {} to start with a new one", dir.join(FILE).display()),
+        };
+        Err(format!(
+            "{} is lost, and a cluster has run here: mount its disk; or {remedy}",
+            dir.join(lost).display()
+        )
+        .into())
+    }
+
+    /// Returns the lost entry that a start would silently create anew.
+    fn lost_entry(&self, dir: &Path, is_member: bool) -> Option<&'static str> {
+        let has_ca = |pki: &str| ["ca.crt", "ca.key"].iter().any(|file| dir.join(pki).join(file).exists());
+        let had_keys = self.keys.is_some();
+        let entries = [
+            ("store", !store::exists(dir)),
+            ("pki", had_keys && !has_ca("pki")),
+            ("pki/sa.key", had_keys && !dir.join("pki/sa.key").exists()),
+            ("pki/etcd", had_keys && is_member && !has_ca("pki/etcd")),
+        ];
+        entries.into_iter().find_map(|(name, is_lost)| is_lost.then_some(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn startup_rejects_data_dir_with_lost_data_or_newer_format() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path();
+        let refusal = || {
+            DataDirState::read(dir)
+                .and_then(|state| state.check_no_data_loss(dir))
+                .err()
+                .map(|error| error.to_string())
+        };
+        assert_eq!(refusal(), None);
+        DataDirState { has_store: true, keys: Some("k".into()), ..DataDirState::default() }
+            .write(dir)
+            .unwrap();
+        std::fs::create_dir_all(dir.join("store/lost+found")).unwrap();
+        std::fs::write(dir.join("store/fsck.log"), "").unwrap();
+        assert!(refusal().unwrap().contains("/store is lost"));
+        std::fs::write(dir.join("store/00000001.log"), "").unwrap();
+        assert!(refusal().unwrap().contains("/pki is lost"));
+        kube_api::pki::Pki::open(dir.join("pki"), jiff::Timestamp::now()).unwrap();
+        assert_eq!(refusal(), None);
+        std::fs::remove_file(dir.join("pki/sa.key")).unwrap();
+        assert!(refusal().unwrap().contains("/pki/sa.key is lost"));
+        DataDirState { external_store: true, is_ready: true, ..DataDirState::default() }.write(dir).unwrap();
+        assert!(refusal().unwrap().contains("give --store etcd=URL again"));
+        std::fs::write(dir.join(FILE), r#"{"format": 99, "version": "9.0.0", "keys": []}"#).unwrap();
+        assert!(refusal().unwrap().contains("format 99 of release 9.0.0"));
+    }
+}

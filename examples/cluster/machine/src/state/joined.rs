@@ -1,0 +1,193 @@
+//! The `joined.json` file, in which a joined machine saves its cluster's address and CA, and its own settings.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use kube_cluster_programs::logging::LogFlags;
+use kube_node::identity::ClusterInfo;
+use serde::{Deserialize, Serialize};
+
+use super::fence::RecoveryEpoch;
+use super::role::LeaveMarker;
+use super::settings::PublishedSettings;
+use crate::config::{ComponentOptions, ControlPlaneConfig, MachineConfig, NodeConfig};
+
+pub(super) const FILE: &str = "joined.json";
+
+/// The persisted state of a node that has joined a cluster (`joined.json`).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct JoinRecord {
+    /// The URL of the API server through which the node joined, as `https://HOST:PORT`.
+    pub(crate) server: String,
+    /// The API servers seen since the join, most recent first.
+    #[serde(default)]
+    pub(crate) others: Vec<String>,
+    /// The epoch of the latest quorum recovery or restore that this node has seen. The node rejects API
+    /// servers that predate it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) recovery: Option<RecoveryEpoch>,
+    /// The cluster CA bundle, in PEM format.
+    pub(crate) ca: String,
+    pub(crate) node_name: String,
+    #[serde(flatten)]
+    node: NodeConfig,
+    #[serde(default, rename = "options")]
+    roles: ComponentOptions,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    log: Option<LogFlags>,
+    pub(crate) settings: PublishedSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) departure: Option<LeaveMarker>,
+}
+
+/// Returns the log flags of a joined machine's last start. An unreadable record is left for the start to report.
+#[doc(hidden)]
+pub fn saved_log_flags(data_dir: &Path) -> LogFlags {
+    JoinRecord::read(data_dir).ok().flatten().and_then(|joined| joined.log).unwrap_or_default()
+}
+
+impl JoinRecord {
+    pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
+        let server = info.server;
+        let ca = info.ca_pem;
+        let node_name = machine.node_name();
+        let node = NodeConfig::default();
+        let roles = ComponentOptions::default();
+        Self {
+            server,
+            others: Vec::new(),
+            recovery: None,
+            ca,
+            node_name,
+            node,
+            roles,
+            log: None,
+            settings,
+            departure: None,
+        }
+        .with_settings(machine)
+    }
+
+    /// Merges in the node and component settings that `machine` sets, and this process's log flags.
+    fn with_settings(self, machine: &MachineConfig) -> Self {
+        Self {
+            node: NodeConfig { name: None, ..machine.node.or(self.node) },
+            roles: machine.roles.or(self.roles),
+            log: LogFlags::active().filter(|log| *log != LogFlags::default()).or(self.log),
+            ..self
+        }
+    }
+
+    /// Merges in the settings of a later start. Fails if they specify a different node name.
+    pub(crate) fn updated_from(self, machine: &MachineConfig) -> Result<Self, Failure> {
+        if machine.node.name.as_ref().is_some_and(|other| *other != self.node_name) {
+            let dir = machine.data_dir.display();
+            let name = &self.node_name;
+            let server = &self.server;
+            return Err(
+                format!("{dir} belongs to the node {name} of {server}: `cluster leave` ends that").into()
+            );
+        }
+        Ok(self.with_settings(machine))
+    }
+
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
+        json_file::read(&dir.join(FILE))
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        json_file::write(&dir.join(FILE), self)
+    }
+
+    pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
+        json_file::remove(&dir.join(FILE))
+    }
+
+    /// Applies the saved node settings and the settings inherited from the cluster to `machine`.
+    pub(crate) fn apply(&self, machine: MachineConfig) -> MachineConfig {
+        let MachineConfig { data_dir, explicit, maintenance, backends, statement, health, .. } = machine;
+        MachineConfig {
+            data_dir,
+            node: NodeConfig { name: Some(self.node_name.clone()), ..self.node.clone() },
+            control_plane: ControlPlaneConfig::default(),
+            roles: self.roles.clone(),
+            ranges: self.settings.ranges(),
+            cluster: self.settings.settings(),
+            explicit,
+            maintenance,
+            backends,
+            statement,
+            health,
+            inherited: Some(self.settings.clone()),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn example() -> Self {
+        serde_json::from_str(tests::SNAPSHOT).unwrap()
+    }
+}
+
+/// Whether the machine with this data directory has joined a cluster, and so is started by [`join`].
+pub fn has_joined(data_dir: &Path) -> bool {
+    data_dir.join(FILE).exists()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::config::{BuiltinComponent, Runtime};
+
+    pub(super) const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
+
+    #[test]
+    fn joined_record_matches_snapshot() {
+        let joined: JoinRecord = serde_json::from_str(SNAPSHOT).unwrap();
+        assert_eq!(json!(joined), SNAPSHOT.parse::<Value>().unwrap());
+        let machine = joined.apply(MachineConfig::new("/data"));
+        assert_eq!(
+            (machine.node_name().as_str(), machine.runtime(), machine.kubelet_port()),
+            ("two", Runtime::Fake, 10251)
+        );
+        assert_eq!(
+            (&machine.cluster.disable[..], machine.cluster.pod_network.to_string()),
+            (&[BuiltinComponent::Dns][..], "vxlan".into())
+        );
+        let again =
+            JoinRecord::new(ClusterInfo::new(&joined.server, &joined.ca), joined.settings.clone(), &machine);
+        assert_eq!(JoinRecord { others: joined.others.clone(), ..again }, joined);
+        assert_eq!(
+            PublishedSettings::new(&machine, machine.cluster.clone(), Default::default()),
+            joined.settings
+        );
+    }
+
+    #[test]
+    fn join_log_flags_persist_across_start_without_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut record = json!(JoinRecord::example());
+        assert_eq!(saved_log_flags(dir.path()), LogFlags::default());
+        record["log"] = json!({"logFormat": "json"});
+        let joined: JoinRecord = serde_json::from_value(record).unwrap();
+        joined.updated_from(&MachineConfig::example(|_| {})).unwrap().write(dir.path()).unwrap();
+        assert_eq!(saved_log_flags(dir.path()).arguments_for("etcd"), ["--log-format=json"]);
+    }
+
+    #[test]
+    fn join_setting_persists_until_overridden() {
+        let joined = JoinRecord::example();
+        let again =
+            |change: fn(&mut MachineConfig)| joined.clone().updated_from(&MachineConfig::example(change));
+        assert_eq!(again(|_| {}).unwrap(), joined);
+        let machine = again(|machine| machine.node.kubelet_port = Some(10250))
+            .unwrap()
+            .apply(MachineConfig::new("/data"));
+        assert_eq!((machine.runtime(), machine.kubelet_port()), (Runtime::Fake, 10250));
+        let error = again(|machine| machine.node.name = Some("three".into())).unwrap_err().to_string();
+        assert!(error.contains("/data belongs to the node two of https://192.0.2.1:6443"), "{error}");
+    }
+}

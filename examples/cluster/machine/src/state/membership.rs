@@ -1,0 +1,144 @@
+//! The persisted record of a node's membership in an HA control plane.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use serde::{Deserialize, Serialize};
+
+use super::history;
+use super::role::LeaveMarker;
+use crate::config::MachineConfig;
+
+const FILE: &str = "control-plane.json";
+/// etcd's client port.
+pub(crate) const CLIENT_PORT: u16 = 2379;
+pub(crate) const PEER_PORT: u16 = 2380;
+const ADVERTISE_ADDRESS: &str = "advertise-address";
+
+/// A machine's membership in a multi-node control plane.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ControlPlaneMembership {
+    pub(crate) node: String,
+    /// The address at which the other control plane nodes reach this one.
+    pub(crate) address: IpAddr,
+    /// Whether startup has observed that `address` is the node IP, and so may change with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_node_ip: bool,
+    /// The existing control plane node through which this one joins. `None` on the first node.
+    pub(crate) sponsor: Option<IpAddr>,
+    /// Whether this node's etcd member has been promoted to a voter.
+    pub(crate) votes: bool,
+    /// The etcd cluster token. Distinguishes this cluster from an earlier one at the same address, whose
+    /// members may come back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
+    pub(crate) secure_port: u16,
+    authorization_mode: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) departure: Option<LeaveMarker>,
+}
+
+pub(crate) fn url(address: IpAddr, port: u16) -> String {
+    format!("https://{}", SocketAddr::new(address, port))
+}
+
+impl ControlPlaneMembership {
+    pub(crate) fn first(node: String, machine: &MachineConfig) -> Self {
+        let authorization_mode =
+            machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+        let address = machine.advertise_address();
+        let secure_port = machine.control_plane.secure_port;
+        let token = Some(uuid::Uuid::new_v4().to_string());
+        let sponsor = None;
+        let departure = None;
+        Self {
+            node,
+            address,
+            is_node_ip: false,
+            sponsor,
+            votes: false,
+            token,
+            secure_port,
+            authorization_mode,
+            departure,
+        }
+    }
+
+    /// Returns the membership for a new node that joins through this one.
+    pub(crate) fn for_joining_node(&self, node: &str, address: IpAddr) -> Self {
+        Self { node: node.to_owned(), address, sponsor: Some(self.address), votes: false, ..self.clone() }
+    }
+
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
+        json_file::read(&dir.join(FILE))
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        json_file::write(&dir.join(FILE), self)
+    }
+
+    pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
+        [history::FILE, FILE].iter().try_for_each(|file| json_file::remove(&dir.join(file)))
+    }
+
+    /// Applies the settings that all control plane nodes share, and this member's node name. An explicit
+    /// advertise address is kept, so that startup can move the member to it.
+    pub(crate) fn apply(&self, mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
+        let config = &mut machine.control_plane;
+        config.authorization_modes =
+            self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+        config.static_pods = true;
+        config.secure_port = self.secure_port;
+        machine.explicit.extend(config.advertise_address.map(|_| ADVERTISE_ADDRESS.to_owned()));
+        config.advertise_address.get_or_insert(self.address);
+        machine.node.name = Some(self.node.clone());
+        Ok(machine)
+    }
+
+    /// Returns the advertise address that was configured explicitly before [`apply`](Self::apply).
+    pub(crate) fn explicit_advertise_address(machine: &MachineConfig) -> Option<IpAddr> {
+        machine.control_plane.advertise_address.filter(|_| machine.explicit.contains(ADVERTISE_ADDRESS))
+    }
+
+    /// Returns the URL of the API server on the given control plane node.
+    pub(crate) fn server(&self, machine: IpAddr) -> String {
+        url(machine, self.secure_port)
+    }
+
+    pub(crate) fn peer_url(&self) -> String {
+        url(self.address, PEER_PORT)
+    }
+
+    /// Returns the wildcard address to listen on, because the advertised address may not be on a local interface.
+    pub(crate) fn listen_address(&self) -> IpAddr {
+        if self.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+    }
+
+    /// Returns the clustering flags for this node's etcd, whose certificates are in `pki`.
+    pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
+        // The existing member is listed in `--initial-cluster` under the placeholder name `Sponsor`, which
+        // cannot collide with a node name because node names are lowercase.
+        let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEER_PORT))).unwrap_or_default();
+        [
+            format!("--initial-advertise-peer-urls={}", self.peer_url()),
+            format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
+            format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
+            format!("--initial-cluster-token={}", self.token.as_deref().unwrap_or("etcd-cluster")),
+            format!("--listen-peer-urls={}", url(self.listen_address(), PEER_PORT)),
+            format!("--peer-cert-file={pki}/server.crt"),
+            format!("--peer-key-file={pki}/server.key"),
+            format!("--peer-trusted-ca-file={pki}/ca.crt"),
+        ]
+    }
+
+    #[cfg(test)]
+    pub(crate) fn example() -> Self {
+        Self::first(
+            "one".into(),
+            &MachineConfig::example(|machine| machine.node.ip = Some([192, 0, 2, 1].into())),
+        )
+    }
+}

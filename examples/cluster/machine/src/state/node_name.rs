@@ -1,0 +1,104 @@
+//! The node name of the machine that creates the cluster. It defaults to the host name at the first start and
+//! is then persisted, because volumes and pods are bound to it.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::{host, json_file};
+use serde::{Deserialize, Serialize};
+use x509_parser::pem::parse_x509_pem;
+
+use super::membership::ControlPlaneMembership;
+use crate::config::{MachineConfig, Store};
+
+const FILE: &str = "node.json";
+
+#[derive(Serialize, Deserialize)]
+struct NodeNameRecord {
+    name: String,
+}
+
+/// Resolves the node name, sets it in `machine` and persists it.
+pub(crate) fn resolve_and_save(machine: &mut MachineConfig) -> Result<(), Failure> {
+    let name = resolve(machine)?;
+    machine.node.name = Some(name.clone());
+    json_file::write(&machine.data_dir.join(FILE), &NodeNameRecord { name })
+}
+
+/// Sets the node name from the data directory without persisting it, for commands that start nothing.
+pub(crate) fn load_into(machine: &mut MachineConfig) {
+    machine.node.name = machine.node.name.take().or_else(|| stored(&machine.data_dir).ok());
+}
+
+/// Returns the node name of the machine with this data directory.
+pub(crate) fn stored(dir: &Path) -> Result<String, Failure> {
+    resolve(&MachineConfig::new(dir))
+}
+
+/// Returns the node name that an earlier start saved.
+pub(crate) fn recorded(dir: &Path) -> Result<Option<String>, Failure> {
+    Ok(json_file::read(&dir.join(FILE))?.map(|NodeNameRecord { name }| name))
+}
+
+/// Returns the node name that a start would use.
+pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
+    let dir = &machine.data_dir;
+    let file = machine.data_dir.join(FILE);
+    let stored = match ControlPlaneMembership::read(dir)? {
+        Some(membership)
+            if machine.node.name.as_ref().is_some_and(|requested| *requested != membership.node) =>
+        {
+            return Err(format!(
+                "--node-name: the other control plane nodes know this machine as {}",
+                membership.node
+            )
+            .into());
+        }
+        Some(membership) => Some(membership.node),
+        None if machine.control_plane.store == Store::Memory => None,
+        None => recorded(dir)?,
+    };
+    match (stored, &machine.node.name) {
+        (Some(stored), Some(requested)) if stored != *requested => Err(format!(
+            "--node-name {requested}: this machine is the node {stored}, to which its volumes and pods are bound. To give them up, remove {}",
+            file.display()
+        )
+        .into()),
+        (stored, requested) => Ok(stored.or(requested.clone()).or_else(|| from_kubelet_certificate(dir)).unwrap_or_else(host::host_name)),
+    }
+}
+
+/// Reads the node name from the kubelet's certificate, for data directories of releases that did not save the name.
+fn from_kubelet_certificate(dir: &Path) -> Option<String> {
+    let text = std::fs::read(dir.join("pki/kubelet.crt")).ok().filter(|_| dir.join("kubelet").exists())?;
+    let pem = parse_x509_pem(&text).ok()?.1;
+    let certificate = pem.parse_x509().ok()?;
+    let subject = certificate.subject().iter_common_name().next()?.as_str().ok()?;
+    subject.strip_prefix("system:node:").map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::pki;
+
+    #[test]
+    fn node_name_persists_across_host_name_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let machine = |name: Option<&str>| {
+            MachineConfig::example(|machine| {
+                (machine.data_dir, machine.node.name) = (dir.path().into(), name.map(Into::into))
+            })
+        };
+        let mut in_memory = machine(Some("two"));
+        in_memory.control_plane.store = Store::Memory;
+        assert_eq!(resolve(&machine(Some("one"))).unwrap(), "one");
+        pki::kubelet_serving(&pki::open(&machine(None)).unwrap(), "earlier", &[]).unwrap();
+        std::fs::create_dir(dir.path().join("kubelet")).unwrap();
+        assert_eq!(resolve(&machine(None)).unwrap(), "earlier");
+        json_file::write(&dir.path().join(FILE), &NodeNameRecord { name: "one".into() }).unwrap();
+        assert_eq!(resolve(&machine(None)).unwrap(), "one");
+        assert!(resolve(&machine(Some("two"))).unwrap_err().to_string().contains("is the node one"));
+        assert_eq!(resolve(&in_memory).unwrap(), "two");
+    }
+}

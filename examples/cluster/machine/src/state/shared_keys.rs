@@ -1,0 +1,56 @@
+//! The keys that all control plane nodes share.
+
+use std::path::Path;
+
+use kube_api::pki::Rotation;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::kubeconfig;
+use kube_cluster_programs::state_dir::make_private;
+use serde::{Deserialize, Serialize};
+
+use super::ca_pair::CaPair;
+
+/// The shared files, relative to `pki`. Each control plane node signs its own certificates with them.
+const FILES: [&str; 7] =
+    ["ca.crt", "ca.key", "sa.key", "front-proxy/ca.crt", "front-proxy/ca.key", "etcd/ca.crt", "etcd/ca.key"];
+
+/// The contents of the CA and service account key files that all control plane nodes share.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct SharedKeys([String; FILES.len()]);
+
+impl SharedKeys {
+    pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
+        if Rotation::step(&dir.join("pki"))?.is_some() {
+            return Err(
+                "a rotation of the keys is in progress: `cluster certificate rotate-ca finish` comes first"
+                    .into(),
+            );
+        }
+        let mut keys = Self::default();
+        for (file, text) in FILES.iter().zip(&mut keys.0) {
+            let path = dir.join("pki").join(file);
+            let missing = |error| format!("{}: {error}. Is this a control plane node?", path.display());
+            *text = std::fs::read_to_string(&path).map_err(missing)?;
+        }
+        Ok(keys)
+    }
+
+    /// Whether the data directory contains all the shared files.
+    pub(crate) fn exist(dir: &Path) -> bool {
+        FILES.iter().all(|file| dir.join("pki").join(file).exists())
+    }
+
+    pub(crate) fn etcd_ca(&self) -> CaPair {
+        let [.., cert_pem, key_pem] = self.0.clone();
+        CaPair { cert_pem, key_pem }
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        for (file, text) in FILES.iter().zip(&self.0) {
+            let path = dir.join("pki").join(file);
+            path.parent().map_or(Ok(()), make_private)?;
+            kubeconfig::replace(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! The files of the built-in stores.
+
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::corruption;
+use kube_cluster_programs::data_dir::generated_names;
+use kube_cluster_programs::etcd_member::MemberRemovedError;
+use kube_store::Store;
+use kube_store::engine::{Format, LogEngine};
+use serde_json::Value;
+
+use super::history::DataDirState;
+use super::membership::ControlPlaneMembership;
+use crate::config::{self, MachineConfig};
+
+/// Each storage engine's subdirectory of the data directory, its format, and the `--store` value that selects it.
+const ENGINE_DIRS: [(&str, Format, &str); 2] =
+    [("store", Format::Log, "embedded"), ("rocksdb", Format::RocksDb, "rocksdb")];
+
+pub(crate) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
+    let message = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
+    Ok(MemberRemovedError::check(&dir.join("store")).map_err(|_| message)?)
+}
+
+/// Reads the object at `GROUP/PLURAL/[NAMESPACE/]NAME` directly from a store that no API server has opened.
+/// Returns null if it is missing or encrypted.
+pub(crate) async fn peek(store: &dyn Store, path: &str) -> Result<Value, Failure> {
+    let found = kube_api::peek(store, format!("/registry/{path}")).await?;
+    Ok(found.and_then(|found| serde_json::from_slice(&found).ok()).unwrap_or_default())
+}
+
+/// Whether the data directory contains storage engine files.
+pub(crate) fn exists(dir: &Path) -> bool {
+    generated_names(dir, "store").iter().any(|name| name.ends_with(".log"))
+        || dir.join("rocksdb/CURRENT").exists()
+}
+
+/// Rejects a data directory whose cluster uses an external etcd, because any local store there is stale.
+pub(crate) fn refuse_external(dir: &Path) -> Result<(), Failure> {
+    match DataDirState::read(dir)?.external_store {
+        true => {
+            Err("this cluster's objects are in an external etcd: back that up with etcdctl, and copy pki/"
+                .into())
+        }
+        false => Ok(()),
+    }
+}
+
+/// Opens the storage engine of a stopped store.
+pub(crate) async fn open(dir: &Path) -> Result<LogEngine, Failure> {
+    let path = dir.join("store");
+    let remedy = corruption_remedy(dir);
+    let open = move || LogEngine::open(&path).map_err(|error| corruption::explain(error, &path, remedy));
+    tokio::task::spawn_blocking(open).await?
+}
+
+fn corruption_remedy(dir: &Path) -> &'static str {
+    match ControlPlaneMembership::read(dir) {
+        Ok(None) => corruption::RESTORE,
+        _ => corruption::REJOIN_OR_RESTORE,
+    }
+}
+
+/// Rejects a data directory whose objects the selected engine would not see. Writes nothing.
+pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
+    let [(dir_name, format, _), (other, other_format, flag)] = match machine.control_plane.store {
+        _ if machine.has_external_store() && machine.roles.store_quota.is_some() => {
+            return Err(
+                "--store-quota has no effect on an external etcd: set its --quota-backend-bytes".into()
+            );
+        }
+        _ if machine.has_external_store() => return Ok(()),
+        config::Store::Embedded => ENGINE_DIRS,
+        config::Store::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
+        config::Store::Memory | config::Store::Etcd(_) => return Ok(()),
+    };
+    let dir = machine.data_dir.join(dir_name);
+    let other = machine.data_dir.join(other);
+    format.check(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
+        let other = other.display();
+        return Err(format!(
+            "{other} holds this cluster's objects in another engine's format: start with --store {flag}, or move it away for an empty cluster"
+        )
+        .into());
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! Records the kind of store, and keeps a program's own store from taking the place of the cluster's.
+
+use std::path::PathBuf;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DataDirRecord;
+
+use super::history::{self, DataDirState};
+use super::store::{exists, peek};
+use crate::config::{MachineConfig, Store};
+
+const CUSTOM: &str = "custom";
+const ETCD: &str = "etcd";
+
+/// Refuses an empty custom store for a cluster whose objects are in another one. A store to which they have been
+/// copied is accepted, and stays open in `machine`.
+pub(crate) async fn check_custom(machine: &mut MachineConfig) -> Result<(), Failure> {
+    let Some(previous) = previous_store(machine)? else { return Ok(()) };
+    let Some(opening) = machine.backends.open_store(&machine.data_dir) else { return Ok(()) };
+
+    let store = opening.await?;
+    if peek(&*store, "core/namespaces/default").await?.is_null() {
+        return Err(format!(
+            "this program's own store is empty, and the cluster in {} has its objects in another store: copy them \
+             over, or use another data directory, or move {} away for an empty cluster",
+            machine.data_dir.display(),
+            previous.display()
+        )
+        .into());
+    }
+
+    machine.backends = machine.backends.clone().store(move |_| std::future::ready(Ok(store.clone())));
+    Ok(())
+}
+
+/// Returns the entry that holds or stands for the cluster's objects, if they are in a built-in kind of store.
+fn previous_store(machine: &MachineConfig) -> Result<Option<PathBuf>, Failure> {
+    let dir = &machine.data_dir;
+    let is_external = DataDirState::read(dir)?.external_store;
+
+    let entry = match DataDirRecord::read(dir).and_then(|record| record.store).as_deref() {
+        Some(ETCD) if is_external => history::FILE,
+        // An earlier release did not record whether an external store was a custom one.
+        Some(CUSTOM) | None if is_external => return Ok(None),
+        _ if !exists(dir) => return Ok(None),
+        _ if dir.join("rocksdb/CURRENT").exists() => "rocksdb",
+        _ => "store",
+    };
+    Ok(Some(dir.join(entry)))
+}
+
+/// Records the kind of store, once it has opened. `state.json` guards the store even if this fails.
+pub(crate) fn save(machine: &MachineConfig) {
+    let kind = match machine.control_plane.store {
+        _ if machine.backends.has_store() => CUSTOM,
+        Store::Memory => "memory",
+        Store::Embedded => "embedded",
+        Store::RocksDb => "rocksdb",
+        Store::Etcd(_) => ETCD,
+    };
+    if let Err(error) = DataDirRecord::update(&machine.data_dir, |record| record.store = Some(kind.into())) {
+        tracing::warn!(%error, "failed to record the kind of store");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kube_store::{Config, MemoryStore, StoreExt};
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::config::{CustomBackends, Runtime};
+    use crate::machine::start;
+
+    #[tokio::test]
+    async fn custom_store_over_existing_cluster_must_have_its_objects() {
+        let dir = tempfile::tempdir().unwrap();
+        DataDirState::default().write(dir.path()).unwrap();
+        std::fs::create_dir(dir.path().join("store")).unwrap();
+        std::fs::write(dir.path().join("store/00000001.log"), "").unwrap();
+
+        let store: Arc<dyn kube_store::Store> =
+            Arc::new(MemoryStore::with_config(Config::default()).unwrap());
+        let opened = store.clone();
+        let mut machine = MachineConfig::new(dir.path());
+        machine.node.runtime = Some(Runtime::Fake);
+        machine.backends = CustomBackends::default().store(move |_| std::future::ready(Ok(opened.clone())));
+
+        // The cancelled token keeps a start that passes the checks from touching the host.
+        let shutdown = CancellationToken::new();
+        shutdown.cancel();
+        let refusal = start::run(machine.clone(), shutdown).await.unwrap_err().to_string();
+        assert!(refusal.contains("own store is empty"), "{refusal}");
+        assert!(!DataDirState::read(dir.path()).unwrap().external_store);
+
+        store.put("/registry/core/namespaces/default", "{}".to_owned()).await.unwrap();
+        check_custom(&mut machine).await.unwrap();
+    }
+}
