@@ -27,10 +27,6 @@ use kube_api::auth::AuthorizationMode;
 use kube_cluster_compose::Failure;
 use kube_node::adapter::cri::CgroupDriver;
 
-use crate::components::health::HealthBoard;
-use crate::state::settings::PublishedSettings;
-use settings::DeclaredSettings;
-
 pub use backend_kinds::{Runtime, RuntimeSelection, Store};
 pub use backends::CustomBackends;
 pub use certificate_key::CertificateKey;
@@ -67,13 +63,6 @@ pub struct MachineConfig {
     pub maintenance: MaintenanceConfig,
     /// Custom backends and customizations.
     pub backends: CustomBackends,
-    /// The cluster-wide settings that this machine sets explicitly. They are kept here because startup
-    /// overwrites `cluster` with the effective settings.
-    pub(crate) statement: Option<DeclaredSettings>,
-    /// The settings that a joined machine received from the cluster.
-    pub(crate) inherited: Option<PublishedSettings>,
-    /// The board to which the parts that run with this configuration report their faults.
-    pub(crate) health: HealthBoard,
 }
 
 impl MachineConfig {
@@ -90,9 +79,6 @@ impl MachineConfig {
             explicit: BTreeSet::new(),
             maintenance: MaintenanceConfig::default(),
             backends: CustomBackends::default(),
-            statement: None,
-            inherited: None,
-            health: HealthBoard::default(),
         }
     }
 

@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::lifecycle::{self, RunningMachine};
 use super::{start, worker};
+use crate::components::health::HealthBoard;
 use crate::components::restart::RestartRequest;
 use crate::components::{encryption, maintenance};
 use crate::config::{JoinRequest, MachineConfig};
@@ -52,8 +53,8 @@ pub async fn join(
         JoinOutcome::StartOwnCluster => start::run(machine, shutdown).await,
         JoinOutcome::StartNode { joined, lock } => {
             let _lock = lock.hold_until_exit();
-            lifecycle::run(shutdown, async |supervisor, progress| {
-                let started = start(machine, *joined, &request, supervisor, progress).await;
+            lifecycle::run(shutdown, async |health, supervisor, progress| {
+                let started = start(machine, *joined, &request, health, supervisor, progress).await;
                 inspected.record_created();
                 started
             })
@@ -66,12 +67,13 @@ async fn start(
     requested: MachineConfig,
     joined: JoinRecord,
     request: &JoinRequest,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
     let name = joined.node_name.clone();
     let server = joined.server.clone();
-    let (machine, assembly) = match ControlPlaneMembership::read(&requested.data_dir)? {
+    let (settings, assembly) = match ControlPlaneMembership::read(&requested.data_dir)? {
         Some(membership) => {
             request.hide_token()?;
             let mut machine = control_plane_config(requested, &joined)?;
@@ -79,11 +81,19 @@ async fn start(
             if !membership.votes {
                 encryption::fetch(&machine, &pki::admin_client(&machine, &joined.server).await?).await?;
             }
-            let control_plane = start::start_control_plane(&mut machine, None, supervisor, progress).await?;
+            let (settings, control_plane) = start::start_control_plane(
+                &mut machine,
+                Some(joined.settings),
+                None,
+                health,
+                supervisor,
+                progress,
+            )
+            .await?;
             progress.say(&format!("\n  export KUBECONFIG={}", machine.kubeconfig().display()));
-            (machine, control_plane.assembly)
+            (settings, control_plane.assembly)
         }
-        None => worker::start(requested, joined, request, supervisor, progress).await?,
+        None => worker::start(requested, joined, request, health, supervisor, progress).await?,
     };
     progress.say(&format!(
         "\n  This machine is the node {name} of {server}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node."
@@ -91,7 +101,7 @@ async fn start(
     let stop_message =
         "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them"
             .to_owned();
-    Ok(RunningMachine { machine, assembly, stop_message })
+    Ok(RunningMachine { machine: settings.machine.clone(), settings, assembly, stop_message })
 }
 
 /// Builds the configuration of a joined control plane node. Cluster-wide settings keep their requested values

@@ -12,10 +12,12 @@ use tokio_util::sync::CancellationToken;
 use super::rootless_entry;
 use crate::components::control_plane::version;
 use crate::components::dns::standby;
+use crate::components::health::HealthBoard;
 use crate::components::restart::RestartRequest;
 use crate::components::{ha, health, host_setup, maintenance, settings};
 use crate::config::MachineConfig;
 use crate::host::cni_plugin;
+use crate::resolve::settings::SettingsSpec;
 
 /// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
 /// that SIGINT and SIGTERM cancel.
@@ -51,6 +53,7 @@ where
 pub(crate) struct RunningMachine {
     /// The effective configuration.
     pub(crate) machine: MachineConfig,
+    pub(crate) settings: SettingsSpec,
     pub(crate) assembly: ComponentAssembler,
     pub(crate) stop_message: String,
 }
@@ -71,19 +74,20 @@ impl RestartRequest {
 /// Starts the components and runs them until `shutdown`.
 pub(crate) async fn run(
     shutdown: CancellationToken,
-    start: impl AsyncFnOnce(&TaskSupervisor, &mut Progress) -> Result<RunningMachine, Failure>,
+    start: impl AsyncFnOnce(&HealthBoard, &TaskSupervisor, &mut Progress) -> Result<RunningMachine, Failure>,
 ) -> Result<(), Failure> {
     let supervisor = TaskSupervisor::new(&shutdown);
+    let health = HealthBoard::default();
     let mut progress = Progress::new();
     let mut stop_message = None;
     let ended = supervisor
         .shutdown()
         .run_until_cancelled_owned(async {
-            match Box::pin(start(&supervisor, &mut progress)).await {
+            match Box::pin(start(&health, &supervisor, &mut progress)).await {
                 Ok(running) => {
                     systemd::notify("READY=1");
                     stop_message = Some(running.stop_message.clone());
-                    Box::pin(wait_for_restart(&running)).await
+                    Box::pin(wait_for_restart(&running, &health)).await
                 }
                 Err(error) => error,
             }
@@ -112,14 +116,17 @@ pub(crate) async fn run(
 }
 
 /// Waits for a failure or for a change that requires a [`RestartRequest`].
-async fn wait_for_restart(RunningMachine { machine, assembly, .. }: &RunningMachine) -> Failure {
+async fn wait_for_restart(
+    RunningMachine { machine, settings, assembly, .. }: &RunningMachine,
+    health: &HealthBoard,
+) -> Failure {
     let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let reason = tokio::select! {
         result = ha::await_promotion(machine) => result.map(promoted),
         change = host_setup::wait_for_address_change(machine) => Ok(change),
-        change = maintenance::run(machine) => change,
-        never = health::monitor(machine, assembly.admin_without_retries()) => match never {},
-        restart = settings::wait_for_change(machine, assembly) => Err(restart),
+        change = maintenance::run(machine, health) => change,
+        never = health::monitor(machine, health, assembly.admin_without_retries()) => match never {},
+        restart = settings::wait_for_change(settings, assembly) => Err(restart),
         restart = version::follow(machine, assembly) => Err(restart),
     };
     reason.map_or_else(|error| error, RestartRequest::because)

@@ -9,15 +9,18 @@ use super::lifecycle::{self, RunningMachine};
 use super::{self_check, summary};
 use crate::components::bootstrap::rbac;
 use crate::components::control_plane::{self, ControlPlaneHandle, api_server_names, metrics_api};
-use crate::components::node::mesh;
+use crate::components::health::HealthBoard;
+use crate::components::node::{self, ControlPlaneHosting, mesh, simulated};
 use crate::components::store::{self, OpenedStore};
 use crate::components::{
     self, addons, disabled, encryption, host_setup, ingress, maintenance, static_pods, virtual_ips,
 };
 use crate::config::MachineConfig;
 use crate::host::{neighbors, rootless};
+use crate::resolve::settings::SettingsSpec;
 use crate::resolve::{membership, ranges, settings};
 use crate::state::history::DataDirState;
+use crate::state::settings::PublishedSettings;
 use crate::state::{former_join, last_runtime, node_name, pki, role, store_kind};
 
 /// Creates a cluster in the data directory, or resumes the existing one, and runs it until `shutdown`.
@@ -47,8 +50,8 @@ pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Res
     machine.maintenance.addons_dir.clone_from(&machine.control_plane.addons_dir);
     maintenance::prepare(&machine).await?;
 
-    lifecycle::run(shutdown, async |supervisor, progress| {
-        let started = start(machine, supervisor, progress).await;
+    lifecycle::run(shutdown, async |health, supervisor, progress| {
+        let started = start(machine, health, supervisor, progress).await;
         dir.record_created();
         started
     })
@@ -75,6 +78,7 @@ pub fn write_certificates(mut machine: MachineConfig) -> Result<(), Failure> {
 
 async fn start(
     machine: MachineConfig,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
@@ -91,7 +95,8 @@ async fn start(
     };
     let (mut machine, is_first_start) =
         ranges::resolve_and_save(&machine, store.as_ref().map(|store| &*store.wrapped), progress).await?;
-    let control_plane = start_control_plane(&mut machine, store, supervisor, progress).await?;
+    let (settings, control_plane) =
+        start_control_plane(&mut machine, None, store, health, supervisor, progress).await?;
     let admin = control_plane.assembly.admin();
     // The demo needs an untainted node and relies on the built-in components.
     if is_first_start
@@ -103,22 +108,24 @@ async fn start(
     }
     progress.say(&summary::summary(&machine, &admin).await?);
     let stop_message = format!("stopping{}", summary::shutdown_note(&machine));
-    Ok(RunningMachine { machine, assembly: control_plane.assembly, stop_message })
+    Ok(RunningMachine { machine, settings, assembly: control_plane.assembly, stop_message })
 }
 
 /// Starts a control plane node, whether it created the cluster or joined it. Without a `store`, the
 /// components run as static pods.
 pub(crate) async fn start_control_plane(
     machine: &mut MachineConfig,
+    inherited: Option<PublishedSettings>,
     store: Option<OpenedStore>,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<ControlPlaneHandle, Failure> {
+) -> Result<(SettingsSpec, ControlPlaneHandle), Failure> {
     store_kind::save(machine);
     let declares_virtual_ips =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
     mesh::check(machine)?;
-    settings::resolve(machine, store.as_ref().map(|store| &*store.wrapped)).await?;
+    let settings = settings::resolve(machine, inherited, store.as_ref().map(|store| &*store.wrapped)).await?;
     let machine = &*machine;
     host_setup::start(machine, supervisor, progress).await?;
     if declares_virtual_ips {
@@ -126,12 +133,18 @@ pub(crate) async fn start_control_plane(
     }
     control_plane::prepare(machine, supervisor).await?;
     let control_plane = match store {
-        Some(store) => control_plane::start(machine, store, supervisor, progress).await?,
-        None => static_pods::start(machine, supervisor, progress).await?,
+        Some(store) => {
+            let (handle, cluster) = control_plane::start(machine, store, supervisor, progress).await?;
+            let hosting = ControlPlaneHosting::InProcess(&handle.pki);
+            node::start_and_wait(machine, &handle.assembly, hosting, health, progress).await?;
+            simulated::start(machine, cluster, progress).await?;
+            handle
+        }
+        None => static_pods::start(machine, health, supervisor, progress).await?,
     };
     let assembly = &control_plane.assembly;
-    components::settings::restart_if_changed(machine, assembly).await?;
-    components::settings::publish(machine, assembly).await;
+    components::settings::restart_if_changed(&settings, assembly).await?;
+    components::settings::publish(&settings, assembly).await;
     rbac::allow_joining(machine, &control_plane).await?;
     virtual_ips::start(machine, assembly, progress);
     disabled::clean_up_cluster(machine, assembly).await;
@@ -139,6 +152,6 @@ pub(crate) async fn start_control_plane(
     encryption::start(machine, assembly.admin(), supervisor);
     metrics_api::start(machine, assembly, progress).await;
     ingress::start(machine, assembly, Some(&control_plane), progress).await?;
-    addons::start(machine, assembly.admin(), supervisor)?;
-    Ok(control_plane)
+    addons::start(machine, assembly.admin(), health, supervisor)?;
+    Ok((settings, control_plane))
 }

@@ -12,10 +12,12 @@ use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 
 use crate::components::bootstrap::discover;
 use crate::components::bootstrap::failover::ApiServerFailover;
+use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting};
 use crate::components::{host_setup, ingress, virtual_ips};
 use crate::config::{JoinRequest, MachineConfig};
 use crate::resolve::settings;
+use crate::resolve::settings::SettingsSpec;
 use crate::state::joined::{self, JoinRecord};
 
 /// The interval between readiness probes of the current API server.
@@ -28,9 +30,10 @@ pub(super) async fn start(
     requested: MachineConfig,
     mut joined: JoinRecord,
     request: &JoinRequest,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<(MachineConfig, ComponentAssembler), Failure> {
+) -> Result<(SettingsSpec, ComponentAssembler), Failure> {
     if requested.backends.changes_control_plane() {
         tracing::info!("this program's store and control plane changes do not apply to a worker");
     }
@@ -62,11 +65,15 @@ pub(super) async fn start(
         follow_servers(joined.clone(), dir.clone(), servers, identity.client()),
     );
     supervisor.spawn_infallible("identity", identity.run(supervisor.shutdown()));
-    let role = ControlPlaneHosting::Worker { identity: discover::config(&joined, &dir), ca_pem: &joined.ca };
-    node::start_and_wait(&machine, &assembly, role, progress).await?;
+    let role = ControlPlaneHosting::Worker {
+        identity: discover::config(&joined, &dir),
+        ca_pem: &joined.ca,
+        cluster_dns: &joined.settings.dns,
+    };
+    node::start_and_wait(&machine, &assembly, role, health, progress).await?;
     virtual_ips::start(&machine, &assembly, progress);
     ingress::start(&machine, &assembly, None, progress).await?;
-    Ok((machine, assembly))
+    Ok((SettingsSpec::new(&machine, Some(joined.settings)), assembly))
 }
 
 /// Keeps the node connected to a ready API server, and persists the list of known API servers.

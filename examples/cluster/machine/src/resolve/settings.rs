@@ -10,11 +10,26 @@ use crate::state::settings::{
     BuiltInComponentSettings, LEGACY_OWNER_PREFIX, PublishedSettings, SettingOwners, cached, read_store,
 };
 
+/// A machine's part in the cluster-wide settings.
+#[derive(Clone)]
+pub(crate) struct SettingsSpec {
+    pub(crate) machine: MachineConfig,
+    pub(crate) declared: DeclaredSettings,
+    pub(crate) inherited: Option<PublishedSettings>,
+}
+
+impl SettingsSpec {
+    pub(crate) fn new(machine: &MachineConfig, inherited: Option<PublishedSettings>) -> Self {
+        Self { machine: machine.clone(), declared: declared_settings(machine), inherited }
+    }
+}
+
 impl PublishedSettings {
     /// Combines a machine's CIDRs and DNS configuration with `settings`.
-    pub(crate) fn new(machine: &MachineConfig, settings: ClusterSettings, owners: SettingOwners) -> Self {
+    pub(crate) fn new(spec: &SettingsSpec, settings: ClusterSettings, owners: SettingOwners) -> Self {
         let kubelet = settings.kubelet_fields();
-        let inherited = machine.inherited.as_ref();
+        let machine = &spec.machine;
+        let inherited = spec.inherited.as_ref();
         let ClusterSettings {
             disable,
             ingress_class,
@@ -62,26 +77,27 @@ impl PublishedSettings {
 /// that the node's flags set. `store` is `None` with static pods.
 pub(crate) async fn resolve(
     machine: &mut MachineConfig,
+    inherited: Option<PublishedSettings>,
     store: Option<&dyn kube_store::Store>,
-) -> Result<(), Failure> {
-    machine.statement = Some(declared_settings(machine));
+) -> Result<SettingsSpec, Failure> {
+    let spec = SettingsSpec::new(machine, inherited);
     let in_store = match store {
         Some(store) => read_store(store).await?,
         None => None,
     };
     let cache = cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
-    let stored = in_store.or(cache).or(machine.inherited.clone());
+    let stored = in_store.or(cache).or(spec.inherited.clone());
     stored
         .iter()
         .try_for_each(|stored| domain::check_unchanged(&declared_settings(machine), &stored.domain))?;
-    let (desired, notes) = desired(machine, stored);
+    let (desired, notes) = desired(&spec, stored);
     notes
         .iter()
         .filter(|note| matches!(note, SettingChangeNotice::Overridden { .. }))
         .for_each(|note| tracing::warn!("{note}"));
     machine.cluster = desired.settings();
     machine.ranges = desired.ranges();
-    Ok(())
+    Ok(SettingsSpec { machine: machine.clone(), ..spec })
 }
 
 /// Rejects a worker whose flags set a cluster-wide setting to a value that differs from the cluster's.
@@ -98,20 +114,20 @@ pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings)
 }
 
 fn declared_settings(machine: &MachineConfig) -> DeclaredSettings {
-    machine.statement.clone().unwrap_or_else(|| machine.cluster.statement(&machine.explicit))
+    machine.cluster.statement(&machine.explicit)
 }
 
 /// Computes the settings that the cluster's ConfigMaps should hold, given the `stored` settings. Only the
 /// machine that created the cluster decides the CIDRs.
 pub(crate) fn desired(
-    machine: &MachineConfig,
+    spec: &SettingsSpec,
     stored: Option<PublishedSettings>,
 ) -> (PublishedSettings, Vec<SettingChangeNotice>) {
-    let node = machine.node_name();
-    let mut machine = machine.clone();
+    let node = spec.machine.node_name();
+    let mut machine = spec.machine.clone();
     let settings = stored.as_ref().map(PublishedSettings::settings).unwrap_or_default();
     let mut owners = stored.as_ref().map(|stored| stored.owners.clone()).unwrap_or_default();
-    if machine.inherited.is_some() {
+    if spec.inherited.is_some() {
         machine.ranges = stored.as_ref().map_or(machine.ranges, PublishedSettings::ranges);
     } else if let Some(own) =
         owners.remove(&format!("{LEGACY_OWNER_PREFIX}{}", machine.server().trim_start_matches("https://")))
@@ -119,12 +135,15 @@ pub(crate) fn desired(
         owners.entry(node.clone()).or_insert(own);
     }
     // The domain has no owner, so that dropping its flag does not reset it.
-    let mut declared = declared_settings(&machine);
+    let mut declared = spec.declared.clone();
     declared.remove(domain::SETTING);
     let mut merged = merge(&settings, &owners, &node, &declared);
     merged.settings.cluster_domain =
         stored.map_or(machine.cluster.cluster_domain.clone(), |stored| stored.domain);
-    (PublishedSettings::new(&machine, merged.settings, merged.owners), merged.notes)
+    (
+        PublishedSettings::new(&SettingsSpec { machine, ..spec.clone() }, merged.settings, merged.owners),
+        merged.notes,
+    )
 }
 
 #[cfg(test)]
@@ -133,12 +152,25 @@ mod tests {
 
     use super::*;
     use crate::config::BuiltinComponent;
+    use crate::state::joined::JoinRecord;
+
+    fn spec(machine: &MachineConfig, inherited: Option<PublishedSettings>) -> SettingsSpec {
+        SettingsSpec::new(machine, inherited)
+    }
+
+    #[test]
+    fn joined_machine_publishes_inherited_settings_unchanged() {
+        let joined = JoinRecord::example();
+        let machine = joined.apply(MachineConfig::new("/data"));
+        let spec = spec(&machine, Some(joined.settings.clone()));
+        assert_eq!(PublishedSettings::new(&spec, machine.cluster, Default::default()), joined.settings);
+    }
 
     /// Returns the settings stored by an earlier release that recorded no owners, for a cluster created at
     /// 192.0.2.1 with `--disable dns`.
     fn legacy() -> PublishedSettings {
         let first = MachineConfig::example(|machine| machine.cluster.disable = vec![BuiltinComponent::Dns]);
-        let settings = PublishedSettings::new(&first, first.cluster.clone(), Default::default());
+        let settings = PublishedSettings::new(&spec(&first, None), first.cluster.clone(), Default::default());
         let [mut cluster, kubelet] = settings.objects("https://192.0.2.1:6443", &json!({}));
         cluster["metadata"]["annotations"].as_object_mut().unwrap().remove("cluster.local/setting-owners");
         let object = |map: Value| serde_json::from_value(map).unwrap();
@@ -148,11 +180,11 @@ mod tests {
     #[test]
     fn settings_from_earlier_release_are_owned_by_first_control_plane_node() {
         let machine = |host: u8, has_joined: bool| {
-            MachineConfig::example(|machine| {
+            let machine = MachineConfig::example(|machine| {
                 machine.node.name = Some(format!("node-{host}"));
                 machine.node.ip = Some([192, 0, 2, host].into());
-                machine.inherited = has_joined.then(legacy);
-            })
+            });
+            spec(&machine, has_joined.then(legacy))
         };
         let (after_joined, _) = desired(&machine(2, true), Some(legacy()));
         assert_eq!(after_joined.settings().disable, [BuiltinComponent::Dns]);
@@ -174,14 +206,14 @@ mod tests {
         let machine =
             MachineConfig::example(|machine| machine.cluster = serde_json::from_value(values).unwrap());
         assert_eq!(declared_settings(&machine).len(), machine.cluster.values().len());
-        let (written, _) = desired(&machine, None);
+        let (written, _) = desired(&spec(&machine, None), None);
         let [cluster, kubelet] =
             written.objects("https://a", &json!({})).map(|map| serde_json::from_value(map).unwrap());
         let read = PublishedSettings::read(&cluster, &kubelet).unwrap();
         assert_eq!((read.settings(), &read), (machine.cluster.clone(), &written));
         assert_eq!(check_worker(&machine, &read), Ok(()));
         let other = PublishedSettings::new(
-            &machine,
+            &spec(&machine, None),
             ClusterSettings { disable: vec![], ..read.settings() },
             read.owners,
         );
@@ -195,11 +227,11 @@ mod tests {
             let mut machine =
                 MachineConfig::example(|machine| machine.cluster.cluster_domain = stated.into());
             machine.data_dir = "/nonexistent".into();
-            machine.inherited = Some(desired(&first, None).0);
+            let inherited = Some(desired(&spec(&first, None), None).0);
             machine.explicit.extend(is_explicit.then(|| domain::SETTING.to_owned()));
-            resolve(&mut machine, None)
+            resolve(&mut machine, inherited, None)
                 .await
-                .map_or_else(|error| error.to_string(), |()| machine.cluster.cluster_domain)
+                .map_or_else(|error| error.to_string(), |_| machine.cluster.cluster_domain)
         };
         assert_eq!(
             [start("k8s.example", true).await, start(domain::DEFAULT, false).await],

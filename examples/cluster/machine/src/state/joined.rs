@@ -107,7 +107,7 @@ impl JoinRecord {
 
     /// Applies the saved node settings and the settings inherited from the cluster to `machine`.
     pub(crate) fn apply(&self, machine: MachineConfig) -> MachineConfig {
-        let MachineConfig { data_dir, explicit, maintenance, backends, statement, health, .. } = machine;
+        let MachineConfig { data_dir, explicit, maintenance, backends, .. } = machine;
         MachineConfig {
             data_dir,
             node: NodeConfig { name: Some(self.node_name.clone()), ..self.node.clone() },
@@ -118,9 +118,6 @@ impl JoinRecord {
             explicit,
             maintenance,
             backends,
-            statement,
-            health,
-            inherited: Some(self.settings.clone()),
         }
     }
 
@@ -130,7 +127,7 @@ impl JoinRecord {
     }
 }
 
-/// Whether the machine with this data directory has joined a cluster, and so is started by [`join`].
+/// Whether the machine with this data directory has joined a cluster, and so is started by [`join`](crate::join()).
 pub fn has_joined(data_dir: &Path) -> bool {
     data_dir.join(FILE).exists()
 }
@@ -160,10 +157,6 @@ mod tests {
         let again =
             JoinRecord::new(ClusterInfo::new(&joined.server, &joined.ca), joined.settings.clone(), &machine);
         assert_eq!(JoinRecord { others: joined.others.clone(), ..again }, joined);
-        assert_eq!(
-            PublishedSettings::new(&machine, machine.cluster.clone(), Default::default()),
-            joined.settings
-        );
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::store::peek;
 use crate::config::settings::DeclaredSettings;
-use crate::config::{BuiltinComponent, ClusterCidrs, ClusterSettings, MachineConfig, cidrs, domain, kubelet};
+use crate::config::{BuiltinComponent, ClusterCidrs, ClusterSettings, cidrs, domain, kubelet};
 
 pub(crate) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 pub(crate) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
@@ -51,7 +51,7 @@ pub(crate) struct PublishedSettings {
     #[serde(default)]
     pub(crate) kubelet: Map<String, Value>,
     #[serde(default)]
-    features: BuiltInComponentSettings,
+    pub(crate) features: BuiltInComponentSettings,
     /// The ingress ports for HTTP and HTTPS, in that order.
     pub(crate) ingress_ports: Option<[u16; 2]>,
     #[serde(default, skip_serializing_if = "SettingOwners::is_empty")]
@@ -61,14 +61,14 @@ pub(crate) struct PublishedSettings {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct BuiltInComponentSettings {
-    disable: Vec<BuiltinComponent>,
-    ingress_class: Vec<String>,
-    virtual_ip: Option<IpAddr>,
-    load_balancer_range: Option<(IpAddr, IpAddr)>,
+    pub(crate) disable: Vec<BuiltinComponent>,
+    pub(crate) ingress_class: Vec<String>,
+    pub(crate) virtual_ip: Option<IpAddr>,
+    pub(crate) load_balancer_range: Option<(IpAddr, IpAddr)>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    gateway_api: bool,
+    pub(crate) gateway_api: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    ingress_trusted_proxies: Vec<IpNet>,
+    pub(crate) ingress_trusted_proxies: Vec<IpNet>,
 }
 
 impl PublishedSettings {
@@ -240,6 +240,7 @@ pub(crate) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet
         })
         .unwrap_or_default()
 }
+
 /// The cluster-wide settings that each control plane node's flags last set, by node name. Comparable to
 /// `managedFields`.
 pub(crate) type SettingOwners = BTreeMap<String, DeclaredSettings>;
@@ -257,8 +258,8 @@ pub(crate) async fn read_store(store: &dyn kube_store::Store) -> Result<Option<P
     Ok(maps.and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok()))
 }
 
-pub(crate) fn save(machine: &MachineConfig, settings: &PublishedSettings) -> Result<(), Failure> {
-    json_file::write(&machine.data_dir.join(CACHE_FILE), settings)
+pub(crate) fn save(dir: &Path, settings: &PublishedSettings) -> Result<(), Failure> {
+    json_file::write(&dir.join(CACHE_FILE), settings)
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
 pub(crate) fn start(
     machine: &MachineConfig,
     admin: Client,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
 ) -> Result<(), Failure> {
     let dir = machine.control_plane.addons_dir.clone().unwrap_or_else(|| machine.data_dir.join("addons"));
@@ -49,7 +50,7 @@ pub(crate) fn start(
     let inventory_path = machine.data_dir.join(INVENTORY_FILE);
     let addons = AddonManager {
         admin,
-        health: machine.health.clone(),
+        health: health.clone(),
         applied: json_file::read(&inventory_path)?.unwrap_or_default(),
         dir,
         inventory_path,

@@ -22,7 +22,6 @@ use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use prometheus_client::registry::Registry;
 use rustix::process::{getpriority_process, setpriority_process};
 
-use super::node::{self, ControlPlaneHosting, simulated};
 use super::readiness::is_ready_in_time;
 use super::store::{OpenedStore, quota, server};
 use super::{bootstrap, encryption, health_endpoint, storage};
@@ -45,13 +44,13 @@ pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &TaskSupervisor
     if machine.control_plane.static_pods { machine.check_options().await } else { Ok(()) }
 }
 
-/// Starts the in-process control plane, then the node.
+/// Starts the in-process control plane. The returned cluster has no nodes yet.
 pub(crate) async fn start(
     machine: &MachineConfig,
     store: OpenedStore,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<ControlPlaneHandle, Failure> {
+) -> Result<(ControlPlaneHandle, Cluster), Failure> {
     if !machine.has_external_store() {
         supervisor.spawn("etcd", server::serve(machine, store.inner, supervisor.shutdown(), progress).await?);
     }
@@ -94,15 +93,7 @@ pub(crate) async fn start(
         progress.ready("kube-scheduler", "default-scheduler");
     }
     let cluster = startup.finish().await?;
-    node::start_and_wait(
-        machine,
-        &control_plane.assembly,
-        ControlPlaneHosting::InProcess(&control_plane.pki),
-        progress,
-    )
-    .await?;
-    simulated::start(machine, cluster, progress).await?;
-    Ok(control_plane)
+    Ok((control_plane, cluster))
 }
 
 /// Gives the controllers and the scheduler threads that get about a quarter of the CPU time while the API server

@@ -61,7 +61,7 @@ pub(crate) async fn follow(machine: &MachineConfig, assembly: &ComponentAssemble
         if stored <= served {
             continue;
         }
-        sleep(settings::restart_delay(machine)).await;
+        sleep(settings::restart_delay(&machine.data_dir, &machine.node_name())).await;
         if !machine.control_plane.static_pods {
             return RestartRequest::because(format!("the cluster's version is now {stored}"));
         }

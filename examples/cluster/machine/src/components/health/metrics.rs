@@ -15,19 +15,20 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::facts::{FileFacts, StoreFacts};
-use super::{Reason, observe};
+use super::{HealthBoard, Reason, observe};
 use crate::config::MachineConfig;
 
 /// The metrics of one machine. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct HealthMetrics {
     machine: Arc<MachineConfig>,
+    board: HealthBoard,
     store: Arc<Mutex<Option<StoreFacts>>>,
 }
 
 impl HealthMetrics {
-    pub(super) fn new(machine: &MachineConfig) -> Self {
-        Self { machine: Arc::new(machine.clone()), store: Arc::default() }
+    pub(super) fn new(machine: &MachineConfig, board: &HealthBoard) -> Self {
+        Self { machine: Arc::new(machine.clone()), board: board.clone(), store: Arc::default() }
     }
 
     pub(super) fn set_store(&self, facts: Option<StoreFacts>) {
@@ -43,7 +44,7 @@ impl HealthMetrics {
     }
 
     fn encode_conditions(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let health = self.machine.health.announced();
+        let health = self.board.announced();
         let help = "The build that this machine runs; always 1";
         let mut family = encoder.encode_descriptor("cluster_build_info", help, None, MetricType::Gauge)?;
         ConstGauge::new(1_i64).encode(family.encode_family(&[("build", health.build.as_str())])?)?;

@@ -10,23 +10,27 @@ use tokio::time::{Instant, timeout};
 use super::metrics::HealthMetrics;
 use super::publish::HealthPublisher;
 use super::tracker::{Change, ConditionTracker, Transition};
-use super::{checks, observe, socket};
+use super::{HealthBoard, checks, observe, socket};
 use crate::config::MachineConfig;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Observes the machine, and serves and publishes its health. `client` has the machine's own credentials.
-pub(crate) async fn monitor(machine: &MachineConfig, client: Client) -> Infallible {
-    let metrics = HealthMetrics::new(machine);
+pub(crate) async fn monitor(machine: &MachineConfig, board: &HealthBoard, client: Client) -> Infallible {
+    let metrics = HealthMetrics::new(machine, board);
     tokio::select! {
-        never = socket::serve(&machine.data_dir, &machine.health) => never,
+        never = socket::serve(&machine.data_dir, board) => never,
         never = metrics.serve(machine.maintenance.metrics_address()) => never,
-        never = Box::pin(follow(machine, client, &metrics)) => never,
+        never = Box::pin(follow(machine, board, client, &metrics)) => never,
     }
 }
 
-async fn follow(machine: &MachineConfig, client: Client, metrics: &HealthMetrics) -> Infallible {
-    let board = &machine.health;
+async fn follow(
+    machine: &MachineConfig,
+    board: &HealthBoard,
+    client: Client,
+    metrics: &HealthMetrics,
+) -> Infallible {
     let mut tracker = ConditionTracker::default();
     let mut publisher = HealthPublisher::new(client.clone(), machine.node_name());
     loop {

@@ -18,6 +18,7 @@ use kube_cluster_programs::data_dir::is_disk_full;
 use kube_cluster_programs::progress::Progress;
 
 use super::bootstrap::ca_rotation;
+use super::health::HealthBoard;
 use crate::config::MachineConfig;
 use crate::state::history::{self, DataDirState};
 use crate::state::store::{self, refuse_removed};
@@ -84,7 +85,7 @@ fn restore_lost_epoch(dir: &Path) -> Result<(), Failure> {
 }
 
 /// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
-pub(crate) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
+pub(crate) async fn run(machine: &MachineConfig, health: &HealthBoard) -> Result<String, Failure> {
     let dir = &machine.data_dir;
     let mut state = DataDirState::read(dir)?;
     state.keys = state.keys.or_else(|| keys::digest(dir));
@@ -100,10 +101,10 @@ pub(crate) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
         biased;
         Err(error) = state.write_once_disk_has_room(dir) => Err(error),
         never = disk_space::keep_reserve(dir), if on_disk => match never {},
-        reason = renewal::run(machine, state.keys.as_deref()) => Ok(reason),
+        reason = renewal::run(machine, health, state.keys.as_deref()) => Ok(reason),
         reason = ca_rotation::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
         never = trusted_keys::publish(machine), if state.keys.is_some() => match never {},
-        never = backups::run_scheduled(machine), if on_disk => match never {},
+        never = backups::run_scheduled(machine, health), if on_disk => match never {},
         removed = wait_for_member_removal(dir), if on_disk => Err(removed),
     }
 }

@@ -13,7 +13,7 @@ use kube_cluster_compose::certificates::{self, AUTHORITIES};
 use kube_cluster_programs::reach;
 
 use super::{POLL_INTERVAL, own_certificate};
-use crate::components::health::Reason;
+use crate::components::health::{HealthBoard, Reason};
 use crate::components::static_pods;
 use crate::config::{MachineConfig, Store};
 use crate::state::{keys, pki};
@@ -21,7 +21,7 @@ use crate::state::{keys, pki};
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Renews certificates until the keys on disk differ from those `loaded`, then returns the reason for a restart.
-pub(super) async fn run(machine: &MachineConfig, loaded: Option<&str>) -> String {
+pub(super) async fn run(machine: &MachineConfig, health: &HealthBoard, loaded: Option<&str>) -> String {
     let dir = &machine.data_dir;
     let mut last_inputs = None;
     loop {
@@ -32,7 +32,7 @@ pub(super) async fn run(machine: &MachineConfig, loaded: Option<&str>) -> String
             if has_changed && machine.control_plane.store != Store::Memory {
                 return "a CA or a service account key has changed".to_owned();
             }
-            if !renewal_pass(machine, loaded.is_some()).await {
+            if !renewal_pass(machine, health, loaded.is_some()).await {
                 last_inputs = None;
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -50,15 +50,15 @@ fn renewal_inputs(dir: &Path) -> (i64, Vec<Option<SystemTime>>) {
 }
 
 /// Returns whether every renewal that was due has succeeded.
-async fn renewal_pass(machine: &MachineConfig, has_ca: bool) -> bool {
+async fn renewal_pass(machine: &MachineConfig, health: &HealthBoard, has_ca: bool) -> bool {
     let config = machine.clone();
     let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&config) } else { Ok(()) }).await;
     let error = renewed.unwrap_or_else(|panic| Err(panic.into())).err();
     let cause = error.map(|error| format!("certificate renewal failed: {}", reach::explained(&*error)));
     let has_succeeded = cause.is_none();
-    machine.health.report(Reason::CertificateRenewalFailed, cause);
+    health.report(Reason::CertificateRenewalFailed, cause);
     for (reason, cause) in own_certificate::faults(machine) {
-        machine.health.report(reason, cause);
+        health.report(reason, cause);
     }
     has_succeeded
 }

@@ -21,6 +21,7 @@ use kube_node::PodFilesMode;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 use kube_node::server::HostPages;
 
+use super::health::HealthBoard;
 use super::readiness::{is_ready_in_time, wait_until_ready};
 use super::{dns, host_setup, in_process, storage};
 use crate::config::{MachineConfig, Runtime};
@@ -36,7 +37,7 @@ pub(crate) enum ControlPlaneHosting<'a> {
     /// The kubelet runs the control plane as static pods. The future resolves when the API server responds.
     StaticPods(&'a Pki, BoxFuture<'static, ()>),
     /// A worker, which requests its serving certificate from the cluster with this CA.
-    Worker { identity: IdentityConfig, ca_pem: &'a str },
+    Worker { identity: IdentityConfig, ca_pem: &'a str, cluster_dns: &'a [IpAddr] },
 }
 
 /// Starts a node that does not host its API server, and prints each component as it becomes ready.
@@ -44,10 +45,11 @@ pub(crate) async fn start_and_wait(
     machine: &MachineConfig,
     assembly: &ComponentAssembler,
     role: ControlPlaneHosting<'_>,
+    health: &HealthBoard,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let runtime = open_runtime(machine, assembly.supervisor(), progress).await?;
-    let node = start(machine, assembly, runtime, role, progress).await?;
+    let node = start(machine, assembly, runtime, role, health, progress).await?;
     wait_for_network(machine, &node, progress).await?;
     let state = pod_network::wait_for_node(machine, node.ready).await?;
     progress.ready("kubelet", &format!("node {} {state}", machine.node_name()));
@@ -59,6 +61,7 @@ pub(crate) async fn start(
     assembly: &ComponentAssembler,
     NodeRuntime { mut runtime, policies }: NodeRuntime,
     role: ControlPlaneHosting<'_>,
+    health: &HealthBoard,
     progress: &Progress,
 ) -> Result<RunningNode, Failure> {
     let is_in_process = matches!(role, ControlPlaneHosting::InProcess(_));
@@ -73,7 +76,7 @@ pub(crate) async fn start(
     let (node, other_nodes) = mesh::add(node, machine, assembly)?;
     let node = dns::add(node, machine, other_nodes, progress).await?;
     let config = machine.clone();
-    let board = machine.health.clone();
+    let board = health.clone();
     let health = Arc::new(move || serde_json::json!(board.announced()));
     let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
     let node =
@@ -126,10 +129,10 @@ fn kubelet_config(
 ) -> Result<kube_node::Config, Failure> {
     let mut config = base_config(machine, machine.node_name(), machine.node_ips());
     config.credential_providers = machine.node.images.credential_providers()?;
-    match (role, &machine.inherited) {
-        (ControlPlaneHosting::Worker { .. }, Some(cluster)) => {
+    match role {
+        ControlPlaneHosting::Worker { cluster_dns, .. } => {
             config.labels.extend(volumes::worker_labels());
-            config.cluster_dns.clone_from(&cluster.dns);
+            config.cluster_dns = cluster_dns.to_vec();
         }
         _ => {
             config.labels.extend([volume_label()]);
@@ -179,7 +182,7 @@ async fn listen(
             pki::kubelet_serving(pki, &machine.node_name(), &machine.node_ips())?,
             pki.ca_pem(),
         )?,
-        ControlPlaneHosting::Worker { identity, ca_pem } => {
+        ControlPlaneHosting::Worker { identity, ca_pem, .. } => {
             let serving = ServingIdentity::open(identity)?;
             let supervisor = assembly.supervisor();
             let tls = limits.config_with(serving.resolver(), ca_pem)?;

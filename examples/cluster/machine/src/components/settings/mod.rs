@@ -3,6 +3,7 @@
 
 pub(crate) mod kubeadm;
 
+use std::path::Path;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
@@ -12,9 +13,9 @@ use kube_ctrl_informer::outage::{self, Outage};
 use tokio::time::{sleep, timeout};
 
 use super::restart::RestartRequest;
-use crate::config::{MachineConfig, Store};
+use crate::config::Store;
 use crate::resolve::setting_owners::SettingChangeNotice;
-use crate::resolve::settings::desired;
+use crate::resolve::settings::{SettingsSpec, desired};
 use crate::state::disk_space;
 use crate::state::settings::{CLUSTER, KUBELET, LEGACY_OWNER_PREFIX, PublishedSettings, cached, save};
 
@@ -25,12 +26,12 @@ const RESTART_STAGGER: Duration = Duration::from_secs(15);
 
 /// Continuously writes the cluster-wide settings that this control plane node's flags set to the
 /// `kubeadm-config` and `kubelet-config` ConfigMaps.
-pub(crate) async fn publish(machine: &MachineConfig, assembly: &ComponentAssembler) {
-    let machine = machine.clone();
-    assembly.reconcile("the cluster's settings", move |admin| write(machine.clone(), admin)).await;
+pub(crate) async fn publish(spec: &SettingsSpec, assembly: &ComponentAssembler) {
+    let spec = spec.clone();
+    assembly.reconcile("the cluster's settings", move |admin| write(spec.clone(), admin)).await;
 }
 
-async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
+async fn write(spec: SettingsSpec, admin: Client) -> Result<(), Failure> {
     let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
     let cluster = maps.get_opt(CLUSTER.0).await?;
     let kubelet = maps.get_opt(KUBELET.0).await?;
@@ -39,10 +40,10 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
         .zip(kubelet.as_ref())
         .and_then(|(cluster, kubelet)| PublishedSettings::read(cluster, kubelet).ok());
     let base = match stored.clone() {
-        Some(stored) => without_deleted_owners(stored, &machine.node_name(), &admin).await?,
-        None => fallback(&machine)?,
+        Some(stored) => without_deleted_owners(stored, &spec.machine.node_name(), &admin).await?,
+        None => fallback(&spec)?,
     };
-    let (desired, notes) = desired(&machine, Some(base));
+    let (desired, notes) = desired(&spec, Some(base));
     let version = admin.apiserver_version().await?.git_version;
     let has_version =
         cluster.as_ref().is_some_and(|map| map.data["data"][CLUSTER.1].to_string().contains(&version));
@@ -50,10 +51,10 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     // `kubeadm-config` holds the API endpoint and local paths of the machine that wrote it last. Only the
     // machine that created the cluster keeps rewriting these values, or the machines would overwrite each
     // other in turn.
-    if !is_current || !has_version || machine.inherited.is_none() {
-        let mut extra_fields = kubeadm::local_paths(&machine);
+    if !is_current || !has_version || spec.inherited.is_none() {
+        let mut extra_fields = kubeadm::local_paths(&spec.machine);
         extra_fields["kubernetesVersion"] = version.into();
-        let [mut cluster_map, mut kubelet_map] = desired.objects(&machine.server(), &extra_fields);
+        let [mut cluster_map, mut kubelet_map] = desired.objects(&spec.machine.server(), &extra_fields);
         for (map, read) in [(&mut cluster_map, cluster), (&mut kubelet_map, kubelet)] {
             if let Some(version) = read.and_then(|read| read.metadata.resource_version) {
                 map["metadata"]["resourceVersion"] = version.into();
@@ -61,18 +62,18 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
         }
         // Write `kubeadm-config` last, because it records which node set each setting. Until it is written,
         // this machine's change counts as new and is retried.
-        for map in [kubeadm::proxy(&machine), kubelet_map, cluster_map] {
+        for map in [kubeadm::proxy(&spec.machine), kubelet_map, cluster_map] {
             objects::apply(&maps, &map).await?;
         }
     }
     notes.iter().filter(|_| !is_current).for_each(log);
-    save(&machine, &desired)
+    save(&spec.machine.data_dir, &desired)
 }
 
 /// Returns the settings for a cluster whose ConfigMaps are missing, because it is new or they were deleted.
-fn fallback(machine: &MachineConfig) -> Result<PublishedSettings, Failure> {
-    let owners = cached(&machine.data_dir)?.map(|cache| cache.owners).unwrap_or_default();
-    Ok(PublishedSettings::new(machine, machine.cluster.clone(), owners))
+fn fallback(spec: &SettingsSpec) -> Result<PublishedSettings, Failure> {
+    let owners = cached(&spec.machine.data_dir)?.map(|cache| cache.owners).unwrap_or_default();
+    Ok(PublishedSettings::new(spec, spec.machine.cluster.clone(), owners))
 }
 
 /// Removes deleted Nodes from the record of which node set each setting. The settings keep their values.
@@ -103,33 +104,34 @@ fn log(note: &SettingChangeNotice) {
 }
 
 /// Returns the effective settings if they differ from those that the machine started with.
-async fn fetch_changed(machine: &MachineConfig, assembly: &ComponentAssembler) -> Option<PublishedSettings> {
+async fn fetch_changed(spec: &SettingsSpec, assembly: &ComponentAssembler) -> Option<PublishedSettings> {
     let stored = timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&assembly.admin_without_retries()))
         .await
         .ok()?
         .ok()?;
-    let current = if assembly.is_control_plane() { desired(machine, Some(stored)).0 } else { stored };
-    let is_same = current.settings() == machine.cluster && current.ranges() == machine.ranges;
-    (!is_same && machine.control_plane.store != Store::Memory).then_some(current)
+    let current = if assembly.is_control_plane() { desired(spec, Some(stored)).0 } else { stored };
+    let is_same = current.settings() == spec.machine.cluster && current.ranges() == spec.machine.ranges;
+    (!is_same && spec.machine.control_plane.store != Store::Memory).then_some(current)
 }
 
 /// Returns the [`RestartRequest`] that applies the `current` settings, or `None` while they cannot be written to
 /// disk: the machine would stop and not start again.
 fn restart(
-    machine: &MachineConfig,
+    spec: &SettingsSpec,
     assembly: &ComponentAssembler,
     current: &PublishedSettings,
     outage: &mut Outage,
 ) -> Option<Failure> {
-    let before = machine.cluster.values();
+    let before = spec.machine.cluster.values();
     let after = current.settings().values();
     let names =
         after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
     let names =
-        Vec::from_iter(names.chain((current.ranges() != machine.ranges).then_some("ranges"))).join(", ");
+        Vec::from_iter(names.chain((current.ranges() != spec.machine.ranges).then_some("ranges"))).join(", ");
 
-    let saved = disk_space::check_room_for_restart(&machine.data_dir)
-        .and_then(|()| if assembly.is_control_plane() { save(machine, current) } else { Ok(()) });
+    let saved = disk_space::check_room_for_restart(&spec.machine.data_dir).and_then(|()| {
+        if assembly.is_control_plane() { save(&spec.machine.data_dir, current) } else { Ok(()) }
+    });
     if let Err(error) = saved {
         outage::record_failure(outage, "apply the cluster's changed settings", &*error);
         return None;
@@ -140,34 +142,34 @@ fn restart(
 /// Requests a restart if the settings have changed. A control plane node that started from its cache calls
 /// this before acting on the cached settings.
 pub(crate) async fn restart_if_changed(
-    machine: &MachineConfig,
+    spec: &SettingsSpec,
     assembly: &ComponentAssembler,
 ) -> Result<(), Failure> {
-    let Some(current) = fetch_changed(machine, assembly).await else { return Ok(()) };
-    restart(machine, assembly, &current, &mut Outage::default()).map_or(Ok(()), Err)
+    let Some(current) = fetch_changed(spec, assembly).await else { return Ok(()) };
+    restart(spec, assembly, &current, &mut Outage::default()).map_or(Ok(()), Err)
 }
 
 /// Returns how long this machine delays a restart that all control plane nodes perform, so that they restart
 /// one at a time.
-pub(crate) fn restart_delay(machine: &MachineConfig) -> Duration {
-    cached(&machine.data_dir).ok().flatten().map_or(Duration::ZERO, |settings| delay(machine, &settings))
+pub(crate) fn restart_delay(data_dir: &Path, node_name: &str) -> Duration {
+    cached(data_dir).ok().flatten().map_or(Duration::ZERO, |settings| delay(node_name, &settings))
 }
 
-fn delay(machine: &MachineConfig, settings: &PublishedSettings) -> Duration {
-    let position = settings.owners.keys().position(|owner| *owner == machine.node_name());
+fn delay(node_name: &str, settings: &PublishedSettings) -> Duration {
+    let position = settings.owners.keys().position(|owner| owner == node_name);
     RESTART_STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
 }
 
 /// Waits for the settings to change, then returns a [`RestartRequest`].
-pub(crate) async fn wait_for_change(machine: &MachineConfig, assembly: &ComponentAssembler) -> Failure {
+pub(crate) async fn wait_for_change(spec: &SettingsSpec, assembly: &ComponentAssembler) -> Failure {
     let mut outage = Outage::default();
     loop {
         sleep(POLL_INTERVAL).await;
-        let Some(current) = fetch_changed(machine, assembly).await else { continue };
+        let Some(current) = fetch_changed(spec, assembly).await else { continue };
         // Always wait at least a second, because the two ConfigMaps are not written atomically.
-        sleep(delay(machine, &current) + Duration::from_secs(1)).await;
-        if let Some(current) = fetch_changed(machine, assembly).await
-            && let Some(request) = restart(machine, assembly, &current, &mut outage)
+        sleep(delay(&spec.machine.node_name(), &current) + Duration::from_secs(1)).await;
+        if let Some(current) = fetch_changed(spec, assembly).await
+            && let Some(request) = restart(spec, assembly, &current, &mut outage)
         {
             return request;
         }

@@ -27,6 +27,7 @@ use kube_node::seam::Runtime as Seam;
 
 use super::control_plane::ControlPlaneHandle;
 use super::ha::{EtcdMembershipClient, address_change};
+use super::health::HealthBoard;
 use super::node::{self, ControlPlaneHosting, pod_network};
 use super::restart::RestartRequest;
 use super::{host_setup, maintenance};
@@ -46,6 +47,7 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// also run.
 pub(crate) async fn start(
     machine: &MachineConfig,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
@@ -54,7 +56,7 @@ pub(crate) async fn start(
     }
     address_change::reconcile_address(machine, progress).await?;
     tokio::select! {
-        started = Box::pin(start_at_address(machine, supervisor, progress)) => started,
+        started = Box::pin(start_at_address(machine, health, supervisor, progress)) => started,
         // Restart on an address change, or startup would keep waiting for an API server at the old address.
         change = host_setup::wait_for_address_change(machine) => Err(RestartRequest::because(change)),
     }
@@ -62,6 +64,7 @@ pub(crate) async fn start(
 
 async fn start_at_address(
     machine: &MachineConfig,
+    health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
@@ -80,7 +83,7 @@ async fn start_at_address(
     }
     let assembly = ComponentAssembler::impersonating(admin::client(machine), supervisor.clone());
     let control_plane = ControlPlaneHandle { assembly, pki: pki::open(machine)? };
-    let node = start_node(machine, &control_plane, progress).await?;
+    let node = start_node(machine, &control_plane, health, progress).await?;
     progress.ready(
         "control plane",
         &format!("{} as static pods of {host}, from {}", ROLES.join(", "), machine.manifests().display()),
@@ -95,6 +98,7 @@ async fn start_at_address(
 async fn start_node(
     machine: &MachineConfig,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    health: &HealthBoard,
     progress: &mut Progress,
 ) -> Result<RunningNode, Failure> {
     let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
@@ -109,6 +113,7 @@ async fn start_node(
             assembly,
             opened,
             ControlPlaneHosting::StaticPods(pki, api_ready.clone().boxed()),
+            health,
             progress,
         )
         .await?;

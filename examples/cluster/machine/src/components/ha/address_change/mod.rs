@@ -66,7 +66,7 @@ fn observe(
         recorded: membership.address,
         is_on_interface: HostNetwork::read()?.has(membership.address),
         // A joined machine does not accept `--advertise-address`, so its address is the node IP.
-        was_node_ip: membership.is_node_ip || machine.inherited.is_some(),
+        was_node_ip: membership.is_node_ip || crate::state::joined::has_joined(&machine.data_dir),
         advertised: ControlPlaneMembership::explicit_advertise_address(machine),
         configured_node_ip: machine.node.ip,
         detected: addresses::detect_node_ip(machine),

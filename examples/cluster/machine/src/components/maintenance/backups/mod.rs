@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::s3;
 use crate::components::addons;
-use crate::components::health::Reason;
+use crate::components::health::{HealthBoard, Reason};
 use crate::components::store::local_store;
 use crate::config::{MachineConfig, MaintenanceConfig};
 use crate::state::node_name;
@@ -90,7 +90,7 @@ fn list_local(dir: &Path) -> Vec<BackupFileName> {
     names
 }
 
-pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
+pub(super) async fn run_scheduled(machine: &MachineConfig, health: &HealthBoard) -> Infallible {
     let interval = machine.maintenance.schedule().interval.unsigned_abs();
     let mut pending_upload = None;
     loop {
@@ -112,11 +112,9 @@ pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
         let cause = |summary: &str, error: Failure| format!("{summary}: {}", reach::explained(&*error));
         if has_upload && failed.is_none() {
             let cause = expiry_failed.map(|error| cause("failed to delete expired backups", error));
-            machine.health.report(Reason::BackupExpiryFailed, cause);
+            health.report(Reason::BackupExpiryFailed, cause);
         }
-        machine
-            .health
-            .report(Reason::BackupFailed, failed.map(|error| cause("scheduled backup failed", error)));
+        health.report(Reason::BackupFailed, failed.map(|error| cause("scheduled backup failed", error)));
     }
 }
 

@@ -31,7 +31,10 @@ impl ResolvedConfig {
         };
         let settings = configured_values.iter().map(|(key, value)| (key.clone(), setting(value))).collect();
         let mut resolution = Self { machine: configured, settings };
-        match JoinRecord::read(&resolution.machine.data_dir)? {
+
+        let joined = JoinRecord::read(&resolution.machine.data_dir)?;
+        let inherited = joined.as_ref().map(|joined| joined.settings.clone());
+        match joined {
             Some(joined) => resolution.merge_joined_state(joined)?,
             None => resolution.merge_first_machine_state()?,
         }
@@ -39,7 +42,7 @@ impl ResolvedConfig {
             membership::with_membership(resolution.machine.clone())?,
             &SettingSource::Cluster { owners: Vec::new() },
         );
-        resolution.merge_cluster_settings().await?;
+        resolution.merge_cluster_settings(inherited).await?;
         for (key, setting) in &mut resolution.settings {
             setting.overrides = configured_values.get(key) != Some(&setting.value);
         }
@@ -99,13 +102,13 @@ impl ResolvedConfig {
         Ok(())
     }
 
-    async fn merge_cluster_settings(&mut self) -> Result<(), Failure> {
+    async fn merge_cluster_settings(&mut self, inherited: Option<PublishedSettings>) -> Result<(), Failure> {
         let mut machine = self.machine.clone();
         let cached =
             settings::cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
-        let Some(stored) = cached.or(machine.inherited.clone()) else { return Ok(()) };
+        let Some(stored) = cached.or(inherited.clone()) else { return Ok(()) };
         match machine.data_dir.join("pki/ca.key").exists() {
-            true => resolve::settings::resolve(&mut machine, None).await?,
+            true => _ = resolve::settings::resolve(&mut machine, inherited, None).await?,
             false => machine.cluster = stored.settings(),
         }
         self.apply_layer(machine, &SettingSource::Cluster { owners: Vec::new() });
