@@ -11,7 +11,8 @@ use kube_cluster_programs::json_file;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 
-use crate::config::{BuiltinComponent, MachineConfig};
+use crate::config::BuiltinComponent;
+use crate::resolve::specs::{DisabledSpec, LoadBalancerSpec};
 
 const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 /// A marker file that records that the Service rules were removed. The cleanup also removes the NetworkPolicy
@@ -19,28 +20,29 @@ const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 const KUBE_PROXY_DISABLED_MARKER: &str = "kube-proxy.disabled";
 
 /// Removes the nftables rules of disabled components from this host.
-pub(super) async fn clean_up_host(machine: &MachineConfig) -> Result<(), Failure> {
-    let marker = machine.data_dir.join(KUBE_PROXY_DISABLED_MARKER);
+pub(super) async fn clean_up_host(spec: &DisabledSpec) -> Result<(), Failure> {
+    let marker = spec.data_dir.join(KUBE_PROXY_DISABLED_MARKER);
     let rules = || Nftables::new(kube_netproxy::Config::default());
-    if machine.cluster.has(BuiltinComponent::KubeProxy) {
+    if !spec.components.contains(&BuiltinComponent::KubeProxy) {
         json_file::remove(&marker)?;
     } else if !marker.exists() {
         rules()?.cleanup().await?;
         std::fs::write(marker, "")?;
     }
-    if !machine.cluster.has(BuiltinComponent::NetworkPolicy) {
+
+    if spec.components.contains(&BuiltinComponent::NetworkPolicy) {
         rules()?.apply_policies(&Default::default()).await?;
     }
     Ok(())
 }
 
 /// Deletes the API objects of disabled components, in the background.
-pub(crate) async fn clean_up_cluster(machine: &MachineConfig, assembly: &ComponentAssembler) {
-    for &part in &machine.cluster.disable {
-        let machine = machine.clone();
+pub(crate) async fn clean_up_cluster(spec: &DisabledSpec, assembly: &ComponentAssembler) {
+    for &part in &spec.components {
+        let load_balancers = spec.load_balancers;
         assembly
             .reconcile_once("the objects of a disabled part", move |admin| {
-                remove_objects(part, machine.clone(), admin)
+                remove_objects(part, load_balancers, admin)
             })
             .await;
     }
@@ -48,14 +50,14 @@ pub(crate) async fn clean_up_cluster(machine: &MachineConfig, assembly: &Compone
 
 async fn remove_objects(
     part: BuiltinComponent,
-    machine: MachineConfig,
+    load_balancers: LoadBalancerSpec,
     admin: Client,
 ) -> Result<(), Failure> {
     match part {
         BuiltinComponent::Dns => remove_dns_objects(&admin).await,
         BuiltinComponent::Ingress => remove_classes(admin, Vec::new()).await,
         BuiltinComponent::LocalStorage => remove_storage_classes(&admin).await,
-        BuiltinComponent::LoadBalancer => release_load_balancers(&machine, &admin).await,
+        BuiltinComponent::LoadBalancer => release_load_balancers(&load_balancers, &admin).await,
         _ => Ok(()),
     }
 }
@@ -80,9 +82,8 @@ async fn remove_storage_classes(admin: &Client) -> Result<(), Failure> {
 }
 
 /// Releases the load balancer IPs, and removes the Service finalizers that no controller would handle any more.
-async fn release_load_balancers(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
-    let is_in_range =
-        |ip| machine.ranges.load_balancers.contains(&ip) || machine.cluster.is_in_load_balancer_range(ip);
+async fn release_load_balancers(spec: &LoadBalancerSpec, admin: &Client) -> Result<(), Failure> {
+    let is_in_range = |ip| spec.cidr.contains(&ip) || spec.is_in_range(ip);
     for service in objects::all::<Service>(admin).list(&ListParams::default()).await? {
         let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str();
         let has_managed_ip =

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use super::control_plane::ControlPlaneHandle;
 use super::health_endpoint;
 use super::readiness::{is_ready_in_time, wait_until_ready};
-use crate::config::{BuiltinComponent, MachineConfig};
+use crate::resolve::specs::IngressSpec;
 use crate::state::membership::ControlPlaneMembership;
 
 /// The conventional health and metrics port of ingress controllers.
@@ -27,34 +27,34 @@ const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
 
 /// Starts the ingress controller, unless it is disabled. `control_plane` is `None` on a worker.
 pub(crate) async fn start(
-    machine: &MachineConfig,
+    spec: &IngressSpec,
     assembly: &ComponentAssembler,
     control_plane: Option<&ControlPlaneHandle>,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let cluster = &machine.cluster;
-    let node = machine.node_name();
-    if !cluster.has(BuiltinComponent::Ingress)
-        || (control_plane.is_none() && !cluster.has(BuiltinComponent::IngressOnWorkers))
-    {
+    let node = spec.node.name.clone();
+    if !spec.is_enabled || (control_plane.is_none() && !spec.runs_on_workers) {
         assembly.supervisor().spawn_until_shutdown("ingress", label_node(assembly.admin(), node, false));
         return Ok(());
     }
+
     let ingress = IngressController::new(
-        listen(cluster.ingress_http_port, progress).await,
-        listen(cluster.ingress_https_port, progress).await,
+        listen(spec.http_port, progress).await,
+        listen(spec.https_port, progress).await,
     );
     let listeners = ingress.http.iter().chain(&ingress.https);
     let ports =
         Vec::from_iter(listeners.filter_map(|listener| Some(listener.local_addr().ok()?.port().to_string())));
+
     let ingress = match control_plane {
         _ if ports.is_empty() => ingress,
         Some(control_plane) => {
-            with_control_plane_config(with_common_config(ingress, machine)?, machine, control_plane)?
+            with_control_plane_config(with_common_config(ingress, spec)?, spec, control_plane)?
         }
-        None => with_worker_config(with_common_config(ingress, machine)?)?,
+        None => with_worker_config(with_common_config(ingress, spec)?)?,
     };
-    let Some(ready) = assembly.start_ingress(ingress, &node, machine.node_ips()).await? else {
+
+    let Some(ready) = assembly.start_ingress(ingress, &node, spec.node.ips()).await? else {
         return Ok(());
     };
     // A worker does not wait for the routes to sync, because a control plane of an earlier release does not
@@ -67,16 +67,17 @@ pub(crate) async fn start(
 
 fn with_common_config(
     mut ingress: IngressController,
-    machine: &MachineConfig,
+    spec: &IngressSpec,
 ) -> Result<IngressController, Failure> {
     // Gateways get their own addresses only on nodes where load balancers work.
-    let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && machine.node_ip_is_primary();
+    let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && spec.node.ip_is_primary();
     ingress.config.network_policies = true;
-    ingress.config.cluster_networks = [machine.cluster_cidrs(), machine.service_cidrs()].concat();
-    ingress.config.gateway_endpoint = Some(machine.node_ip()).filter(is_endpoint);
+    ingress.config.cluster_networks =
+        [spec.node.ranges.cluster_cidrs(), spec.node.ranges.service_cidrs()].concat();
+    ingress.config.gateway_endpoint = Some(spec.node.ip).filter(is_endpoint);
     ingress.config.gateway_ports = Some(GATEWAY_PORTS);
-    ingress.config.cluster_domain.clone_from(&machine.cluster.cluster_domain);
-    ingress.config.trusted_proxies.clone_from(&machine.cluster.ingress_trusted_proxies);
+    ingress.config.cluster_domain.clone_from(&spec.cluster_domain);
+    ingress.config.trusted_proxies.clone_from(&spec.trusted_proxies);
     ingress.config.connections = max_connections();
     ingress.threads = Some(PerCoreRuntimes::start("ingress")?);
     Ok(ingress)
@@ -91,15 +92,16 @@ fn max_connections() -> usize {
 
 fn with_control_plane_config(
     mut ingress: IngressController,
-    machine: &MachineConfig,
+    spec: &IngressSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<IngressController, Failure> {
-    let fallback = pki.server("ingress", "ingress", &["localhost"], &machine.node_ips())?;
+    let fallback = pki.server("ingress", "ingress", &["localhost"], &spec.node.ips())?;
     ingress.config.fallback = Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
-    ingress.classes = machine.cluster.ingress_class.clone();
-    ingress.gateway_api = machine.cluster.gateway_api;
-    ingress.share_secrets = machine.cluster.has(BuiltinComponent::IngressOnWorkers);
-    ingress.leader_election = ControlPlaneMembership::read(&machine.data_dir)?.is_some();
+    ingress.classes = spec.classes.clone();
+    ingress.gateway_api = spec.gateway_api;
+    ingress.share_secrets = spec.runs_on_workers;
+    ingress.leader_election = ControlPlaneMembership::read(&spec.node.data_dir)?.is_some();
+
     let renewed = IdentityFiles::open(pki.dir().join("ingress.crt"), pki.dir().join("ingress.key"))?;
     let assembly = assembly.clone();
     let ca_pem = pki.ca_pem().to_owned();

@@ -1,8 +1,11 @@
 //! The parts that run on a machine: store, control plane, node, DNS, ingress, addons and maintenance.
+//!
+//! Each takes its own spec from [`crate::resolve::specs`].
 
 pub(crate) mod addons;
 pub(crate) mod admin_client;
 pub(crate) mod bootstrap;
+pub(crate) mod certificates;
 pub(crate) mod control_plane;
 pub(crate) mod disabled;
 pub(crate) mod dns;
@@ -21,4 +24,6 @@ pub(crate) mod settings;
 pub(crate) mod static_pods;
 pub(crate) mod storage;
 pub(crate) mod store;
+#[cfg(test)]
+mod tests;
 pub(crate) mod virtual_ips;

@@ -3,6 +3,7 @@
 //! A control plane node provisions its own volumes. The leader provisions the workers' volumes through their
 //! kubelets.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,18 +20,19 @@ use kube_ctrl::localpath::{
 use kube_node::{LocalVolumes, VolumeFolders};
 use serde_json::json;
 
-use crate::config::{MachineConfig, Runtime};
+use crate::config::Runtime;
+use crate::resolve::specs::StorageSpec;
 
 /// The timeout for a kubelet to create or delete a volume.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-fn volume_dirs(machine: &MachineConfig) -> VolumeFolders {
-    VolumeFolders::new(machine.data_dir.join("volumes"))
+fn volume_dirs(data_dir: &Path) -> VolumeFolders {
+    VolumeFolders::new(data_dir.join("volumes"))
 }
 
 /// Returns this machine's local volumes, for the kubelet.
-pub(crate) fn local(machine: &MachineConfig) -> LocalVolumes {
-    LocalVolumes::new(volume_dirs(machine))
+pub(crate) fn local(data_dir: &Path) -> LocalVolumes {
+    LocalVolumes::new(volume_dirs(data_dir))
 }
 
 /// Creates the `local-path` and `local-sized` StorageClasses, and the CSIDriver for `local-sized`.
@@ -54,18 +56,15 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
 }
 
 /// Adds the provisioners for this machine's node and its simulated nodes.
-pub(super) fn with_local_provisioners(
-    machine: &MachineConfig,
-    manager: ControllerManager,
-) -> ControllerManager {
+pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerManager) -> ControllerManager {
     let simulated: Arc<dyn VolumeDirectories> = Arc::new(MemoryFolders::default());
-    let dirs: Arc<dyn VolumeDirectories> = match machine.runtime() {
+    let dirs: Arc<dyn VolumeDirectories> = match &spec.node.runtime {
         Runtime::Fake => simulated.clone(),
-        _ => Arc::new(LocalFolders(volume_dirs(machine))),
+        _ => Arc::new(LocalFolders(volume_dirs(&spec.node.data_dir))),
     };
-    let node_name = machine.node_name();
-    let simulated_nodes: Vec<String> =
-        (0..machine.control_plane.simulated_nodes).map(|n| format!("fake-{n}")).collect();
+    let node_name = spec.node.name.clone();
+    let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();
+
     manager
         .with_account(rbac::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, [node_name], dirs)

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::{BuiltinComponent, ClusterSettings, MachineConfig};
+use crate::resolve::specs::{LoadBalancerSpec, VirtualIpSpec};
 
 /// The interval between API server readiness probes, and the timeout of each probe.
 const PROBE_INTERVAL_AND_TIMEOUT: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(1)];
@@ -29,49 +29,52 @@ const UNREADY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 type AnnounceableIps = watch::Sender<BTreeSet<IpAddr>>;
 
 /// Rejects a virtual IP or load balancer range that cannot work on this machine.
-pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
-    let settings = &machine.cluster;
-    let is_virtual = |ip: IpAddr| Some(ip) == settings.virtual_ip || settings.is_in_load_balancer_range(ip);
-    match (settings.virtual_ip, machine.node_ips().into_iter().find(|ip| is_virtual(*ip))) {
-        (None, _) if settings.load_balancer_range.is_none() => Ok(()),
+pub(crate) fn check(spec: &VirtualIpSpec) -> Result<(), Failure> {
+    let balancers = spec.load_balancers;
+    let is_virtual = |ip: IpAddr| Some(ip) == spec.api_server_ip || balancers.is_in_range(ip);
+    match (spec.api_server_ip, spec.node.ips().into_iter().find(|ip| is_virtual(*ip))) {
+        (None, _) if balancers.range.is_none() => Ok(()),
         _ if !host::is_root() => Err("--virtual-ip and --load-balancer-range need root".into()),
         (_, Some(own)) => {
             Err(format!("{own} is this machine's own address, and cannot be a virtual one").into())
         }
-        (Some(ip), _) if settings.is_in_load_balancer_range(ip) => {
+        (Some(ip), _) if balancers.is_in_range(ip) => {
             Err(format!("--virtual-ip {ip} is within --load-balancer-range").into())
         }
-        (Some(ip), _) if ip.is_ipv4() != machine.ranges.services.addr().is_ipv4() => {
+        (Some(ip), _) if ip.is_ipv4() != spec.node.ranges.services.addr().is_ipv4() => {
             Err(format!("--virtual-ip {ip} is not of the cluster's primary IP family").into())
         }
         _ => Ok(()),
     }
 }
 
-pub(crate) fn start(machine: &MachineConfig, assembly: &ComponentAssembler, progress: &Progress) {
-    let settings = machine.cluster.clone();
-    let node = machine.node_name();
-    let port = machine.control_plane.secure_port;
+pub(crate) fn start(spec: &VirtualIpSpec, assembly: &ComponentAssembler, progress: &Progress) {
+    let balancers = spec.load_balancers;
+    let node = spec.node.name.clone();
+    let port = spec.api_server_port;
     let supervisor = assembly.supervisor();
     let services = assembly.component("kube-proxy");
+
     let api = assembly.is_control_plane().then(|| assembly.admin());
-    let api = settings.virtual_ip.zip(api);
-    let range = settings.load_balancer_range.filter(|_| settings.has(BuiltinComponent::LoadBalancer));
+    let api = spec.api_server_ip.zip(api);
+    let range = balancers.range.filter(|_| balancers.is_enabled);
     let named: Vec<_> = api.iter().map(|(ip, _)| *ip).chain(range.map(|(first, _)| first)).collect();
     if named.is_empty() || !host::is_root() {
         return;
     }
+
     let networks = HostNetwork::read().map(|host| host.networks).unwrap_or_default();
     for ip in named.iter().filter(|ip| !networks.iter().any(|network| network.range().contains(*ip))) {
         progress.say(&format!("  this machine is not on the network of {ip}, and does not announce it"));
     }
+
     let (offered, following) = watch::channel(BTreeSet::new());
     supervisor.spawn("virtual IPs", kube_netproxy::announce::run(following, supervisor.shutdown()));
     supervisor.spawn_until_shutdown("virtual IPs", async move {
         let api = OptionFuture::from(api.map(|(ip, client)| offer_while_ready(ip, (client, port), &offered)));
         tokio::join!(
             api,
-            OptionFuture::from(range.map(|_| offer_load_balancer_ips(&settings, &node, services, &offered)))
+            OptionFuture::from(range.map(|_| offer_load_balancer_ips(&balancers, &node, services, &offered)))
         );
     });
 }
@@ -98,7 +101,7 @@ type LoadBalancerIps = (Vec<IpAddr>, bool);
 type ReadyEndpointNodes = (String, BTreeSet<String>);
 
 async fn offer_load_balancer_ips(
-    settings: &ClusterSettings,
+    balancers: &LoadBalancerSpec,
     node: &str,
     client: Client,
     offered: &AnnounceableIps,
@@ -119,9 +122,9 @@ async fn offer_load_balancer_ips(
         }
         // Announce only IPs in the configured range, so that write access to a Service's status cannot hijack
         // other LAN addresses.
-        let addresses = served_ips(&by_service, &local).filter(|ip| settings.is_in_load_balancer_range(*ip));
+        let addresses = served_ips(&by_service, &local).filter(|ip| balancers.is_in_range(*ip));
         offered.send_modify(|all| {
-            all.retain(|ip| !settings.is_in_load_balancer_range(*ip));
+            all.retain(|ip| !balancers.is_in_range(*ip));
             all.extend(addresses);
         });
     }

@@ -1,5 +1,5 @@
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -11,7 +11,8 @@ use kube_store::Store;
 use super::ControlPlaneConfig;
 
 type BuilderCustomizer<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
-type StoreFactory = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
+pub(super) type StoreFactory =
+    Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
 
 /// Custom backends and customizations for a machine. Customizations apply in the order in which they are added.
 ///
@@ -22,7 +23,7 @@ type StoreFactory = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Sto
 #[derive(Clone, Default)]
 #[must_use]
 pub struct CustomBackends {
-    open_store: Option<StoreFactory>,
+    pub(super) open_store: Option<StoreFactory>,
     pub(crate) store: CustomizeFnChain<Arc<dyn Store>>,
     pub(crate) cluster: CustomizeFnChain<Builder>,
     pub(crate) runtime: CustomizeFnChain<Arc<dyn Runtime>>,
@@ -83,13 +84,6 @@ impl CustomBackends {
 
     pub(crate) fn has_store(&self) -> bool {
         self.open_store.is_some()
-    }
-
-    pub(crate) fn open_store(
-        &self,
-        data_dir: &Path,
-    ) -> Option<BoxFuture<'static, Result<Arc<dyn Store>, Failure>>> {
-        self.open_store.as_ref().map(|open| open(data_dir.to_owned()))
     }
 
     pub(crate) fn changes_control_plane(&self) -> bool {

@@ -4,8 +4,6 @@ use std::net::Ipv4Addr;
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::MachineConfig;
-
 pub(crate) const KINDS: [CidrFlagSpec; 3] = [
     CidrFlagSpec {
         flag: "service-cidr",
@@ -53,13 +51,38 @@ impl Default for ClusterCidrs {
     }
 }
 
+impl ClusterCidrs {
+    /// Returns the pod CIDRs, primary IP family first.
+    pub(crate) fn cluster_cidrs(&self) -> Vec<IpNet> {
+        [self.pods].into_iter().chain(self.second_pods).collect()
+    }
+
+    /// Returns the Service CIDRs, primary IP family first.
+    pub(crate) fn service_cidrs(&self) -> Vec<IpNet> {
+        [self.services].into_iter().chain(self.second_services).collect()
+    }
+
+    /// Returns the CIDRs that kube-proxy handles: the Service CIDRs and the LoadBalancer CIDR.
+    pub(crate) fn proxied_cidrs(&self) -> Vec<IpNet> {
+        [self.service_cidrs(), vec![self.load_balancers]].concat()
+    }
+
+    pub(crate) fn has_ipv6(&self) -> bool {
+        self.cluster_cidrs().iter().any(|range| range.addr().is_ipv6())
+    }
+
+    pub(crate) fn primary(&self) -> PrimaryCidrs {
+        [self.services, self.pods, self.load_balancers]
+    }
+
+    pub(crate) fn secondary(&self) -> SecondaryCidrs {
+        [self.second_services, self.second_pods]
+    }
+}
+
 /// Formats CIDRs as a comma-separated flag value.
 pub(crate) fn comma_separated(ranges: &[IpNet]) -> String {
     ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
-pub(crate) fn primary_cidrs(machine: &MachineConfig) -> PrimaryCidrs {
-    [machine.ranges.services, machine.ranges.pods, machine.ranges.load_balancers]
 }
 
 /// The Service, pod and load balancer CIDRs, in that order.
@@ -82,7 +105,3 @@ pub(crate) const fn net(a: u8, b: u8, length: u8) -> IpNet {
 
 /// The Service and pod CIDRs of the secondary IP family, in that order.
 pub(crate) type SecondaryCidrs = [Option<IpNet>; 2];
-
-pub(crate) fn secondary_cidrs(machine: &MachineConfig) -> SecondaryCidrs {
-    [machine.ranges.second_services, machine.ranges.second_pods]
-}

@@ -48,7 +48,6 @@ impl ClusterSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::MachineConfig;
 
     #[test]
     fn cluster_domain_is_normalized_or_rejected() {
@@ -56,18 +55,5 @@ mod tests {
         for invalid in ["", ".", "a..b", "a b", "a_b", &"a".repeat(MAX_LENGTH + 1)] {
             assert!(parse(invalid).is_err(), "{invalid}");
         }
-    }
-
-    #[test]
-    fn cluster_domain_sets_token_issuer_unless_user_does() {
-        let issuer = |arguments: &[&str]| {
-            let mut machine =
-                MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
-            machine.roles.kube_apiserver_arg =
-                arguments.iter().map(|argument| (*argument).to_owned()).collect();
-            machine.api_server_options().unwrap().config().unwrap().issuer
-        };
-        assert_eq!(issuer(&[]), "https://kubernetes.default.svc.k8s.example");
-        assert_eq!(issuer(&["--service-account-issuer=https://a"]), "https://a");
     }
 }

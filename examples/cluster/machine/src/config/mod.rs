@@ -1,7 +1,7 @@
 //! The typed configuration of one machine.
 
 mod backend_kinds;
-mod backends;
+pub(crate) mod backends;
 mod certificate_key;
 pub(crate) mod cidrs;
 mod control_plane;
@@ -15,8 +15,7 @@ pub(crate) mod node_name;
 mod roles;
 pub(crate) mod settings;
 pub(crate) mod store_quota;
-#[cfg(test)]
-mod tests;
+pub(crate) mod store_spec;
 mod text;
 
 use std::collections::BTreeSet;
@@ -105,21 +104,12 @@ impl MachineConfig {
 
     /// Returns the pod CIDRs, primary IP family first.
     pub fn cluster_cidrs(&self) -> Vec<IpNet> {
-        [self.ranges.pods].into_iter().chain(self.ranges.second_pods).collect()
+        self.ranges.cluster_cidrs()
     }
 
     /// Returns the Service CIDRs, primary IP family first.
     pub fn service_cidrs(&self) -> Vec<IpNet> {
-        [self.ranges.services].into_iter().chain(self.ranges.second_services).collect()
-    }
-
-    /// Returns the CIDRs that kube-proxy handles: the Service CIDRs and the LoadBalancer CIDR.
-    pub(crate) fn proxied_cidrs(&self) -> Vec<IpNet> {
-        [self.service_cidrs(), vec![self.ranges.load_balancers]].concat()
-    }
-
-    pub(crate) fn has_ipv6(&self) -> bool {
-        self.cluster_cidrs().iter().any(|range| range.addr().is_ipv6())
+        self.ranges.service_cidrs()
     }
 
     pub(crate) fn kubelet_port(&self) -> u16 {

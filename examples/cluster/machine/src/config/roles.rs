@@ -1,13 +1,9 @@
 //! A machine's node labels, taints and per-component arguments. A component's arguments are the flags of its
 //! standalone binary, and mean the same in-process and in a static pod.
 
-use std::net::SocketAddr;
-
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::{kube_apiserver, kubelet};
-use kube_cluster_programs::role_arguments::{
-    API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, ProxyOptions, SCHEDULER,
-};
+use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, SCHEDULER};
 use kube_cluster_programs::{role_arguments as role, scheduler};
 use serde::{Deserialize, Serialize};
 
@@ -133,23 +129,5 @@ impl ComponentOptions {
 
     pub(crate) fn kubelet(&self) -> Result<kubelet::KubeletOptions, Failure> {
         KUBELET.read(&self.kubelet_arg)
-    }
-
-    /// Returns kube-proxy's healthz and metrics bind addresses.
-    pub(crate) fn proxy_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
-        let options: ProxyOptions = PROXY.read(&self.kube_proxy_arg)?;
-        Ok((options.healthz_bind_address, options.metrics_bind_address))
-    }
-
-    pub(crate) fn proxy(&self) -> Result<kube_netproxy::Config, Failure> {
-        let options: ProxyOptions = PROXY.read(&self.kube_proxy_arg)?;
-        let defaults = kube_netproxy::Config::default();
-        Ok(kube_netproxy::Config {
-            ignores_external_ips: options.ignores_external_ips(),
-            node_port_addresses: options.nodeport_addresses,
-            masquerade_all: options.masquerade_all.unwrap_or(defaults.masquerade_all),
-            masquerade_bit: options.iptables_masquerade_bit.unwrap_or(defaults.masquerade_bit),
-            ..defaults
-        })
     }
 }

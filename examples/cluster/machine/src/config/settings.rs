@@ -104,8 +104,8 @@ impl ClusterSettings {
         !self.disable.contains(&part)
     }
 
-    pub(crate) fn is_in_load_balancer_range(&self, address: IpAddr) -> bool {
-        self.load_balancer_range.is_some_and(|(first, last)| (first..=last).contains(&address))
+    pub(crate) fn has_virtual_ips(&self) -> bool {
+        self.virtual_ip.is_some() || self.load_balancer_range.is_some()
     }
 }
 

@@ -7,29 +7,36 @@ use kube_cluster_programs::host;
 use kube_node::network::host::{HostNetwork, LoopbackFallbacks, Network};
 use kube_node::network::mesh::Mode;
 
-use super::privileges::runs_pods;
+use super::local_node::LocalNode;
 use super::rootless;
-use crate::config::MachineConfig;
+use crate::config::ClusterCidrs;
+
+/// Detects the node IP afresh, even if an earlier start has pinned one, and pins it for this process.
+pub(crate) fn pin_node_ip(node: &LocalNode) {
+    host::pin_node_ip(select_node_ip(node));
+}
 
 /// Returns the IP that the node would get if it started at this moment.
-pub(crate) fn select_node_ip(machine: &MachineConfig) -> IpAddr {
-    let ipv6 = machine.ranges.services.addr().is_ipv6().then(host::find_node_ipv6).flatten();
+pub(crate) fn select_node_ip(node: &LocalNode) -> IpAddr {
+    let ipv6 = node.ranges.services.addr().is_ipv6().then(host::find_node_ipv6).flatten();
     let found = ipv6.unwrap_or_else(host::find_node_ip);
-    if found.is_loopback() && runs_pods(machine) { LoopbackFallbacks::ADDRESS } else { found }
+    if found.is_loopback() && node.runs_pods() { LoopbackFallbacks::ADDRESS } else { found }
 }
 
 /// Returns the host's current IP, if it has one that other machines can reach.
-pub(crate) fn detect_node_ip(machine: &MachineConfig) -> Option<IpAddr> {
+pub(crate) fn detect_node_ip(node: &LocalNode) -> Option<IpAddr> {
     let is_link_local = |address: &IpAddr| matches!(address, IpAddr::V4(address) if address.is_link_local());
-    Some(select_node_ip(machine))
+    Some(select_node_ip(node))
         .filter(|found| !found.is_loopback() && *found != LoopbackFallbacks::ADDRESS && !is_link_local(found))
 }
 
 /// Returns the host's networks, excluding routes to pods when pod routing is managed externally.
-pub(crate) fn host_networks(machine: &MachineConfig) -> Result<HostNetwork, Failure> {
+pub(crate) fn host_networks(ranges: &ClusterCidrs, mode: Mode) -> Result<HostNetwork, Failure> {
     let mut host = HostNetwork::read()?;
     host.networks.extend(rootless::host_networks());
-    let is_to_pods = |network: &Network| matches!(network, Network::Route(to, _) if machine.cluster_cidrs().iter().any(|range| range.contains(to)));
-    host.networks.retain(|network| machine.cluster.pod_network != Mode::None || !is_to_pods(network));
+
+    let pods = ranges.cluster_cidrs();
+    let is_to_pods = |network: &Network| matches!(network, Network::Route(to, _) if pods.iter().any(|range| range.contains(to)));
+    host.networks.retain(|network| mode != Mode::None || !is_to_pods(network));
     Ok(host)
 }

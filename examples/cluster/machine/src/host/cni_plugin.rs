@@ -14,14 +14,13 @@ use kube_node::adapter::cni::{RuntimeDirs, conflist, run_plugin};
 use kube_node::network::mesh::Mode;
 use serde::{Deserialize, Serialize};
 
-use crate::config::MachineConfig;
+use super::pod_network::{INSTALL_RECORD_FILE, PodNetworkSpec};
 
 const PLUGIN_NAME: &str = "kube-pods";
 /// The name of the conflist. Runtimes use the first file in sort order, so any other network's configuration
 /// takes precedence.
 const CONFLIST: &str = "99-kube-pods.conflist";
-/// The file that records the installed paths, relative to the data directory.
-const INSTALL_RECORD_FILE: &str = "network/cni-plugin.json";
+
 pub(crate) const SOCKET: &str = "network/cni.sock";
 
 /// The paths of the conflist and the plugin symlink, which are installed outside the data directory.
@@ -40,38 +39,36 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
     })
 }
 
-pub(super) fn is_installed(machine: &MachineConfig) -> bool {
-    machine.data_dir.join(INSTALL_RECORD_FILE).exists()
-}
-
 /// Installs the CNI plugin for the runtime at `socket`, unless another network is configured or expected. In
 /// that case, uninstalls the plugin once no pod uses it.
 pub(crate) async fn reconcile(
-    machine: &MachineConfig,
+    spec: &PodNetworkSpec,
     socket: &Path,
     progress: &Progress,
 ) -> Result<(), Failure> {
     let mut dirs = RuntimeDirs::query(socket).await?;
-    dirs.conf_dir = machine.node.cni.cni_conf_dir.clone().or(dirs.conf_dir);
-    dirs.bin_dirs.splice(..0, machine.node.cni.cni_bin_dir.iter().cloned());
-    let network = pod_network(&machine.data_dir, &[])?;
-    if let Some(files) = desired_files(machine, &dirs) {
+    dirs.conf_dir = spec.cni.cni_conf_dir.clone().or(dirs.conf_dir);
+    dirs.bin_dirs.splice(..0, spec.cni.cni_bin_dir.iter().cloned());
+
+    let network = pod_network(&spec.node.data_dir, &[])?;
+    if let Some(files) = desired_files(spec, &dirs) {
         if !dirs.bin_dirs.iter().any(|dir| dir.join("loopback").exists()) {
             let missing = files.link.with_file_name("loopback");
             progress
                 .say(&format!("  containerd also needs {}, of the CNI reference plugins", missing.display()));
         }
-        return install(machine, &files)
+        return install(&spec.node.data_dir, &files)
             .map_err(|error| format!("install the CNI plugin: {error} (--cni skips that)").into());
     }
-    if is_installed(machine) && !network.has_pods().await {
-        uninstall(machine)?;
+
+    if spec.is_cni_plugin_installed() && !network.has_pods().await {
+        uninstall(&spec.node.data_dir)?;
         network.cleanup().await?;
     }
     Ok(())
 }
 
-fn desired_files(machine: &MachineConfig, dirs: &RuntimeDirs) -> Option<CniPluginFiles> {
+fn desired_files(spec: &PodNetworkSpec, dirs: &RuntimeDirs) -> Option<CniPluginFiles> {
     let (conf_dir, bin_dir) = dirs.conf_dir.as_ref().zip(dirs.bin_dirs.first())?;
     let is_other = |path: PathBuf| {
         !path.ends_with(CONFLIST)
@@ -81,36 +78,38 @@ fn desired_files(machine: &MachineConfig, dirs: &RuntimeDirs) -> Option<CniPlugi
     };
     let has_other =
         fs::read_dir(conf_dir).into_iter().flatten().flatten().any(|entry| is_other(entry.path()));
-    let should_install = !(machine.node.cni.is_on()
-        || machine.cluster.pod_network == Mode::None
-        || dirs.has_template
-        || has_other);
+
+    let should_install = !(spec.cni.is_on() || spec.mode == Mode::None || dirs.has_template || has_other);
     should_install
         .then(|| CniPluginFiles { conflist: conf_dir.join(CONFLIST), link: bin_dir.join(PLUGIN_NAME) })
 }
 
-fn install(machine: &MachineConfig, files: &CniPluginFiles) -> Result<(), Failure> {
-    let path = machine.data_dir.join(INSTALL_RECORD_FILE);
+fn install(data_dir: &Path, files: &CniPluginFiles) -> Result<(), Failure> {
+    let path = data_dir.join(INSTALL_RECORD_FILE);
     if json_file::read::<CniPluginFiles>(&path)?.is_some_and(|earlier| earlier != *files) {
-        uninstall(machine)?;
+        uninstall(data_dir)?;
     }
     json_file::write(&path, files)?;
-    let mut list = conflist(PLUGIN_NAME, &machine.data_dir.join(SOCKET));
+
+    let mut list = conflist(PLUGIN_NAME, &data_dir.join(SOCKET));
     // A CNI `DEL` may succeed while this process is down, because the pod network releases the IPs of missing
     // veth pairs at its next start.
     list["plugins"][0]["delWithoutServer"] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
     let executable = std::env::current_exe()?;
     let text = format!("{list:#}\n");
+
     let with_path = |file: &Path, error: io::Error| format!("{}: {error}", file.display());
     for dir in [&files.link, &files.conflist].into_iter().filter_map(|file| file.parent()) {
         fs::create_dir_all(dir).map_err(|error| with_path(dir, error))?;
     }
+
     if fs::read_link(&files.link).ok().as_ref() != Some(&executable) {
         remove_if_exists(&files.link)
             .and_then(|()| std::os::unix::fs::symlink(&executable, &files.link))
             .map_err(|error| with_path(&files.link, error))?;
     }
+
     if fs::read_to_string(&files.conflist).ok().as_ref() != Some(&text) {
         kubeconfig::replace(&files.conflist, &text).map_err(|error| with_path(&files.conflist, error))?;
     }
@@ -118,8 +117,8 @@ fn install(machine: &MachineConfig, files: &CniPluginFiles) -> Result<(), Failur
 }
 
 /// Removes the installed conflist and symlink, even if an earlier process installed them.
-pub(crate) fn uninstall(machine: &MachineConfig) -> Result<(), Failure> {
-    let path = machine.data_dir.join(INSTALL_RECORD_FILE);
+pub(crate) fn uninstall(data_dir: &Path) -> Result<(), Failure> {
+    let path = data_dir.join(INSTALL_RECORD_FILE);
     let Some(CniPluginFiles { conflist, link }) = json_file::read(&path)? else { return Ok(()) };
     for file in [conflist, link] {
         remove_if_exists(&file).map_err(|error| format!("remove {}: {error}", file.display()))?;
@@ -135,6 +134,7 @@ fn remove_if_exists(file: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MachineConfig;
 
     #[test]
     fn cni_plugin_is_installed_only_without_other_network() {
@@ -145,8 +145,9 @@ mod tests {
             |machine: &mut MachineConfig| machine.cluster.pod_network = Mode::None,
         ]
         .map(|change: fn(&mut MachineConfig)| MachineConfig::example(change));
-        let should_install =
-            |machine: &MachineConfig, dirs: &RuntimeDirs| desired_files(machine, dirs).is_some();
+        let should_install = |machine: &MachineConfig, dirs: &RuntimeDirs| {
+            desired_files(&PodNetworkSpec::detect(machine), dirs).is_some()
+        };
         let mut dirs = RuntimeDirs::default();
         assert!(!should_install(&default_config, &dirs), "the runtime does not say where");
         dirs.conf_dir = Some(dir.path().into());

@@ -2,10 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use ipnet::IpNet;
 use kube_cluster_programs::host;
 
-use super::cni_plugin;
+use super::local_node::LocalNode;
 use crate::config::{MachineConfig, Runtime};
 
 impl MachineConfig {
@@ -29,14 +28,7 @@ impl MachineConfig {
     /// Returns the node's IP addresses, primary first. A dual-stack node has two, if the machine has an
     /// address of each family.
     pub fn node_ips(&self) -> Vec<IpAddr> {
-        let detect = || match self.ranges.second_services? {
-            IpNet::V4(_) => Some(host::find_node_ip()).filter(|address| !address.is_loopback()),
-            IpNet::V6(_) => host::find_node_ipv6(),
-        };
-        let primary = self.node_ip();
-        let second =
-            self.node.second_ip.or_else(detect).filter(|second| second.is_ipv4() != primary.is_ipv4());
-        [primary].into_iter().chain(second).collect()
+        LocalNode::detect(self).ips()
     }
 
     /// Returns the IP address at which other machines reach the API server.
@@ -54,27 +46,5 @@ impl MachineConfig {
     pub fn kubeconfigs_server(&self) -> String {
         let address = self.control_plane.advertise_address.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         format!("https://{}", SocketAddr::new(address, self.control_plane.secure_port))
-    }
-
-    /// Returns whether the node IP is in the primary IP family, so that pods can reach it through a Service
-    /// of that family.
-    pub(crate) fn node_ip_is_primary(&self) -> bool {
-        self.node_ip().is_ipv4() == self.ranges.services.addr().is_ipv4()
-    }
-
-    /// Returns whether the machine adds host firewall rules. Only the interfaces of the built-in pod network
-    /// get rules.
-    pub(crate) fn manages_firewall(&self) -> bool {
-        self.node.no_firewall_rules != Some(true) && self.has_built_in_network()
-    }
-
-    /// Whether pods use the built-in network. With a CRI runtime, the result is valid only after
-    /// [`select_network`].
-    pub(crate) fn has_built_in_network(&self) -> bool {
-        match self.runtime() {
-            Runtime::Embedded => !self.node.cni.is_on(),
-            Runtime::Cri(_) => cni_plugin::is_installed(self),
-            Runtime::Fake => false,
-        }
     }
 }

@@ -6,17 +6,18 @@ use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_node::network::firewall::{Firewall, FirewallState};
 
-use crate::config::{MachineConfig, Runtime};
+use super::pod_network::PodNetworkSpec;
+use crate::config::Runtime;
 
 const SYNC_PERIOD: Duration = Duration::from_secs(3);
 
 /// Returns the firewall manager for this machine's pod interfaces.
-pub(crate) fn for_machine(machine: &MachineConfig) -> Firewall {
-    let is_built_in = machine.has_built_in_network() || machine.runtime() == Runtime::Fake;
+pub(crate) fn for_network(spec: &PodNetworkSpec) -> Firewall {
+    let is_built_in = spec.is_built_in() || spec.node.runtime == Runtime::Fake;
     // Common CNI plugins name their interfaces `veth*`.
     let firewall = if is_built_in { built_in() } else { Firewall::new("veth") };
-    let firewall = firewall.with_pod_cidrs(machine.cluster_cidrs());
-    if machine.has_ipv6() { firewall.with_ipv6() } else { firewall }
+    let firewall = firewall.with_pod_cidrs(spec.node.ranges.cluster_cidrs());
+    if spec.node.ranges.has_ipv6() { firewall.with_ipv6() } else { firewall }
 }
 
 /// Returns the firewall manager for the built-in pod network's interfaces, the only ones that get rules.
@@ -24,15 +25,16 @@ pub(crate) fn built_in() -> Firewall {
     Firewall::new("kube")
 }
 
-pub(crate) async fn start(machine: &MachineConfig, supervisor: &TaskSupervisor, progress: &mut Progress) {
-    let firewall = for_machine(machine);
-    let is_managed = machine.manages_firewall();
+pub(crate) async fn start(spec: &PodNetworkSpec, supervisor: &TaskSupervisor, progress: &mut Progress) {
+    let firewall = for_network(spec);
+    let is_managed = spec.manages_firewall();
     let findings = match is_managed {
         true => firewall.open().await,
         false => async { built_in().cleanup().await.and(firewall.inspect().await) }.await,
     };
     let findings =
         findings.inspect_err(|error| tracing::warn!(%error, "firewall check failed")).unwrap_or_default();
+
     for finding in &findings {
         match finding {
             FirewallState::Open { .. } if is_managed => {
@@ -42,6 +44,7 @@ pub(crate) async fn start(machine: &MachineConfig, supervisor: &TaskSupervisor, 
             _ => progress.say(&format!("  {finding}")),
         }
     }
+
     if is_managed {
         let shutdown = supervisor.shutdown();
         supervisor.spawn("firewall", async move {

@@ -11,8 +11,6 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use rustix::mount::UnmountFlags;
 
-use crate::config::MachineConfig;
-
 const POD_LOGS: &str = "/var/log/pods";
 const CONTAINER_LOGS: &str = "/var/log/containers";
 /// Each entry: a subdirectory of the data directory, its mount target, and the mode that it needs because the
@@ -21,12 +19,13 @@ const MOUNTS: [(&str, &str, u32); 2] = [("kubelet", "/var/lib/kubelet", 0o700), 
 
 /// Creates the bind mounts, only for the cluster in the default data directory. Leaves another kubelet's
 /// directories untouched.
-pub(crate) fn mount(machine: &MachineConfig, progress: &Progress) {
-    if machine.data_dir != host::default_data_dir() {
+pub(crate) fn mount(data_dir: &Path, progress: &Progress) {
+    if data_dir != host::default_data_dir() {
         return;
     }
+
     for (name, target, mode) in MOUNTS {
-        let source = machine.data_dir.join(name);
+        let source = data_dir.join(name);
         if let Err(error) = bind(&source, Path::new(target), mode) {
             progress.say(&format!(
                 "  {target} is left alone ({error}): DaemonSets have to mount {}",
@@ -57,19 +56,20 @@ pub(crate) fn configure(config: &mut kube_node::Config) {
     }
 }
 
-pub(crate) fn unmount(machine: &MachineConfig) -> Result<(), Failure> {
-    if is_same_inode(&machine.data_dir.join("logs"), Path::new(POD_LOGS)) {
+pub(crate) fn unmount(data_dir: &Path) -> Result<(), Failure> {
+    if is_same_inode(&data_dir.join("logs"), Path::new(POD_LOGS)) {
         let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
         links
             .filter(|link| link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)))
             .try_for_each(fs::remove_file)?;
         let _unless_used = fs::remove_dir(CONTAINER_LOGS);
     }
+
     for (name, target, _) in MOUNTS {
         let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
         if is_mount
-            && machine.data_dir.join(name) != Path::new(target)
-            && is_same_inode(&machine.data_dir.join(name), Path::new(target))
+            && data_dir.join(name) != Path::new(target)
+            && is_same_inode(&data_dir.join(name), Path::new(target))
         {
             rustix::mount::unmount(target, UnmountFlags::DETACH)
                 .map_err(|error| format!("unmount {target}: {error}"))?;

@@ -13,7 +13,7 @@ use crate::components::{encryption, maintenance};
 use crate::config::{JoinRequest, MachineConfig};
 use crate::host::neighbors;
 use crate::procedures::join::{self, JoinOutcome};
-use crate::resolve::membership;
+use crate::resolve::AwaitingSettings;
 use crate::state::history::DataDirState;
 use crate::state::joined::{JoinRecord, has_joined};
 use crate::state::membership::ControlPlaneMembership;
@@ -31,7 +31,7 @@ use crate::state::{last_runtime, pki};
 /// # Errors
 /// Fails if the cluster cannot be reached or verified, or if a component fails to start or fails later.
 pub async fn join(
-    mut machine: MachineConfig,
+    machine: MachineConfig,
     request: JoinRequest,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
@@ -40,13 +40,12 @@ pub async fn join(
     inspected.check()?;
     DataDirState::read(&dir)?;
     neighbors::refuse_copy_of_running(&dir)?;
-    // A joined machine has its runtime among its remembered settings.
-    if !has_joined(&dir) {
-        last_runtime::load_into(&mut machine);
-    }
 
+    // A joined machine has its runtime among its remembered settings.
+    let machine = if has_joined(&dir) { machine } else { last_runtime::apply(machine) };
     machine.validate()?;
-    machine.maintenance = machine.maintenance.or_stored(&dir)?;
+    let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
+
     let next = shutdown.run_until_cancelled(Box::pin(join::run(&machine, &request))).await;
     match next.ok_or("interrupted while starting")?? {
         JoinOutcome::Nothing => Ok(()),
@@ -73,42 +72,34 @@ async fn start(
 ) -> Result<RunningMachine, Failure> {
     let name = joined.node_name.clone();
     let server = joined.server.clone();
-    let (settings, assembly) = match ControlPlaneMembership::read(&requested.data_dir)? {
+    let dir = requested.data_dir.clone();
+
+    let (machine, assembly) = match ControlPlaneMembership::read(&dir)? {
         Some(membership) => {
             request.hide_token()?;
-            let mut machine = control_plane_config(requested, &joined)?;
-            maintenance::prepare(&machine).await?;
+            let pending = AwaitingSettings::joined(requested, &joined)?;
+            maintenance::prepare(&pending.data_dir()).await?;
             if !membership.votes {
-                encryption::fetch(&machine, &pki::admin_client(&machine, &joined.server).await?).await?;
+                let admin = pki::admin_client(&dir, &joined.server).await?;
+                encryption::fetch(&pending.encryption(), &admin).await?;
             }
-            let (settings, control_plane) = start::start_control_plane(
-                &mut machine,
-                Some(joined.settings),
-                None,
-                health,
-                supervisor,
-                progress,
-            )
-            .await?;
-            progress.say(&format!("\n  export KUBECONFIG={}", machine.kubeconfig().display()));
-            (settings, control_plane.assembly)
+
+            let (machine, control_plane) =
+                start::start_control_plane(pending, None, health, supervisor, progress).await?;
+            let kubeconfig = &machine.control_plane.certificates.admin_kubeconfig;
+            progress.say(&format!("\n  export KUBECONFIG={}", kubeconfig.display()));
+            (machine, control_plane.assembly)
         }
         None => worker::start(requested, joined, request, health, supervisor, progress).await?,
     };
+
     progress.say(&format!(
         "\n  This machine is the node {name} of {server}.\n\n  Ctrl-C stops the kubelet; containers keep running, and `cluster join` adopts them. `cluster leave` removes the node."
     ));
     let stop_message =
         "stopping; containers keep running, and `cluster join` with the same --data-dir adopts them"
             .to_owned();
-    Ok(RunningMachine { machine: settings.machine.clone(), settings, assembly, stop_message })
-}
-
-/// Builds the configuration of a joined control plane node. Cluster-wide settings keep their requested values
-/// until startup merges them.
-fn control_plane_config(requested: MachineConfig, joined: &JoinRecord) -> Result<MachineConfig, Failure> {
-    let cluster = requested.cluster.clone();
-    membership::with_membership(MachineConfig { cluster, ..joined.apply(requested) })
+    Ok(RunningMachine { machine, assembly, stop_message })
 }
 
 impl JoinRequest {

@@ -2,6 +2,7 @@
 
 use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
@@ -15,9 +16,8 @@ use crate::components::dns::standby;
 use crate::components::health::HealthBoard;
 use crate::components::restart::RestartRequest;
 use crate::components::{ha, health, host_setup, maintenance, settings};
-use crate::config::MachineConfig;
 use crate::host::cni_plugin;
-use crate::resolve::settings::SettingsSpec;
+use crate::resolve::ResolvedMachine;
 
 /// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
 /// that SIGINT and SIGTERM cancel.
@@ -51,9 +51,7 @@ where
 
 /// A machine whose components have started.
 pub(crate) struct RunningMachine {
-    /// The effective configuration.
-    pub(crate) machine: MachineConfig,
-    pub(crate) settings: SettingsSpec,
+    pub(crate) machine: Arc<ResolvedMachine>,
     pub(crate) assembly: ComponentAssembler,
     pub(crate) stop_message: String,
 }
@@ -117,17 +115,17 @@ pub(crate) async fn run(
 
 /// Waits for a failure or for a change that requires a [`RestartRequest`].
 async fn wait_for_restart(
-    RunningMachine { machine, settings, assembly, .. }: &RunningMachine,
+    RunningMachine { machine, assembly, .. }: &RunningMachine,
     health: &HealthBoard,
 ) -> Failure {
     let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let reason = tokio::select! {
-        result = ha::await_promotion(machine) => result.map(promoted),
-        change = host_setup::wait_for_address_change(machine) => Ok(change),
-        change = maintenance::run(machine, health) => change,
-        never = health::monitor(machine, health, assembly.admin_without_retries()) => match never {},
-        restart = settings::wait_for_change(settings, assembly) => Err(restart),
-        restart = version::follow(machine, assembly) => Err(restart),
+        result = ha::await_promotion(&machine.promotion) => result.map(promoted),
+        change = host_setup::wait_for_address_change(&machine.host.address) => Ok(change),
+        change = maintenance::run(&machine.maintenance, health) => change,
+        never = health::monitor(&machine.health, health, assembly.admin_without_retries()) => match never {},
+        restart = settings::wait_for_change(&machine.settings, assembly) => Err(restart),
+        restart = version::follow(&machine.version, assembly) => Err(restart),
     };
     reason.map_or_else(|error| error, RestartRequest::because)
 }

@@ -12,41 +12,45 @@ use kube_cluster_programs::reach;
 use tokio::io::AsyncReadExt;
 
 use super::{demo_app, summary};
-use crate::config::{MachineConfig, Runtime};
-use crate::resolve::cluster_dns;
+use crate::config::Runtime;
+use crate::resolve::{ResolvedMachine, cluster_dns};
 use crate::state::pki;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Deploys and queries the demo app. A failure is only reported, so that the cluster stays up for debugging.
-pub(super) async fn run(machine: &MachineConfig, admin: &Client, progress: &mut Progress) {
+pub(super) async fn run(machine: &ResolvedMachine, admin: &Client, progress: &mut Progress) {
     if let Err(error) = check(machine, admin, progress).await {
         let reason = reach::explained(&*error);
         progress.say(&format!("  the self-check has failed: {reason}\n  try `cluster doctor`"));
     }
 }
 
-async fn check(machine: &MachineConfig, admin: &Client, progress: &mut Progress) -> Result<(), Failure> {
-    if matches!(machine.runtime(), Runtime::Cri(_)) {
+async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progress) -> Result<(), Failure> {
+    let node = machine.node.local();
+    if matches!(node.runtime, Runtime::Cri(_)) {
         progress.say("  no demo: its image is made for the embedded runtime");
         return Ok(());
     }
-    if machine.node.cni.is_on() {
+    if machine.node.network().cni.is_on() {
         progress.say("  no demo: its pods would wait for the CNI configuration");
         return Ok(());
     }
-    let address = demo_app::deploy(admin, &machine.runtime()).await?;
+
+    let address = demo_app::deploy(admin, &node.runtime).await?;
     progress.ready("demo", "Deployment and Service created");
-    if machine.runtime() == Runtime::Fake {
+    if node.runtime == Runtime::Fake {
         progress.say("  the demo's containers are simulated: nothing answers at its address");
         return Ok(());
     }
+
     let pods =
         demo_app::poll_all_replicas(admin, &address, || progress.ready("demo", "first answer")).await?;
     progress.ready("demo", &format!("answers through http://{address}/ from {}", summary::list(&pods)));
-    let Some(pod) = pods.first().filter(|_| machine.kubelet_port() > 0) else { return Ok(()) };
-    let url = match cluster_dns::address(machine) {
-        Some(_) => format!("http://demo.default.svc.{}/", machine.cluster.cluster_domain),
+
+    let Some(pod) = pods.first().filter(|_| machine.node.kubelet.port > 0) else { return Ok(()) };
+    let url = match cluster_dns::address(node) {
+        Some(_) => format!("http://demo.default.svc.{}/", machine.node.dns.cluster_domain),
         None => format!("http://{address}/"),
     };
     let result = tokio::time::timeout(TIMEOUT, request_from_pod(machine, pod, &url)).await;
@@ -59,15 +63,16 @@ async fn check(machine: &MachineConfig, admin: &Client, progress: &mut Progress)
 
 /// Requests `url` from inside a pod through `exec`, which also tests the connection from the API server to
 /// the kubelet.
-async fn request_from_pod(machine: &MachineConfig, pod: &str, url: &str) -> Result<(), Failure> {
-    let client =
-        pki::admin_client(machine, &format!("https://127.0.0.1:{}", machine.control_plane.secure_port))
-            .await?;
+async fn request_from_pod(machine: &ResolvedMachine, pod: &str, url: &str) -> Result<(), Failure> {
+    let server = format!("https://127.0.0.1:{}", machine.control_plane.endpoint.address.port());
+    let client = pki::admin_client(&machine.node.local().data_dir, &server).await?;
+
     let streams = AttachParams::default().stdout(false);
     let mut process = Api::<Pod>::default_namespaced(client).exec(pod, ["get", url], &streams).await?;
     let status = process.take_status().ok_or("no status")?;
     let mut stderr = String::new();
     process.stderr().ok_or("no output")?.take(4096).read_to_string(&mut stderr).await?;
+
     match status.await.and_then(|status| status.status).as_deref() {
         Some("Success") => Ok(()),
         _ => Err(stderr.trim().into()),

@@ -8,14 +8,17 @@ use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::host;
 
-use crate::config::{MachineConfig, Runtime, Store};
+use crate::config::store_spec::StoreSpec;
+use crate::config::{Runtime, Store};
+use crate::host::local_node::LocalNode;
+use crate::resolve::ResolvedMachine;
 
 /// The maximum number of names shown in a list.
 const MAX_NAMES: u8 = 8;
 
 /// Returns the first line of startup output, which describes what is about to run.
-pub(super) fn greeting(machine: &MachineConfig) -> String {
-    let how = match (host::is_root(), machine.runtime()) {
+pub(super) fn greeting(node: &LocalNode, in_process_store: Option<&StoreSpec>) -> String {
+    let how = match (host::is_root(), &node.runtime) {
         (false, Runtime::Fake) => {
             "not root: containers are simulated and Services are served from user space"
         }
@@ -26,16 +29,17 @@ pub(super) fn greeting(machine: &MachineConfig) -> String {
         (_, Runtime::Embedded) => "containers run in the embedded runtime",
         (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
     };
-    let mode = if machine.control_plane.static_pods { "as static pods" } else { "in one process" };
-    format!("Kubernetes {mode}, state in {}; {how}", machine.data_dir.display())
+    let mode = if in_process_store.is_none() { "as static pods" } else { "in one process" };
+    format!("Kubernetes {mode}, state in {}; {how}", node.data_dir.display())
 }
 
 /// Returns the startup summary: what is running, and which commands to try next.
-pub(super) async fn summary(machine: &MachineConfig, client: &Client) -> Result<String, Failure> {
+pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Result<String, Failure> {
     let first = ListParams::default().limit(MAX_NAMES.into());
     let nodes = objects::all::<Node>(client).list(&first).await?;
     let pods = objects::all::<Pod>(client).list(&first).await?;
     let services = objects::namespaced::<Service>(client, "default").list(&first).await?.items;
+
     let mut text = String::from("\n");
     let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
     let _ = writeln!(text, "  nodes     {}", format_page(&nodes));
@@ -47,22 +51,23 @@ pub(super) async fn summary(machine: &MachineConfig, client: &Client) -> Result<
         let address = spec["clusterIP"].as_str().unwrap_or_default();
         let _ = writeln!(text, "  service   {} at {address}, port {}", service.name_any(), ports.join(", "));
     }
-    let image = match machine.runtime() {
+
+    let image = match &machine.node.local().runtime {
         Runtime::Cri(_) => "IMAGE",
         Runtime::Embedded | Runtime::Fake => kube_cluster_programs::demo_image::NAME,
     };
     let _ = write!(
         text,
         "\n  export KUBECONFIG={}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",
-        machine.kubeconfig().display(),
+        machine.control_plane.certificates.admin_kubeconfig.display(),
         shutdown_note(machine),
     );
     Ok(text)
 }
 
 /// Describes what survives a shutdown, as the end of a sentence.
-pub(super) fn shutdown_note(machine: &MachineConfig) -> &'static str {
-    match (machine.runtime(), &machine.control_plane.store) {
+pub(super) fn shutdown_note(machine: &ResolvedMachine) -> &'static str {
+    match (&machine.node.local().runtime, &machine.control_plane.store.kind) {
         (Runtime::Fake, Store::Memory) => ", and everything is gone.",
         (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
         (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",

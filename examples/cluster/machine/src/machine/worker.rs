@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -16,8 +17,7 @@ use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting};
 use crate::components::{host_setup, ingress, virtual_ips};
 use crate::config::{JoinRequest, MachineConfig};
-use crate::resolve::settings;
-use crate::resolve::settings::SettingsSpec;
+use crate::resolve::{self, ResolvedMachine, settings};
 use crate::state::joined::{self, JoinRecord};
 
 /// The interval between readiness probes of the current API server.
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The maximum number of API server URLs to persist.
 const MAX_SAVED_SERVERS: usize = 16;
 
-/// Starts every component with the node's identity. Returns the effective configuration.
+/// Starts every component with the node's identity.
 pub(super) async fn start(
     requested: MachineConfig,
     mut joined: JoinRecord,
@@ -33,13 +33,14 @@ pub(super) async fn start(
     health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<(SettingsSpec, ComponentAssembler), Failure> {
+) -> Result<(Arc<ResolvedMachine>, ComponentAssembler), Failure> {
     if requested.backends.changes_control_plane() {
         tracing::info!("this program's store and control plane changes do not apply to a worker");
     }
+
     let dir = requested.data_dir.clone();
     let servers = joined.servers().await?;
-    let identity = discover::identity(&joined, &requested, request, &servers).await?;
+    let identity = discover::identity(&joined, &dir, request, &servers).await?;
     joined.settings = discover::settings(&joined, &identity.client()).await;
     joined.recovery = servers.epoch();
     match joined.write(&dir) {
@@ -51,29 +52,33 @@ pub(super) async fn start(
         }
         written => written?,
     }
+
     request.hide_token()?;
     if let Err(refusal) = settings::check_worker(&requested, &joined.settings) {
         tracing::warn!("{refusal}");
     }
-    let machine = joined.apply(requested);
+
+    let machine = resolve::worker(requested, &joined);
     let assembly = ComponentAssembler::as_node(identity.client(), supervisor.clone());
-    host_setup::start(&machine, supervisor, progress).await?;
+    host_setup::start(&machine.host, supervisor, progress).await?;
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));
+
     supervisor.spawn_until_shutdown(
         "API servers",
         follow_servers(joined.clone(), dir.clone(), servers, identity.client()),
     );
     supervisor.spawn_infallible("identity", identity.run(supervisor.shutdown()));
+
     let role = ControlPlaneHosting::Worker {
         identity: discover::config(&joined, &dir),
         ca_pem: &joined.ca,
         cluster_dns: &joined.settings.dns,
     };
-    node::start_and_wait(&machine, &assembly, role, health, progress).await?;
-    virtual_ips::start(&machine, &assembly, progress);
-    ingress::start(&machine, &assembly, None, progress).await?;
-    Ok((SettingsSpec::new(&machine, Some(joined.settings)), assembly))
+    node::start_and_wait(&machine.node, &assembly, role, health, progress).await?;
+    virtual_ips::start(&machine.virtual_ips, &assembly, progress);
+    ingress::start(&machine.ingress, &assembly, None, progress).await?;
+    Ok((machine, assembly))
 }
 
 /// Keeps the node connected to a ready API server, and persists the list of known API servers.

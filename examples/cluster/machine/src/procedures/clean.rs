@@ -21,6 +21,7 @@ use crate::components::{dns, host_setup, storage};
 use crate::config::{MachineConfig, Runtime};
 use crate::host::mounts::unmount_pod_mounts;
 use crate::host::neighbors::Neighbors;
+use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{privileges, rootless, standard_paths};
 use crate::state::last_runtime;
 
@@ -47,7 +48,7 @@ pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
     }
 
     let joined = || MachineConfig::stored(&dir).ok()?.node.runtime;
-    last_runtime::load_into(&mut machine);
+    machine = last_runtime::apply(machine);
     machine.node.runtime = machine.node.runtime.take().or_else(joined);
     last_runtime::check_is_known(&machine)?;
     clean_locked(&machine).await
@@ -72,8 +73,8 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
     }
 
     unmount_pod_mounts(&dir)?;
-    storage::local(machine).detach_all().await?;
-    standard_paths::unmount(machine)?;
+    storage::local(&machine.data_dir).detach_all().await?;
+    standard_paths::unmount(&machine.data_dir)?;
 
     let Some(owner) = host_owner else { return clean_network(machine, &neighbors).await };
     Progress::new().say(&format!("the pods and the network of {} are left alone", owner.display()));
@@ -93,8 +94,8 @@ async fn remove_embedded_pods(machine: &MachineConfig) -> Result<(), Failure> {
 
 async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result<(), Failure> {
     dns::stop_standby().await?;
-    host_setup::clean(machine).await?;
-    Router::new(mesh::config(machine, ""))?.cleanup().await?;
+    host_setup::clean(&machine.data_dir).await?;
+    Router::new(mesh::config(&PodNetworkSpec::detect(machine), ""))?.cleanup().await?;
     pod_network(&machine.data_dir, &[machine.ranges.pods])?.cleanup().await?;
 
     // A simulated cluster has no pod network, but it has rules for its Services.

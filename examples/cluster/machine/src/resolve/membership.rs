@@ -1,22 +1,12 @@
-//! Applies a machine's membership in an HA control plane.
-
-use kube_cluster_compose::Failure;
+//! Decides whether a machine can be a member of an HA control plane.
 
 use crate::config::{MachineConfig, Runtime, Store};
-use crate::state::membership::ControlPlaneMembership;
-
-/// Applies the machine's HA membership to its configuration, if it has one.
-pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, Failure> {
-    let Some(membership) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(machine) };
-    let machine = membership.apply(machine)?;
-    check_ha_supported(&machine)?;
-    Ok(machine)
-}
+use crate::host::local_node::LocalNode;
 
 /// Rejects a configuration that cannot be part of an HA control plane.
-pub(crate) fn check_ha_supported(machine: &MachineConfig) -> Result<(), String> {
+pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> Result<(), String> {
     let blockers = [
-        (machine.runtime() != Runtime::Embedded, "needs the embedded runtime, and so root"),
+        (node.runtime != Runtime::Embedded, "needs the embedded runtime, and so root"),
         (machine.control_plane.store != Store::Embedded, "needs the embedded store"),
         (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
         (
@@ -24,7 +14,7 @@ pub(crate) fn check_ha_supported(machine: &MachineConfig) -> Result<(), String> 
             "would run without this program's own store and control plane changes",
         ),
         (
-            machine.advertise_address().is_loopback(),
+            machine.control_plane.advertise_address.unwrap_or(node.ip).is_loopback(),
             "needs an address that the other machines can reach: set --node-ip",
         ),
     ];

@@ -4,23 +4,50 @@ use kube_cluster_compose::Failure;
 
 use super::cluster_dns;
 use super::setting_owners::{SettingChangeNotice, merge};
+use super::specs::ApiEndpoint;
 use crate::config::settings::DeclaredSettings;
-use crate::config::{ClusterSettings, MachineConfig, Store, domain};
+use crate::config::store_spec::StoreSpec;
+use crate::config::{ClusterSettings, MachineConfig, domain};
+use crate::host::local_node::LocalNode;
 use crate::state::settings::{
-    BuiltInComponentSettings, LEGACY_OWNER_PREFIX, PublishedSettings, SettingOwners, cached, read_store,
+    BuiltInComponentSettings, LEGACY_OWNER_PREFIX, PublishedSettings, SettingOwners,
 };
 
 /// A machine's part in the cluster-wide settings.
 #[derive(Clone)]
 pub(crate) struct SettingsSpec {
-    pub(crate) machine: MachineConfig,
-    pub(crate) declared: DeclaredSettings,
-    pub(crate) inherited: Option<PublishedSettings>,
+    pub(crate) node: LocalNode,
+    pub(crate) endpoint: ApiEndpoint,
+    pub(crate) store: StoreSpec,
+    /// The settings that the machine runs with.
+    pub(crate) cluster: ClusterSettings,
+    pub(crate) sources: SettingSources,
 }
 
 impl SettingsSpec {
-    pub(crate) fn new(machine: &MachineConfig, inherited: Option<PublishedSettings>) -> Self {
-        Self { machine: machine.clone(), declared: declared_settings(machine), inherited }
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode, sources: SettingSources) -> Self {
+        Self {
+            node: node.clone(),
+            endpoint: ApiEndpoint::new(config, node),
+            store: StoreSpec::new(config),
+            cluster: config.cluster.clone(),
+            sources,
+        }
+    }
+}
+
+/// A machine's inputs to the merge, which cannot be told from its result.
+#[derive(Clone)]
+pub(crate) struct SettingSources {
+    /// The settings that the machine's own configuration sets.
+    pub(crate) declared: DeclaredSettings,
+    /// The settings in the join record. `None` on the machine that created the cluster.
+    pub(crate) inherited: Option<PublishedSettings>,
+}
+
+impl SettingSources {
+    pub(crate) fn new(requested: &MachineConfig, inherited: Option<PublishedSettings>) -> Self {
+        Self { declared: declared_settings(requested), inherited }
     }
 }
 
@@ -28,8 +55,8 @@ impl PublishedSettings {
     /// Combines a machine's CIDRs and DNS configuration with `settings`.
     pub(crate) fn new(spec: &SettingsSpec, settings: ClusterSettings, owners: SettingOwners) -> Self {
         let kubelet = settings.kubelet_fields();
-        let machine = &spec.machine;
-        let inherited = spec.inherited.as_ref();
+
+        let inherited = spec.sources.inherited.as_ref();
         let ClusterSettings {
             disable,
             ingress_class,
@@ -46,14 +73,15 @@ impl PublishedSettings {
             shutdown_grace_period: _,
             system_reserved: _,
         } = settings;
+
         Self {
-            cluster_cidr: machine.ranges.pods,
-            service_cidr: machine.ranges.services,
-            second_cluster_cidr: machine.ranges.second_pods,
-            second_service_cidr: machine.ranges.second_services,
-            load_balancer_cidr: Some(machine.ranges.load_balancers),
+            cluster_cidr: spec.node.ranges.pods,
+            service_cidr: spec.node.ranges.services,
+            second_cluster_cidr: spec.node.ranges.second_pods,
+            second_service_cidr: spec.node.ranges.second_services,
+            load_balancer_cidr: Some(spec.node.ranges.load_balancers),
             dns: inherited.map_or_else(
-                || cluster_dns::address(machine).into_iter().collect(),
+                || cluster_dns::address(&spec.node).into_iter().collect(),
                 |cluster| cluster.dns.clone(),
             ),
             domain: cluster_domain,
@@ -74,30 +102,24 @@ impl PublishedSettings {
 }
 
 /// Resolves a control plane node's effective settings: the settings stored in the cluster, merged with those
-/// that the node's flags set. `store` is `None` with static pods.
-pub(crate) async fn resolve(
-    machine: &mut MachineConfig,
-    inherited: Option<PublishedSettings>,
-    store: Option<&dyn kube_store::Store>,
-) -> Result<SettingsSpec, Failure> {
-    let spec = SettingsSpec::new(machine, inherited);
-    let in_store = match store {
-        Some(store) => read_store(store).await?,
-        None => None,
-    };
-    let cache = cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
-    let stored = in_store.or(cache).or(spec.inherited.clone());
-    stored
-        .iter()
-        .try_for_each(|stored| domain::check_unchanged(&declared_settings(machine), &stored.domain))?;
-    let (desired, notes) = desired(&spec, stored);
-    notes
-        .iter()
-        .filter(|note| matches!(note, SettingChangeNotice::Overridden { .. }))
-        .for_each(|note| tracing::warn!("{note}"));
-    machine.cluster = desired.settings();
-    machine.ranges = desired.ranges();
-    Ok(SettingsSpec { machine: machine.clone(), ..spec })
+/// that the node's flags set. Returns the configuration with those settings and their CIDRs.
+pub(crate) fn merge_stored(
+    requested: MachineConfig,
+    node: &LocalNode,
+    sources: &SettingSources,
+    stored: Option<PublishedSettings>,
+) -> Result<MachineConfig, Failure> {
+    let stored = stored.or_else(|| sources.inherited.clone());
+    if let Some(stored) = &stored {
+        domain::check_unchanged(&sources.declared, &stored.domain)?;
+    }
+
+    let (desired, notes) = desired(&SettingsSpec::new(&requested, node, sources.clone()), stored);
+    for note in notes.iter().filter(|note| matches!(note, SettingChangeNotice::Overridden { .. })) {
+        tracing::warn!("{note}");
+    }
+
+    Ok(MachineConfig { cluster: desired.settings(), ranges: desired.ranges(), ..requested })
 }
 
 /// Rejects a worker whose flags set a cluster-wide setting to a value that differs from the cluster's.
@@ -123,27 +145,26 @@ pub(crate) fn desired(
     spec: &SettingsSpec,
     stored: Option<PublishedSettings>,
 ) -> (PublishedSettings, Vec<SettingChangeNotice>) {
-    let node = spec.machine.node_name();
-    let mut machine = spec.machine.clone();
+    let node = spec.node.name.clone();
+    let mut spec = spec.clone();
     let settings = stored.as_ref().map(PublishedSettings::settings).unwrap_or_default();
     let mut owners = stored.as_ref().map(|stored| stored.owners.clone()).unwrap_or_default();
-    if spec.inherited.is_some() {
-        machine.ranges = stored.as_ref().map_or(machine.ranges, PublishedSettings::ranges);
+
+    if spec.sources.inherited.is_some() {
+        spec.node.ranges = stored.as_ref().map_or(spec.node.ranges, PublishedSettings::ranges);
     } else if let Some(own) =
-        owners.remove(&format!("{LEGACY_OWNER_PREFIX}{}", machine.server().trim_start_matches("https://")))
+        owners.remove(&format!("{LEGACY_OWNER_PREFIX}{}", spec.endpoint.url().trim_start_matches("https://")))
     {
         owners.entry(node.clone()).or_insert(own);
     }
+
     // The domain has no owner, so that dropping its flag does not reset it.
-    let mut declared = spec.declared.clone();
+    let mut declared = spec.sources.declared.clone();
     declared.remove(domain::SETTING);
     let mut merged = merge(&settings, &owners, &node, &declared);
     merged.settings.cluster_domain =
-        stored.map_or(machine.cluster.cluster_domain.clone(), |stored| stored.domain);
-    (
-        PublishedSettings::new(&SettingsSpec { machine, ..spec.clone() }, merged.settings, merged.owners),
-        merged.notes,
-    )
+        stored.map_or(spec.cluster.cluster_domain.clone(), |stored| stored.domain);
+    (PublishedSettings::new(&spec, merged.settings, merged.owners), merged.notes)
 }
 
 #[cfg(test)]
@@ -155,7 +176,7 @@ mod tests {
     use crate::state::joined::JoinRecord;
 
     fn spec(machine: &MachineConfig, inherited: Option<PublishedSettings>) -> SettingsSpec {
-        SettingsSpec::new(machine, inherited)
+        SettingsSpec::new(machine, &LocalNode::detect(machine), SettingSources::new(machine, inherited))
     }
 
     #[test]
@@ -220,24 +241,21 @@ mod tests {
         assert!(check_worker(&machine, &other).unwrap_err().contains("is for the whole cluster"));
     }
 
-    #[tokio::test]
-    async fn cluster_domain_is_fixed_at_first_start() {
+    #[test]
+    fn cluster_domain_is_fixed_at_first_start() {
         let first = MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
-        let start = async |stated: &str, is_explicit: bool| {
+        let start = |stated: &str, is_explicit: bool| {
             let mut machine =
                 MachineConfig::example(|machine| machine.cluster.cluster_domain = stated.into());
-            machine.data_dir = "/nonexistent".into();
+
             let inherited = Some(desired(&spec(&first, None), None).0);
             machine.explicit.extend(is_explicit.then(|| domain::SETTING.to_owned()));
-            resolve(&mut machine, inherited, None)
-                .await
-                .map_or_else(|error| error.to_string(), |_| machine.cluster.cluster_domain)
+            let SettingsSpec { node, sources, .. } = spec(&machine, inherited);
+            merge_stored(machine, &node, &sources, None)
+                .map_or_else(|error| error.to_string(), |merged| merged.cluster.cluster_domain)
         };
-        assert_eq!(
-            [start("k8s.example", true).await, start(domain::DEFAULT, false).await],
-            ["k8s.example"; 2]
-        );
-        for refusal in [start("other.example", false).await, start(domain::DEFAULT, true).await] {
+        assert_eq!([start("k8s.example", true), start(domain::DEFAULT, false)], ["k8s.example"; 2]);
+        for refusal in [start("other.example", false), start(domain::DEFAULT, true)] {
             assert!(refusal.contains("domain is k8s.example and cannot change"), "{refusal}");
         }
     }

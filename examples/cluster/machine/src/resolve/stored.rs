@@ -6,7 +6,9 @@ use kube_cluster_compose::Failure;
 
 use super::{membership, ranges};
 use crate::config::{MachineConfig, MaintenanceConfig};
+use crate::host::local_node::LocalNode;
 use crate::state::joined::JoinRecord;
+use crate::state::membership::ControlPlaneMembership;
 use crate::state::{last_runtime, node_name, settings};
 
 impl MachineConfig {
@@ -24,10 +26,27 @@ impl MachineConfig {
         if let Some(published) = settings::cached(data_dir)? {
             machine.cluster = published.settings();
         }
-        node_name::load_into(&mut machine);
 
-        let mut machine = membership::with_membership(machine)?;
-        last_runtime::load_into(&mut machine);
-        Ok(machine)
+        let machine = with_membership(node_name::apply(machine))?;
+        Ok(last_runtime::apply(machine))
     }
+}
+
+/// Applies the machine's HA membership to its configuration, if it has one.
+pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, Failure> {
+    let Some(record) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(machine) };
+    let machine = record.apply(machine)?;
+    membership::check_ha_supported(&machine, &LocalNode::detect(&machine))?;
+    Ok(machine)
+}
+
+/// Applies a joined machine's record. Cluster-wide settings keep their requested values until they are merged.
+pub(crate) fn with_join_record(requested: MachineConfig, joined: &JoinRecord) -> MachineConfig {
+    let cluster = requested.cluster.clone();
+    MachineConfig { cluster, ..joined.apply(requested) }
+}
+
+/// Returns the node that a join record describes.
+pub(crate) fn joined_node(joined: &JoinRecord, dir: &Path) -> LocalNode {
+    LocalNode::detect(&joined.apply(MachineConfig::new(dir)))
 }

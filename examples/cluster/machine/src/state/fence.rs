@@ -1,6 +1,6 @@
 //! Fences off stale control plane nodes after a recovery or restore, so that clients do not connect to them.
 //!
-//! Stale nodes have the same CA and may form their own quorum. Each recovery therefore starts an [`RecoveryEpoch`],
+//! Stale nodes have the same CA and may form their own quorum. Each recovery therefore starts a [`RecoveryEpoch`],
 //! encoded as an extra DNS name in the API server's certificate. A client that has seen the epoch requires
 //! that name in every later TLS handshake. A header or an API object would not work: kubectl could not check
 //! it, and a virtual IP can move between two requests.
@@ -35,7 +35,7 @@ impl RecoveryEpoch {
         format!("{}{SUFFIX}", self.0)
     }
 
-    pub(super) fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         name.strip_suffix(SUFFIX)?.parse().ok().map(Self)
     }
 }

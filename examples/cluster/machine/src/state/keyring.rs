@@ -139,7 +139,7 @@ mod tests {
             let name = keyring.add().unwrap();
             assert_eq!(first(&keyring).await, keyring.active);
             keyring.active = Some(name);
-            keyring.generation = keyring.generation + 1;
+            keyring.generation += 1;
             assert_eq!(first(&keyring).await, keyring.active);
         }
     }

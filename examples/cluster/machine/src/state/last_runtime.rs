@@ -61,11 +61,12 @@ impl LastRuntime {
 }
 
 /// Fills in the directory's runtime, unless the configuration names one.
-pub(crate) fn load_into(machine: &mut MachineConfig) {
+pub(crate) fn apply(mut machine: MachineConfig) -> MachineConfig {
     let node = &mut machine.node;
     if node.runtime.is_some() || host_network::is_separate() {
-        return;
+        return machine;
     }
+
     match (node.runtime_selection, LastRuntime::read(&machine.data_dir)) {
         (RuntimeSelection::Configured, Some(LastRuntime::Known(runtime)))
         | (RuntimeSelection::Auto, Some(LastRuntime::Known(runtime @ Runtime::Cri(_)))) => {
@@ -76,9 +77,10 @@ pub(crate) fn load_into(machine: &mut MachineConfig) {
         }
         _ => {}
     }
+    machine
 }
 
-/// Fails if, after [`load_into`], a start would still change the runtime without being asked to.
+/// Fails if, after [`apply`], a start would still change the runtime without being asked to.
 pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
     let is_default = machine.node.runtime.is_none() && !host_network::is_separate();
     let dir = &machine.data_dir;
@@ -102,16 +104,16 @@ pub(crate) fn check_is_known(machine: &MachineConfig) -> Result<(), Failure> {
 }
 
 /// Records the runtime. Called once it has opened, so that a mistyped one is not remembered.
-pub(crate) fn save(machine: &MachineConfig) -> Result<(), Failure> {
-    let runtime = match machine.runtime() {
+pub(crate) fn save(dir: &Path, runtime: &Runtime) -> Result<(), Failure> {
+    let runtime = match runtime {
         Runtime::Cri(socket) => Runtime::Cri(std::path::absolute(socket)?),
-        runtime => runtime,
+        runtime => runtime.clone(),
     };
     let name = if host_network::is_separate() { ROOTLESS.to_owned() } else { runtime.to_string() };
-    let leftover_pods = if runtime == Runtime::Fake { real_pods(&machine.data_dir) } else { BTreeSet::new() };
+    let leftover_pods = if runtime == Runtime::Fake { real_pods(dir) } else { BTreeSet::new() };
 
     let mut previous = None;
-    let saved = DataDirRecord::update(&machine.data_dir, |record| {
+    let saved = DataDirRecord::update(dir, |record| {
         previous = record.runtime.replace(name);
         if !leftover_pods.is_subset(&record.leftover_pods) {
             record.leftover_pods = leftover_pods;
@@ -152,7 +154,7 @@ mod tests {
             let mut machine = MachineConfig::new(dir.path());
             machine.node.runtime = requested;
             machine.node.runtime_selection = selection;
-            load_into(&mut machine);
+            let machine = apply(machine);
             assert_eq!(rootless::runtime_name(&machine), expected);
         }
     }
@@ -180,16 +182,15 @@ mod tests {
     fn recorded_simulation_yields_to_real_pods_of_earlier_release() {
         let dir = tempfile::tempdir().unwrap();
         let is_simulated = || LastRuntime::read(dir.path()).unwrap().is_simulated();
-        let mut machine = MachineConfig::new(dir.path());
-        machine.node.runtime = Some(Runtime::Fake);
+
         DataDir::inspect(dir.path()).unwrap().claim().unwrap();
-        save(&machine).unwrap();
+        save(dir.path(), &Runtime::Fake).unwrap();
 
         std::fs::write(dir.path().join("images.json"), "").unwrap();
         std::fs::create_dir_all(dir.path().join("sandboxes").join("0".repeat(64))).unwrap();
         assert!(!is_simulated());
 
-        save(&machine).unwrap();
+        save(dir.path(), &Runtime::Fake).unwrap();
         assert!(is_simulated(), "it was requested again");
     }
 }

@@ -60,3 +60,24 @@ impl MaintenanceConfig {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn maintenance_settings_match_snapshot_and_persist() {
+        let dir = tempfile::tempdir().unwrap();
+        let snapshot = include_str!("../../snapshots/maintenance.json");
+        std::fs::write(dir.path().join("maintenance.json"), snapshot).unwrap();
+        assert_eq!(
+            json!(MaintenanceConfig::stored(dir.path()).unwrap()),
+            snapshot.parse::<serde_json::Value>().unwrap()
+        );
+        let configured = MaintenanceConfig { backup_retention: Some(3), ..MaintenanceConfig::default() };
+        let merged = configured.or_stored(dir.path()).unwrap();
+        assert_eq!((merged.sans().0, merged.schedule().retention), (vec!["api.test"], 3));
+    }
+}

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
+use kube_api::auth::AuthorizationMode;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
@@ -46,24 +47,17 @@ pub(crate) fn url(address: IpAddr, port: u16) -> String {
 }
 
 impl ControlPlaneMembership {
-    pub(crate) fn first(node: String, machine: &MachineConfig) -> Self {
-        let authorization_mode =
-            machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
-        let address = machine.advertise_address();
-        let secure_port = machine.control_plane.secure_port;
-        let token = Some(uuid::Uuid::new_v4().to_string());
-        let sponsor = None;
-        let departure = None;
+    pub(crate) fn first(node: String, api_server: SocketAddr, modes: &[AuthorizationMode]) -> Self {
         Self {
             node,
-            address,
+            address: api_server.ip(),
             is_node_ip: false,
-            sponsor,
+            sponsor: None,
             votes: false,
-            token,
-            secure_port,
-            authorization_mode,
-            departure,
+            token: Some(uuid::Uuid::new_v4().to_string()),
+            secure_port: api_server.port(),
+            authorization_mode: modes.iter().map(ToString::to_string).collect(),
+            departure: None,
         }
     }
 
@@ -136,9 +130,11 @@ impl ControlPlaneMembership {
 
     #[cfg(test)]
     pub(crate) fn example() -> Self {
+        let defaults = crate::config::ControlPlaneConfig::default();
         Self::first(
             "one".into(),
-            &MachineConfig::example(|machine| machine.node.ip = Some([192, 0, 2, 1].into())),
+            ([192, 0, 2, 1], defaults.secure_port).into(),
+            &defaults.authorization_modes,
         )
     }
 }

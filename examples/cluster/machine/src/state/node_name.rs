@@ -18,16 +18,17 @@ struct NodeNameRecord {
     name: String,
 }
 
-/// Resolves the node name, sets it in `machine` and persists it.
-pub(crate) fn resolve_and_save(machine: &mut MachineConfig) -> Result<(), Failure> {
-    let name = resolve(machine)?;
-    machine.node.name = Some(name.clone());
-    json_file::write(&machine.data_dir.join(FILE), &NodeNameRecord { name })
+/// Resolves the node name and persists it.
+pub(crate) fn resolve_and_save(machine: &MachineConfig) -> Result<String, Failure> {
+    let record = NodeNameRecord { name: resolve(machine)? };
+    json_file::write(&machine.data_dir.join(FILE), &record)?;
+    Ok(record.name)
 }
 
-/// Sets the node name from the data directory without persisting it, for commands that start nothing.
-pub(crate) fn load_into(machine: &mut MachineConfig) {
+/// Fills in the node name from the data directory without persisting it, for commands that start nothing.
+pub(crate) fn apply(mut machine: MachineConfig) -> MachineConfig {
     machine.node.name = machine.node.name.take().or_else(|| stored(&machine.data_dir).ok());
+    machine
 }
 
 /// Returns the node name of the machine with this data directory.
@@ -93,7 +94,7 @@ mod tests {
         let mut in_memory = machine(Some("two"));
         in_memory.control_plane.store = Store::Memory;
         assert_eq!(resolve(&machine(Some("one"))).unwrap(), "one");
-        pki::kubelet_serving(&pki::open(&machine(None)).unwrap(), "earlier", &[]).unwrap();
+        pki::kubelet_serving(&pki::open(dir.path()).unwrap(), "earlier", &[]).unwrap();
         std::fs::create_dir(dir.path().join("kubelet")).unwrap();
         assert_eq!(resolve(&machine(None)).unwrap(), "earlier");
         json_file::write(&dir.path().join(FILE), &NodeNameRecord { name: "one".into() }).unwrap();

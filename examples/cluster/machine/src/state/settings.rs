@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::store::peek;
 use crate::config::settings::DeclaredSettings;
-use crate::config::{BuiltinComponent, ClusterCidrs, ClusterSettings, cidrs, domain, kubelet};
+use crate::config::{BuiltinComponent, ClusterCidrs, ClusterSettings, Store, cidrs, domain, kubelet};
 
 pub(crate) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 pub(crate) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
@@ -249,7 +249,22 @@ pub(crate) fn cached(dir: &Path) -> Result<Option<PublishedSettings>, Failure> {
     json_file::read(&dir.join(CACHE_FILE))
 }
 
-pub(crate) async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSettings>, Failure> {
+/// Reads the settings from the store, or else from the cache. The cache of an in-memory store is from an earlier
+/// cluster, and is ignored.
+pub(crate) async fn read_latest(
+    dir: &Path,
+    kind: &Store,
+    store: Option<&dyn kube_store::Store>,
+) -> Result<Option<PublishedSettings>, Failure> {
+    let in_store = match store {
+        Some(store) => read_store(store).await?,
+        None => None,
+    };
+    let cache = cached(dir)?.filter(|_| *kind != Store::Memory);
+    Ok(in_store.or(cache))
+}
+
+async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSettings>, Failure> {
     let read = async |name| {
         let map = peek(store, &format!("core/configmaps/kube-system/{name}")).await?;
         Ok::<_, Failure>(serde_json::from_value::<DynamicObject>(map).ok())

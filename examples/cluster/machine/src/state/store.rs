@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use super::history::DataDirState;
 use super::membership::ControlPlaneMembership;
-use crate::config::{self, MachineConfig};
+use crate::config::store_spec::StoreSpec;
+use crate::config::{self};
 
 /// Each storage engine's subdirectory of the data directory, its format, and the `--store` value that selects it.
 const ENGINE_DIRS: [(&str, Format, &str); 2] =
@@ -63,20 +64,21 @@ fn corruption_remedy(dir: &Path) -> &'static str {
 }
 
 /// Rejects a data directory whose objects the selected engine would not see. Writes nothing.
-pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
-    let [(dir_name, format, _), (other, other_format, flag)] = match machine.control_plane.store {
-        _ if machine.has_external_store() && machine.roles.store_quota.is_some() => {
+pub(crate) fn check(spec: &StoreSpec) -> Result<(), Failure> {
+    let [(dir_name, format, _), (other, other_format, flag)] = match spec.kind {
+        _ if spec.is_external && spec.quota.is_some() => {
             return Err(
                 "--store-quota has no effect on an external etcd: set its --quota-backend-bytes".into()
             );
         }
-        _ if machine.has_external_store() => return Ok(()),
+        _ if spec.is_external => return Ok(()),
         config::Store::Embedded => ENGINE_DIRS,
         config::Store::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
         config::Store::Memory | config::Store::Etcd(_) => return Ok(()),
     };
-    let dir = machine.data_dir.join(dir_name);
-    let other = machine.data_dir.join(other);
+
+    let dir = spec.data_dir.join(dir_name);
+    let other = spec.data_dir.join(other);
     format.check(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
         let other = other.display();

@@ -1,41 +1,41 @@
 //! Records the kind of store, and keeps a program's own store from taking the place of the cluster's.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDirRecord;
 
 use super::history::{self, DataDirState};
 use super::store::{exists, peek};
-use crate::config::{MachineConfig, Store};
+use crate::config::Store;
+use crate::config::store_spec::StoreSpec;
 
 const CUSTOM: &str = "custom";
 const ETCD: &str = "etcd";
 
 /// Refuses an empty custom store for a cluster whose objects are in another one. A store to which they have been
-/// copied is accepted, and stays open in `machine`.
-pub(crate) async fn check_custom(machine: &mut MachineConfig) -> Result<(), Failure> {
-    let Some(previous) = previous_store(machine)? else { return Ok(()) };
-    let Some(opening) = machine.backends.open_store(&machine.data_dir) else { return Ok(()) };
+/// copied is accepted, and returned open.
+pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<Option<Arc<dyn kube_store::Store>>, Failure> {
+    let Some(previous) = previous_store(&spec.data_dir)? else { return Ok(None) };
+    let Some(opening) = spec.open_custom() else { return Ok(None) };
 
     let store = opening.await?;
     if peek(&*store, "core/namespaces/default").await?.is_null() {
         return Err(format!(
             "this program's own store is empty, and the cluster in {} has its objects in another store: copy them \
              over, or use another data directory, or move {} away for an empty cluster",
-            machine.data_dir.display(),
+            spec.data_dir.display(),
             previous.display()
         )
         .into());
     }
 
-    machine.backends = machine.backends.clone().store(move |_| std::future::ready(Ok(store.clone())));
-    Ok(())
+    Ok(Some(store))
 }
 
 /// Returns the entry that holds or stands for the cluster's objects, if they are in a built-in kind of store.
-fn previous_store(machine: &MachineConfig) -> Result<Option<PathBuf>, Failure> {
-    let dir = &machine.data_dir;
+fn previous_store(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     let is_external = DataDirState::read(dir)?.external_store;
 
     let entry = match DataDirRecord::read(dir).and_then(|record| record.store).as_deref() {
@@ -50,28 +50,27 @@ fn previous_store(machine: &MachineConfig) -> Result<Option<PathBuf>, Failure> {
 }
 
 /// Records the kind of store, once it has opened. `state.json` guards the store even if this fails.
-pub(crate) fn save(machine: &MachineConfig) {
-    let kind = match machine.control_plane.store {
-        _ if machine.backends.has_store() => CUSTOM,
+pub(crate) fn save(spec: &StoreSpec) {
+    let kind = match spec.kind {
+        _ if spec.custom.is_some() => CUSTOM,
         Store::Memory => "memory",
         Store::Embedded => "embedded",
         Store::RocksDb => "rocksdb",
         Store::Etcd(_) => ETCD,
     };
-    if let Err(error) = DataDirRecord::update(&machine.data_dir, |record| record.store = Some(kind.into())) {
+    if let Err(error) = DataDirRecord::update(&spec.data_dir, |record| record.store = Some(kind.into())) {
         tracing::warn!(%error, "failed to record the kind of store");
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use kube_store::{Config, MemoryStore, StoreExt};
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::config::{CustomBackends, Runtime};
+    use crate::config::{CustomBackends, MachineConfig, Runtime};
     use crate::machine::start;
 
     #[tokio::test]
@@ -96,6 +95,6 @@ mod tests {
         assert!(!DataDirState::read(dir.path()).unwrap().external_store);
 
         store.put("/registry/core/namespaces/default", "{}".to_owned()).await.unwrap();
-        check_custom(&mut machine).await.unwrap();
+        check_custom(&StoreSpec::new(&machine)).await.unwrap();
     }
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::settings;
 use super::store::peek;
 use crate::config::MachineConfig;
-use crate::config::cidrs::{self, SecondaryCidrs};
+use crate::config::cidrs::SecondaryCidrs;
 
 pub(crate) const FILE: &str = "ranges.json";
 
@@ -34,8 +34,8 @@ fn is_single_stack(second: &SecondaryCidrs) -> bool {
 
 impl From<&MachineConfig> for RangesFile {
     fn from(machine: &MachineConfig) -> Self {
-        let [services, pods, load_balancers] = cidrs::primary_cidrs(machine);
-        Self { services, pods, load_balancers, second_family: cidrs::secondary_cidrs(machine) }
+        let [services, pods, load_balancers] = machine.ranges.primary();
+        Self { services, pods, load_balancers, second_family: machine.ranges.secondary() }
     }
 }
 

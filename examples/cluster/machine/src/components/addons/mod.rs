@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::health::{HealthBoard, Reason};
-use crate::config::MachineConfig;
+use crate::resolve::specs::AddonsSpec;
 use apply::{AddonApplier, AppliedObject};
 use directory::ManifestListing;
 
@@ -36,18 +36,19 @@ const PRUNE_DELAY: Duration = Duration::from_secs(10);
 type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
 
 pub(crate) fn start(
-    machine: &MachineConfig,
+    spec: &AddonsSpec,
     admin: Client,
     health: &HealthBoard,
     supervisor: &TaskSupervisor,
 ) -> Result<(), Failure> {
-    let dir = machine.control_plane.addons_dir.clone().unwrap_or_else(|| machine.data_dir.join("addons"));
-    if machine.control_plane.addons_dir.is_some() && !dir.exists() {
+    let dir = spec.configured_dir.clone().unwrap_or_else(|| spec.data_dir.join("addons"));
+    if spec.configured_dir.is_some() && !dir.exists() {
         tracing::warn!("--addons-dir {} does not exist, and is created empty", dir.display());
     }
     // Ignores the error, because the listing reports a missing directory, which may also appear later.
     let _ = std::fs::create_dir_all(&dir);
-    let inventory_path = machine.data_dir.join(INVENTORY_FILE);
+
+    let inventory_path = spec.data_dir.join(INVENTORY_FILE);
     let addons = AddonManager {
         admin,
         health: health.clone(),

@@ -19,9 +19,8 @@ use kube_node::identity::{
 use serde_json::{Value, json};
 
 use super::failover::ApiServerFailover;
-use crate::config::{JoinRequest, MachineConfig, cidrs};
-use crate::host::addresses;
-use crate::resolve::ranges;
+use crate::config::JoinRequest;
+use crate::resolve::stored;
 use crate::state::joined::JoinRecord;
 use crate::state::settings::PublishedSettings;
 
@@ -73,19 +72,6 @@ pub(crate) async fn discover(
     Ok(DiscoveredCluster { info, settings, node })
 }
 
-/// Rejects a cluster whose CIDRs overlap this machine's networks.
-pub(crate) fn check_ranges(joined: &JoinRecord, machine: &MachineConfig) -> Result<(), Failure> {
-    let config = joined.apply(machine.clone());
-    let server =
-        joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
-    ranges::refuse_overlap(
-        cidrs::primary_cidrs(&config),
-        &addresses::host_networks(&config)?,
-        server.map(|server| server.ip()),
-    )?;
-    ranges::refuse_second_overlap(&config)
-}
-
 /// Fetches `cluster-info` from a server, verifying its certificate against the CA `ca`.
 pub(crate) async fn fetch_cluster_info_with_ca(server: &str, ca: &str) -> Result<ClusterInfo, Failure> {
     let config = client::config(JoinRecord::kubeconfig((server, ca), &json!({}))?).await?;
@@ -124,15 +110,16 @@ pub(crate) async fn settings(joined: &JoinRecord, node: &Client) -> PublishedSet
 /// Loads the node's client certificate, or requests one with the bootstrap token.
 pub(crate) async fn identity(
     joined: &JoinRecord,
-    machine: &MachineConfig,
+    dir: &Path,
     request: &JoinRequest,
     servers: &ApiServerFailover,
 ) -> Result<ClientIdentity, Failure> {
-    let config = config(joined, &machine.data_dir);
-    let kubeconfig_path = machine.data_dir.join("kubelet.kubeconfig");
-    let kubeconfig = serde_json::to_string_pretty(&joined.node_kubeconfig(&machine.data_dir)?)?;
+    let config = config(joined, dir);
+    let kubeconfig_path = dir.join("kubelet.kubeconfig");
+    let kubeconfig = serde_json::to_string_pretty(&joined.node_kubeconfig(dir)?)?;
     kubeconfig::replace(&kubeconfig_path, &kubeconfig)
         .map_err(|error| format!("{}: {error}", kubeconfig_path.display()))?;
+
     let bootstrap = match &request.token {
         Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
         None => None,
@@ -147,7 +134,7 @@ pub(crate) async fn identity(
 /// Returns the subject names and the directory of the node's certificates.
 pub(crate) fn config(joined: &JoinRecord, dir: &Path) -> IdentityConfig {
     let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
-    config.ips = joined.apply(MachineConfig::new(dir)).node_ips();
+    config.ips = stored::joined_node(joined, dir).ips();
     config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
     config
 }

@@ -9,7 +9,7 @@ use kube_node::identity::ClusterInfo;
 use serde_json::{Value, json};
 
 use crate::components::control_plane::{ControlPlaneHandle, api_server_names};
-use crate::config::MachineConfig;
+use crate::resolve::specs::ControlPlaneSpec;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
 
@@ -42,13 +42,13 @@ const BINDINGS: [(&str, &str, &str); 6] = [
 
 /// Applies the RBAC objects and `cluster-info` in the background.
 pub(crate) async fn allow_joining(
-    machine: &MachineConfig,
+    spec: &ControlPlaneSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
     // In an HA control plane, the leader publishes its own address instead.
-    let cluster_info = ControlPlaneMembership::read(&machine.data_dir)?
+    let cluster_info = ControlPlaneMembership::read(&spec.node.data_dir)?
         .is_none()
-        .then(|| ClusterInfo::new(machine.server(), pki.ca_pem()));
+        .then(|| ClusterInfo::new(spec.endpoint.url(), pki.ca_pem()));
     let write = move |admin: Client| {
         let cluster_info = cluster_info.clone();
         async move { apply_join_objects(&admin, cluster_info.as_ref()).await }

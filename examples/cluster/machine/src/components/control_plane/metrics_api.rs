@@ -9,22 +9,23 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{ComponentAssembler, Failure, objects, rbac};
 use kube_cluster_programs::progress::Progress;
 
-use crate::config::{BuiltinComponent, MachineConfig};
+use crate::resolve::specs::ControlPlaneSpec;
 
 /// The Service in `kube-system` through which earlier releases routed metrics requests to one machine's process.
 const LEGACY_SERVICE: &str = "metrics-server";
 
 /// Reconciles the metrics API's objects and roles. The API itself is enabled elsewhere: by the builder
 /// in-process, or by a flag in a static pod.
-pub(crate) async fn start(machine: &MachineConfig, assembly: &ComponentAssembler, progress: &mut Progress) {
+pub(crate) async fn start(spec: &ControlPlaneSpec, assembly: &ComponentAssembler, progress: &mut Progress) {
     let remove = |admin| async move {
         remove_legacy_objects(&admin).await.and(rbac::revoke_old_metrics(&admin).await)
     };
     assembly.reconcile_once("former objects of the metrics API", remove).await;
-    if !machine.cluster.has(BuiltinComponent::MetricsServer) {
+
+    if !spec.arguments.has_metrics_api {
         return;
     }
-    if machine.control_plane.static_pods && machine.has_rbac() {
+    if spec.static_pods && spec.has_rbac {
         assembly
             .reconcile(
                 "the roles of the metrics API",

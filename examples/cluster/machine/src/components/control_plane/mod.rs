@@ -24,8 +24,8 @@ use rustix::process::{getpriority_process, setpriority_process};
 
 use super::readiness::is_ready_in_time;
 use super::store::{OpenedStore, quota, server};
-use super::{bootstrap, encryption, health_endpoint, storage};
-use crate::config::{BuiltinComponent, MachineConfig};
+use super::{bootstrap, certificates, health_endpoint, storage};
+use crate::resolve::specs::{ControlPlaneSpec, ControllersSpec, StorageSpec};
 use crate::state::pki;
 
 /// A handle to this machine's API server (in-process or static pod) and the cluster CA.
@@ -35,40 +35,42 @@ pub(crate) struct ControlPlaneHandle {
 }
 
 /// Runs the setup that precedes the control plane, whether it runs in-process or as static pods.
-pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<(), Failure> {
-    encryption::prepare(machine)?;
-    version::prepare(machine)?;
-    if !machine.has_external_store() {
-        supervisor.spawn_until_shutdown("store quota", quota::run(machine.data_dir.clone()));
+pub(crate) async fn prepare(spec: &ControlPlaneSpec, supervisor: &TaskSupervisor) -> Result<(), Failure> {
+    if !spec.store.is_external {
+        supervisor.spawn_until_shutdown("store quota", quota::run(spec.node.data_dir.clone()));
     }
-    if machine.control_plane.static_pods { machine.check_options().await } else { Ok(()) }
+    if spec.static_pods { spec.arguments.check().await } else { Ok(()) }
 }
 
 /// Starts the in-process control plane. The returned cluster has no nodes yet.
 pub(crate) async fn start(
-    machine: &MachineConfig,
+    spec: &ControlPlaneSpec,
     store: OpenedStore,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(ControlPlaneHandle, Cluster), Failure> {
-    if !machine.has_external_store() {
-        supervisor.spawn("etcd", server::serve(machine, store.inner, supervisor.shutdown(), progress).await?);
+    if !spec.store.is_external {
+        let quota_bytes = spec.store.quota_bytes();
+        let serving =
+            server::serve(&spec.node, store.inner, quota_bytes, supervisor.shutdown(), progress).await?;
+        supervisor.spawn("etcd", serving);
     }
-    let pki = pki::open(machine)?;
+
+    let pki = pki::open(&spec.node.data_dir)?;
     let mut scheduler_metrics = Registry::default();
     let (proxies, builder) =
-        with_api_server(Cluster::builder().store(store.wrapped.clone()), machine, &pki, supervisor)?;
+        with_api_server(Cluster::builder().store(store.wrapped.clone()), spec, &pki, supervisor)?;
     let builder =
-        with_scheduler(with_controllers(builder, machine, &pki)?, machine, &mut scheduler_metrics).await?;
-    let builder =
-        if machine.cluster.has(BuiltinComponent::MetricsServer) { builder.metrics_api() } else { builder };
+        with_scheduler(with_controllers(builder, spec, &pki)?, spec, &mut scheduler_metrics).await?;
+    let builder = if spec.arguments.has_metrics_api { builder.metrics_api() } else { builder };
     // The built-in stores and an external etcd have their own compaction settings.
-    let builder = if machine.backends.has_store() {
+    let builder = if spec.store.custom.is_some() {
         builder
     } else {
         builder.compaction_interval(std::time::Duration::ZERO)
     };
-    let builder = machine.backends.cluster.apply(builder).supervisor(with_controller_threads(supervisor)?);
+    let builder = spec.customize.apply(builder).supervisor(with_controller_threads(supervisor)?);
+
     let mut startup = builder.start_api_server().await?;
     if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {
         return Err(
@@ -76,10 +78,10 @@ pub(crate) async fn start(
         );
     }
     let control_plane = ControlPlaneHandle { assembly: startup.cluster().assembly().clone(), pki };
-    listen(machine, &control_plane, proxies, startup.cluster().api()).await?;
-    progress.ready("kube-apiserver", &machine.server());
+    listen(spec, &control_plane, proxies, startup.cluster().api()).await?;
+    progress.ready("kube-apiserver", &spec.endpoint.url());
 
-    install_objects(machine, &control_plane.assembly).await;
+    install_objects(spec, &control_plane.assembly).await;
     startup.spawn_scheduler()?;
     start_controllers(&mut startup, &control_plane, progress).await?;
     if let Some(ready) = startup.start_scheduler().await? {
@@ -92,6 +94,7 @@ pub(crate) async fn start(
         );
         progress.ready("kube-scheduler", "default-scheduler");
     }
+
     let cluster = startup.finish().await?;
     Ok((control_plane, cluster))
 }
@@ -109,23 +112,24 @@ fn with_controller_threads(supervisor: &TaskSupervisor) -> std::io::Result<TaskS
 
 fn with_api_server(
     builder: Builder,
-    machine: &MachineConfig,
+    spec: &ControlPlaneSpec,
     pki: &Pki,
     supervisor: &TaskSupervisor,
 ) -> Result<(FrontProxies, Builder), Failure> {
     let (proxies, proxy_client) = pki::front_proxy(pki)?;
     let mut headers = RequestHeaders::default();
-    let options = machine.api_server_options()?;
+    let options = spec.arguments.api_server_options()?;
     headers.allowed_names.push(pki::FRONT_PROXY.into());
     let config = kube_api::Config {
-        service_cidr: machine.ranges.services,
-        secondary_service_cidr: machine.ranges.second_services,
+        service_cidr: spec.node.ranges.services,
+        secondary_service_cidr: spec.node.ranges.second_services,
         pack_objects: true,
-        advertise_address: machine.advertise_address(),
-        advertise_port: machine.control_plane.secure_port,
+        advertise_address: spec.endpoint.address.ip(),
+        advertise_port: spec.endpoint.address.port(),
         service_account_key: Some(pki.service_account_key().into()),
         ..options.config()?
     };
+
     let ca = pki.ca_pem().to_owned();
     let trusted = proxies.clone();
     let supervisor = supervisor.clone();
@@ -144,25 +148,26 @@ fn with_api_server(
     Ok((proxies, builder.node_connector(Arc::new(pki::kubelet_connector(pki)?))))
 }
 
-fn with_controllers(builder: Builder, machine: &MachineConfig, pki: &Pki) -> Result<Builder, Failure> {
-    let settings = machine.controller_options()?.settings;
+fn with_controllers(builder: Builder, spec: &ControlPlaneSpec, pki: &Pki) -> Result<Builder, Failure> {
+    let settings = spec.arguments.controller_options()?.settings;
     let config = kube_ctrl::Config { root_ca: pki.ca_pem().into(), ..settings.config()? };
     let signer = pki::signer(pki)?;
     let rates = settings.rates();
-    let machine = machine.clone();
+    let extra = spec.controllers.clone();
+
     Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(move |manager| {
-        let manager =
-            with_local_provisioners(&machine, with_cluster_controllers(&machine, manager)).evicting(rates);
+        let manager = with_local_provisioners(&extra.storage, with_cluster_controllers(&extra, manager))
+            .evicting(rates);
         signer.into_iter().fold(manager, ControllerManager::signing)
     }))
 }
 
 async fn with_scheduler(
     builder: Builder,
-    machine: &MachineConfig,
+    spec: &ControlPlaneSpec,
     metrics: &mut Registry,
 ) -> Result<Builder, Failure> {
-    let settings = machine.roles.scheduler()?.settings(Default::default())?;
+    let settings = spec.arguments.roles.scheduler()?.settings(Default::default())?;
     let mut config = settings.scheduler;
     for extender in settings.extenders {
         config.extenders.push(kube_sched::Extender::connect(extender).await?);
@@ -173,15 +178,16 @@ async fn with_scheduler(
 
 /// Serves the API over TLS and writes the admin kubeconfig.
 async fn listen(
-    machine: &MachineConfig,
+    spec: &ControlPlaneSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
     proxies: FrontProxies,
     api: &kube_api::ApiServer,
 ) -> Result<(), Failure> {
-    let tls = proxies.tls_config(&pki::api_server(machine, pki)?)?;
+    let tls = proxies.tls_config(&certificates::api_server(&spec.certificates, pki)?)?;
     let mut config = ServeConfig::default();
     pki::reload_api_server_certificate(pki, &mut config)?;
-    let listener = bind(wildcard_address(machine.control_plane.secure_port)).await?;
+
+    let listener = bind(wildcard_address(spec.endpoint.address.port())).await?;
     let supervisor = assembly.supervisor();
     let serving = serve(listener, tls, api.clone(), config, supervisor.shutdown());
     let api = api.clone();
@@ -189,11 +195,12 @@ async fn listen(
         serving.await;
         api.flush_traces().await;
     });
-    pki::write_admin(machine, pki)
+
+    certificates::write_admin(&spec.certificates, pki)
 }
 
-async fn install_objects(machine: &MachineConfig, assembly: &ComponentAssembler) {
-    if machine.has_rbac() {
+async fn install_objects(spec: &ControlPlaneSpec, assembly: &ComponentAssembler) {
+    if spec.has_rbac {
         assembly.grant_addon_roles().await;
         // Revokes the shared controller role that an earlier release granted. Each controller uses its own
         // ServiceAccount instead.
@@ -203,7 +210,7 @@ async fn install_objects(machine: &MachineConfig, assembly: &ComponentAssembler)
             })
             .await;
     }
-    ensure_storage_classes(machine, assembly).await;
+    ensure_storage_classes(&spec.controllers.storage, assembly).await;
 }
 
 async fn start_controllers(
@@ -233,12 +240,12 @@ async fn start_controllers(
 /// Adds the cluster-wide controllers that a cluster without a cloud provider needs: load balancer IP
 /// allocation, and CSR approval and volume provisioning for joined nodes.
 pub(crate) fn with_cluster_controllers(
-    machine: &MachineConfig,
+    spec: &ControllersSpec,
     mut manager: ControllerManager,
 ) -> ControllerManager {
-    let range = machine.ranges.load_balancers;
-    let explicit_range = machine.cluster.load_balancer_range;
-    if machine.cluster.has(BuiltinComponent::LoadBalancer) {
+    let range = spec.load_balancers.cidr;
+    let explicit_range = spec.load_balancers.range;
+    if spec.load_balancers.is_enabled {
         manager = manager.with_account("service-controller", move |informers| {
             let balancers = match explicit_range {
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
@@ -247,29 +254,20 @@ pub(crate) fn with_cluster_controllers(
             ServiceController::new(informers, Arc::new(balancers))
         });
     }
-    let manager = manager.with_account(bootstrap::rbac::APPROVER, api_server_names::approver(machine));
-    if machine.cluster.has(BuiltinComponent::LocalStorage) {
-        storage::with_worker_provisioner(manager)
-    } else {
-        manager
-    }
+
+    let manager = manager
+        .with_account(bootstrap::rbac::APPROVER, api_server_names::approver(spec.reserved_names.clone()));
+    if spec.storage.is_enabled { storage::with_worker_provisioner(manager) } else { manager }
 }
 
 /// Adds this machine's local volume provisioners, unless local storage is disabled.
-pub(crate) fn with_local_provisioners(
-    machine: &MachineConfig,
-    manager: ControllerManager,
-) -> ControllerManager {
-    if machine.cluster.has(BuiltinComponent::LocalStorage) {
-        storage::with_local_provisioners(machine, manager)
-    } else {
-        manager
-    }
+pub(crate) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerManager) -> ControllerManager {
+    if spec.is_enabled { storage::with_local_provisioners(spec, manager) } else { manager }
 }
 
 /// Creates the built-in StorageClasses, unless local storage is disabled.
-pub(crate) async fn ensure_storage_classes(machine: &MachineConfig, assembly: &ComponentAssembler) {
-    if machine.cluster.has(BuiltinComponent::LocalStorage) {
+pub(crate) async fn ensure_storage_classes(spec: &StorageSpec, assembly: &ComponentAssembler) {
+    if spec.is_enabled {
         assembly
             .reconcile(
                 "the StorageClasses",

@@ -6,17 +6,18 @@ use kube_cluster_programs::role_arguments as role;
 use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER};
 
 use crate::components::encryption;
-use crate::config::{BuiltinComponent, MachineConfig, cidrs};
+use crate::config::cidrs;
+use crate::resolve::specs::ControlPlaneArguments;
 
-impl MachineConfig {
+impl ControlPlaneArguments {
     /// Returns the kube-apiserver arguments: those derived from the machine's configuration, followed by the
     /// user's. `pki` is the PKI directory as the API server sees it.
     pub(crate) fn api_server_arguments(&self, pki: &std::path::Path) -> Vec<String> {
-        let metrics =
-            self.cluster.has(BuiltinComponent::MetricsServer).then(|| "--builtin-metrics".to_owned());
-        let derived =
-            encryption::arguments(self, pki).into_iter().chain(metrics).chain(self.roles.version_argument());
-        let issuer = self.cluster.issuer_argument();
+        let metrics = self.has_metrics_api.then(|| "--builtin-metrics".to_owned());
+        let encryption = if self.manages_encryption { encryption::arguments(pki) } else { Vec::new() };
+        let derived = encryption.into_iter().chain(metrics).chain(self.roles.version_argument());
+
+        let issuer = self.issuer_argument.clone();
         derived
             .chain(issuer.filter(|issuer| !role::overrides(&self.roles.kube_apiserver_arg, issuer)))
             .chain(self.roles.kube_apiserver_arg.iter().filter(|argument| !argument.is_empty()).cloned())
@@ -25,7 +26,7 @@ impl MachineConfig {
 
     pub(crate) fn api_server_options(&self) -> Result<kube_apiserver::ApiServerOptions, Failure> {
         let mut arguments = self.api_server_arguments(&self.data_dir.join("pki"));
-        let modes: Vec<_> = self.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+        let modes: Vec<_> = self.authorization_modes.iter().map(ToString::to_string).collect();
         for default_argument in [
             format!("--authorization-mode={}", modes.join(",")),
             "--enable-bootstrap-token-auth=true".to_owned(),
@@ -40,13 +41,13 @@ impl MachineConfig {
     pub(crate) fn controller_options(
         &self,
     ) -> Result<kube_controller_manager::ControllerManagerOptions, Failure> {
-        let range = format!("--cluster-cidr={}", cidrs::comma_separated(&self.cluster_cidrs()));
+        let range = format!("--cluster-cidr={}", cidrs::comma_separated(&self.cluster_cidrs));
         CONTROLLER_MANAGER.read(&[&[range], &self.roles.kube_controller_manager_arg[..]].concat())
     }
 
     /// Validates the control plane options by building a throwaway API server, so that an error is reported
     /// here instead of crashing a static pod.
-    pub(crate) async fn check_options(&self) -> Result<(), Failure> {
+    pub(crate) async fn check(&self) -> Result<(), Failure> {
         let options = self.api_server_options()?;
         let builder = async || {
             let builder = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
@@ -57,12 +58,14 @@ impl MachineConfig {
                 .await
                 .map(|applied| applied.builder)
         };
+
         let latest = builder().await?;
         if !self.roles.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {
             // Retries at the default Kubernetes version: the cluster's version is in a store that is not
             // running yet, and the options may be meant for that version.
             builder().await?.initial_level(kube_api::Level::default()).build().await?;
         }
+
         self.controller_options()?.settings.config()?.validate()?;
         self.roles.scheduler()?.settings(Default::default()).map(drop)
     }

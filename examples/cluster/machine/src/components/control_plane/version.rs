@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::components::restart::RestartRequest;
 use crate::components::store::local_store::StoreSocket;
 use crate::components::{settings, static_pods};
-use crate::config::MachineConfig;
+use crate::resolve::specs::VersionSpec;
 
 /// The file that holds the target version of this machine's static pods. Changing it replaces the pods.
 pub(crate) const FILE: &str = "version";
@@ -47,25 +47,27 @@ pub(crate) async fn served_version(client: &Client) -> Result<Level, Failure> {
 
 /// Keeps the static pods at the emulated Kubernetes version recorded in the store. For an in-process control
 /// plane, returns a [`RestartRequest`] when that version is upgraded.
-pub(crate) async fn follow(machine: &MachineConfig, assembly: &ComponentAssembler) -> Failure {
-    if !assembly.is_control_plane() || !machine.has_store_on_disk() {
+pub(crate) async fn follow(spec: &VersionSpec, assembly: &ComponentAssembler) -> Failure {
+    if !assembly.is_control_plane() || !spec.has_store_on_disk {
         return std::future::pending().await;
     }
+
     loop {
         sleep(POLL_INTERVAL).await;
         let Ok(Ok((served, Some(stored)))) =
-            timeout(TIMEOUT, served_and_stored_versions(machine, assembly)).await
+            timeout(TIMEOUT, served_and_stored_versions(spec, assembly)).await
         else {
             continue;
         };
         if stored <= served {
             continue;
         }
-        sleep(settings::restart_delay(&machine.data_dir, &machine.node_name())).await;
-        if !machine.control_plane.static_pods {
+
+        sleep(settings::restart_delay(&spec.data_dir, &spec.node_name)).await;
+        if !spec.static_pods {
             return RestartRequest::because(format!("the cluster's version is now {stored}"));
         }
-        if let Err(error) = replace_static_pods(machine, stored) {
+        if let Err(error) = replace_static_pods(spec, stored) {
             tracing::warn!(%error, "failed to move the control plane to {stored}, retrying");
         }
     }
@@ -73,37 +75,37 @@ pub(crate) async fn follow(machine: &MachineConfig, assembly: &ComponentAssemble
 
 /// Replaces the static pods by changing the version file. The file may already hold this version, from a flag
 /// that the API server rejected, so this adds a prefix that [`prepare`] never writes.
-fn replace_static_pods(machine: &MachineConfig, stored: Level) -> Result<(), Failure> {
-    kubeconfig::replace(&machine.data_dir.join(FILE), &format!("{STORED_PREFIX}{stored}"))?;
-    static_pods::refresh(machine)
+fn replace_static_pods(spec: &VersionSpec, stored: Level) -> Result<(), Failure> {
+    kubeconfig::replace(&spec.data_dir.join(FILE), &format!("{STORED_PREFIX}{stored}"))?;
+    static_pods::refresh(&spec.data_dir)
 }
 
 /// Returns the served version and the stored version.
 async fn served_and_stored_versions(
-    machine: &MachineConfig,
+    spec: &VersionSpec,
     assembly: &ComponentAssembler,
 ) -> Result<(Level, Option<Level>), Failure> {
-    let local = LocalStoreClient::open(&machine.data_dir).await?;
+    let local = LocalStoreClient::open(&spec.data_dir).await?;
     Ok((
         served_version(&assembly.admin_without_retries()).await?,
         ClusterVersionRecord::read(&local.store).await?.level(),
     ))
 }
 
-fn target(machine: &MachineConfig) -> Option<Level> {
-    std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.trim_start_matches(STORED_PREFIX).parse().ok()
+fn target(spec: &VersionSpec) -> Option<Level> {
+    std::fs::read_to_string(spec.data_dir.join(FILE)).ok()?.trim_start_matches(STORED_PREFIX).parse().ok()
 }
 
 /// Saves `--emulated-version` to the version file before the manifests are written, so that a change also
 /// replaces the static pods of the controller manager and the scheduler.
-pub(crate) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
-    let requested = machine.roles.emulated_version.as_deref().filter(|_| machine.control_plane.static_pods);
-    requested.map_or(Ok(()), |version| set_target(machine, version.trim_start_matches("kube=").parse()?))
+pub(crate) fn prepare(spec: &VersionSpec) -> Result<(), Failure> {
+    let requested = spec.requested.as_deref().filter(|_| spec.static_pods);
+    requested.map_or(Ok(()), |version| set_target(spec, version.trim_start_matches("kube=").parse()?))
 }
 
-fn set_target(machine: &MachineConfig, level: Level) -> Result<(), Failure> {
-    if target(machine) < Some(level) {
-        kubeconfig::replace(&machine.data_dir.join(FILE), &level.to_string())?;
+fn set_target(spec: &VersionSpec, level: Level) -> Result<(), Failure> {
+    if target(spec) < Some(level) {
+        kubeconfig::replace(&spec.data_dir.join(FILE), &level.to_string())?;
     }
     Ok(())
 }

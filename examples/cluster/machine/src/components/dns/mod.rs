@@ -13,9 +13,9 @@ use kube_cluster_programs::{host, reach};
 use kube_netproxy::dns::{Config, Upstreams};
 use tokio::sync::watch;
 
-use crate::config::{BuiltinComponent, MachineConfig, Runtime};
-use crate::host::privileges;
+use crate::config::Runtime;
 use crate::resolve::cluster_dns::{address, unavailable_reason};
+use crate::resolve::specs::DnsSpec;
 use handover::Handover;
 
 pub(crate) use handover::{has_standby, stop_standby};
@@ -28,28 +28,29 @@ const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::LOCALHOST, 8));
 /// addresses in `other_nodes`.
 pub(crate) async fn add(
     node: Node,
-    machine: &MachineConfig,
+    spec: &DnsSpec,
     other_nodes: watch::Receiver<Vec<IpAddr>>,
     progress: &Progress,
 ) -> Result<Node, Failure> {
-    reach::proxy::bypass_domain(&machine.cluster.cluster_domain);
-    let is_enabled = machine.cluster.has(BuiltinComponent::Dns);
-    let reason = unavailable_reason(machine);
-    if let Some(reason) = reason.filter(|_| is_enabled) {
+    reach::proxy::bypass_domain(&spec.cluster_domain);
+
+    let reason = unavailable_reason(&spec.node);
+    if let Some(reason) = reason.filter(|_| spec.is_enabled) {
         progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
     }
-    if !is_enabled || reason.is_some() {
-        if privileges::runs_pods(machine) {
+    if !spec.is_enabled || reason.is_some() {
+        if spec.node.runs_pods() {
             stop_standby().await?;
         }
         return Ok(node);
     }
-    let service_ip = address(machine).ok_or("the Service CIDR is too small for cluster DNS")?;
+
+    let service_ip = address(&spec.node).ok_or("the Service CIDR is too small for cluster DNS")?;
     // Answer only cluster clients, so that the node is not an open resolver for the whole network.
-    let clients = [machine.cluster_cidrs(), vec![machine.node_ip().into(), LOOPBACK]].concat();
-    let config =
-        Config { clients, cluster_domain: machine.cluster.cluster_domain.clone(), ..Config::default() };
-    let dns = bind(machine, config).await?;
+    let clients = [spec.node.ranges.cluster_cidrs(), vec![spec.node.ip.into(), LOOPBACK]].concat();
+    let config = Config { clients, cluster_domain: spec.cluster_domain.clone(), ..Config::default() };
+
+    let dns = bind(spec, config).await?;
     let upstreams = host::follow(move || Some(host_upstreams(service_ip)));
     Ok(node.dns(
         dns.service_ip(service_ip)
@@ -58,14 +59,15 @@ pub(crate) async fn add(
 }
 
 /// Opens the server's sockets. Where pods outlive this process, a standby shares them.
-async fn bind(machine: &MachineConfig, config: Config) -> Result<ClusterDnsServer, Failure> {
-    if machine.runtime() == Runtime::Fake {
+async fn bind(spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failure> {
+    if spec.node.runtime == Runtime::Fake {
         // Simulated containers send no queries, so the port stays with the real pods of a stopped cluster.
         let port = if has_standby() { 0 } else { PORT };
-        return Ok(ClusterDnsServer::bind(SocketAddr::new(machine.node_ip(), port), config).await?);
+        return Ok(ClusterDnsServer::bind(SocketAddr::new(spec.node.ip, port), config).await?);
     }
-    let address = SocketAddr::new(machine.node_ip(), PORT);
-    let handover = match privileges::runs_pods(machine) && standby::is_available() {
+
+    let address = SocketAddr::new(spec.node.ip, PORT);
+    let handover = match spec.node.runs_pods() && standby::is_available() {
         true => Handover::open(address)
             .await
             .inspect_err(|error| tracing::warn!(%error, "cluster DNS has no standby"))
@@ -73,10 +75,11 @@ async fn bind(machine: &MachineConfig, config: Config) -> Result<ClusterDnsServe
         false => stop_standby().await.map(|()| None)?,
     };
     let Some(handover) = handover else { return Ok(ClusterDnsServer::bind(address, config).await?) };
+
     let (udp, tcp) = handover.sockets.register()?;
     let (sender, snapshots) = watch::channel(Vec::new());
     let has_predecessor = handover.predecessor.is_some();
-    tokio::spawn(handover.run(snapshots, machine.data_dir.clone()));
+    tokio::spawn(handover.run(snapshots, spec.node.data_dir.clone()));
     Ok(ClusterDnsServer::from_sockets(udp, tcp, config)?.configure(move |server| {
         let server = server.with_snapshots(sender);
         if has_predecessor { server.with_deferred_start() } else { server }

@@ -20,63 +20,59 @@ use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 
 use super::store::local_store;
-use crate::config::{MachineConfig, Store};
+use crate::resolve::specs::EncryptionSpec;
 use crate::state::keyring::{CONFIGURATION, Keyring};
 use published::PublishedKeyring;
 
 /// The poll intervals while a key change is in progress, and when idle.
 const POLL_INTERVAL: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(60)];
 
-fn is_managed(machine: &MachineConfig) -> bool {
-    !machine.roles.has_encryption() && machine.control_plane.store != Store::Memory
-}
-
 /// Returns the encryption flags for an API server whose PKI directory is `pki`.
-pub(super) fn arguments(machine: &MachineConfig, pki: &Path) -> Vec<String> {
+pub(super) fn arguments(pki: &Path) -> Vec<String> {
     let file = format!("--encryption-provider-config={}", pki.join(CONFIGURATION).display());
-    if is_managed(machine) {
-        vec![file, "--encryption-provider-config-reload-interval=2s".to_owned()]
-    } else {
-        Vec::new()
-    }
+    vec![file, "--encryption-provider-config-reload-interval=2s".to_owned()]
 }
 
 /// Writes the EncryptionConfiguration before the API server starts.
-pub(super) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
-    let pki = machine.data_dir.join("pki");
-    if !is_managed(machine) {
-        let configured = machine.roles.encryption_file().and_then(|file| file.canonicalize().ok());
+pub(crate) fn prepare(spec: &EncryptionSpec) -> Result<(), Failure> {
+    let pki = spec.data_dir.join("pki");
+    if !spec.is_managed {
+        let configured = spec.configured_file.as_ref().and_then(|file| file.canonicalize().ok());
         let is_in_use = configured == pki.join(CONFIGURATION).canonicalize().ok();
         return if is_in_use { Ok(()) } else { Keyring::remove_configuration(&pki) };
     }
+
     DirBuilder::new().recursive(true).mode(0o700).create(&pki)?;
     Keyring::read(&pki)?.write(&pki)
 }
 
 /// Fetches the keyring for a node that joins the control plane.
-pub(crate) async fn fetch(machine: &MachineConfig, admin: &Client) -> Result<(), Failure> {
-    if !is_managed(machine) {
+pub(crate) async fn fetch(spec: &EncryptionSpec, admin: &Client) -> Result<(), Failure> {
+    if !spec.is_managed {
         return Ok(());
     }
-    let pki = machine.data_dir.join("pki");
+
+    let pki = spec.data_dir.join("pki");
     let published = PublishedKeyring::get(admin).await?;
     published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
 }
 
 /// Starts the task that keeps the local encryption keyring in sync with the keyring in the cluster's ConfigMap.
-pub(crate) fn start(machine: &MachineConfig, admin: Client, supervisor: &TaskSupervisor) {
-    if !is_managed(machine) {
+pub(crate) fn start(spec: &EncryptionSpec, admin: Client, supervisor: &TaskSupervisor) {
+    if !spec.is_managed {
         return;
     }
-    let pki = machine.data_dir.join("pki");
-    let node = machine.node_name();
-    let mut embedded_store = (!machine.has_external_store())
-        .then(|| EmbeddedStore { data_dir: machine.data_dir.clone(), erased_for: None });
+
+    let pki = spec.data_dir.join("pki");
+    let node = spec.node_name.clone();
+    let mut embedded_store = (!spec.has_external_store)
+        .then(|| EmbeddedStore { data_dir: spec.data_dir.clone(), erased_for: None });
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
     let mut cache = WatchedMap::<ConfigMap, _>::of(
         source.fields(format!("metadata.name={}", published::NAME)),
         PublishedKeyring::from_config_map,
     );
+
     supervisor.spawn_until_shutdown("encryption", async move {
         let mut is_settled = true;
         let mut outage = Outage::default();
@@ -140,6 +136,8 @@ async fn sync_keyring(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MachineConfig;
+    use crate::host::local_node::LocalNode;
 
     #[test]
     fn start_replaces_only_generated_and_unused_encryption_configuration() {
@@ -150,7 +148,7 @@ mod tests {
             let flag = file.map(|file| format!("encryption-provider-config={}", file.display()));
             let mut machine = MachineConfig::new(dir.path());
             machine.roles.kube_apiserver_arg.extend(flag);
-            prepare(&machine)
+            prepare(&EncryptionSpec::new(&machine, &LocalNode::detect(&machine)))
         };
 
         start(None).unwrap();

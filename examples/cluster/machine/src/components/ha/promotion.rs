@@ -15,8 +15,7 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{json_file, kubeconfig};
 
 use super::{LABEL, retry};
-use crate::config::MachineConfig;
-use crate::resolve::membership::check_ha_supported;
+use crate::resolve::specs::PromotionSpec;
 use crate::state::membership::ControlPlaneMembership;
 
 const REQUEST_FILE: &str = "control-plane.wish";
@@ -56,28 +55,35 @@ async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
 
 /// Waits for a request to convert the control plane to HA, then saves this machine's HA membership record,
 /// which takes effect at the next start.
-pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failure> {
-    let request = machine.data_dir.join(REQUEST_FILE);
+pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure> {
+    let request = spec.data_dir.join(REQUEST_FILE);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
-            || ControlPlaneMembership::read(&machine.data_dir)?.is_some()
+            || ControlPlaneMembership::read(&spec.data_dir)?.is_some()
         {
             continue;
         }
-        match check_ha_supported(machine) {
-            Ok(()) => {
-                return ControlPlaneMembership::first(machine.node_name(), machine).write(&machine.data_dir);
-            }
-            Err(reason) => kubeconfig::replace(&request, &reason)?,
+
+        if let Some(reason) = &spec.refusal {
+            kubeconfig::replace(&request, reason)?;
+            continue;
         }
+
+        let membership = ControlPlaneMembership::first(
+            spec.node_name.clone(),
+            spec.endpoint.address,
+            &spec.authorization_modes,
+        );
+        return membership.write(&spec.data_dir);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{CustomBackends, Runtime, Store};
+    use crate::config::{CustomBackends, MachineConfig, Runtime, Store};
+    use crate::host::local_node::LocalNode;
 
     type MachineConfigMutator = fn(&mut MachineConfig);
 
@@ -88,7 +94,8 @@ mod tests {
         machine.node.runtime = Some(Runtime::Embedded);
         machine.node.ip = Some([192, 0, 2, 1].into());
         change(&mut machine);
-        tokio::spawn(async move { await_promotion(&machine).await });
+        let spec = PromotionSpec::new(&machine, &LocalNode::detect(&machine));
+        tokio::spawn(async move { await_promotion(&spec).await });
         let response = send_request(dir.path()).await;
         assert_eq!(
             fs::read_dir(dir.path()).unwrap().count(),

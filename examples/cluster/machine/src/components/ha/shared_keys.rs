@@ -7,8 +7,8 @@ use kube::Client;
 use kube_cluster_compose::{Failure, objects};
 use serde_json::json;
 
-use crate::config::{CertificateKey, MachineConfig};
-use crate::resolve::membership;
+use crate::config::CertificateKey;
+use crate::host::local_node::LocalNode;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
 
@@ -40,17 +40,16 @@ impl SharedKeys {
     pub(crate) async fn download(
         bootstrap_client: &Client,
         key: &CertificateKey,
-        node: &str,
-        machine: &MachineConfig,
+        node: &LocalNode,
     ) -> Result<(Self, ControlPlaneMembership), Failure> {
-        membership::check_ha_supported(machine)?;
         let secret =
             objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
         let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
+
         let opened = key.open(STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?);
         let opened = opened
             .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
         let (keys, sponsor): (Self, ControlPlaneMembership) = serde_json::from_slice(&opened)?;
-        Ok((keys, sponsor.for_joining_node(node, machine.node_ip())))
+        Ok((keys, sponsor.for_joining_node(&node.name, node.ip)))
     }
 }

@@ -16,19 +16,19 @@ use tokio_util::sync::CancellationToken;
 
 use super::facts::{FileFacts, StoreFacts};
 use super::{HealthBoard, Reason, observe};
-use crate::config::MachineConfig;
+use crate::resolve::specs::HealthSpec;
 
 /// The metrics of one machine. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct HealthMetrics {
-    machine: Arc<MachineConfig>,
+    spec: Arc<HealthSpec>,
     board: HealthBoard,
     store: Arc<Mutex<Option<StoreFacts>>>,
 }
 
 impl HealthMetrics {
-    pub(super) fn new(machine: &MachineConfig, board: &HealthBoard) -> Self {
-        Self { machine: Arc::new(machine.clone()), board: board.clone(), store: Arc::default() }
+    pub(super) fn new(spec: &HealthSpec, board: &HealthBoard) -> Self {
+        Self { spec: Arc::new(spec.clone()), board: board.clone(), store: Arc::default() }
     }
 
     pub(super) fn set_store(&self, facts: Option<StoreFacts>) {
@@ -78,7 +78,7 @@ impl Collector for HealthMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         self.encode_conditions(&mut encoder)?;
         self.encode_store(&mut encoder)?;
-        encode_files(&mut encoder, observe::files(&self.machine))
+        encode_files(&mut encoder, observe::files(&self.spec))
     }
 }
 

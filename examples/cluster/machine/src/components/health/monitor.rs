@@ -11,36 +11,39 @@ use super::metrics::HealthMetrics;
 use super::publish::HealthPublisher;
 use super::tracker::{Change, ConditionTracker, Transition};
 use super::{HealthBoard, checks, observe, socket};
-use crate::config::MachineConfig;
+use crate::resolve::specs::HealthSpec;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Observes the machine, and serves and publishes its health. `client` has the machine's own credentials.
-pub(crate) async fn monitor(machine: &MachineConfig, board: &HealthBoard, client: Client) -> Infallible {
-    let metrics = HealthMetrics::new(machine, board);
+pub(crate) async fn monitor(spec: &HealthSpec, board: &HealthBoard, client: Client) -> Infallible {
+    let metrics = HealthMetrics::new(spec, board);
     tokio::select! {
-        never = socket::serve(&machine.data_dir, board) => never,
-        never = metrics.serve(machine.maintenance.metrics_address()) => never,
-        never = Box::pin(follow(machine, board, client, &metrics)) => never,
+        never = socket::serve(&spec.data_dir, board) => never,
+        never = metrics.serve(spec.maintenance.metrics_address()) => never,
+        never = Box::pin(follow(spec, board, client, &metrics)) => never,
     }
 }
 
 async fn follow(
-    machine: &MachineConfig,
+    spec: &HealthSpec,
     board: &HealthBoard,
     client: Client,
     metrics: &HealthMetrics,
 ) -> Infallible {
     let mut tracker = ConditionTracker::default();
-    let mut publisher = HealthPublisher::new(client.clone(), machine.node_name());
+    let mut publisher = HealthPublisher::new(client.clone(), spec.node_name.clone());
+
     loop {
-        let facts = observe::machine(machine, Some(&client)).await;
+        let facts = observe::machine(spec, Some(&client)).await;
         let observed = [checks::machine(&facts), board.reported().conditions].concat();
         metrics.set_store(facts.store.and_then(Result::ok));
+
         let transitions = tracker.update(observed, Instant::now(), Timestamp::now());
         board.announce(tracker.announced());
         transitions.iter().for_each(log);
         publisher.enqueue(transitions);
+
         let health = board.announced();
         let published = facts.api.and_then(|api| api.ok()?.published);
         if let Err(error) =

@@ -28,7 +28,7 @@ use crate::components::admin_client::admin_client_at;
 use crate::components::control_plane::version;
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::store::local_store;
-use crate::config::MachineConfig;
+use crate::resolve::specs::HealthSpec;
 use crate::state::history::{self, DataDirState};
 use crate::state::membership::ControlPlaneMembership;
 
@@ -37,19 +37,21 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_RESPONSE_BYTES: usize = 256 << 10;
 
 /// Gathers all facts. `client` has the machine's own credentials, and is `None` if it belongs to no cluster.
-pub(crate) async fn machine(machine: &MachineConfig, client: Option<&Client>) -> MachineFacts {
-    let config = machine.clone();
-    let dir = &machine.data_dir;
-    let files = tokio::task::spawn_blocking(move || files(&config)).await.unwrap_or_default();
+pub(crate) async fn machine(spec: &HealthSpec, client: Option<&Client>) -> MachineFacts {
+    let owned = spec.clone();
+    let dir = &spec.data_dir;
+    let files = tokio::task::spawn_blocking(move || files(&owned)).await.unwrap_or_default();
+
     let has_store = is_control_plane(dir) && !DataDirState::read(dir).unwrap_or_default().external_store;
     let store = match has_store {
         true => Some(store(dir).await.map_err(|error| reach::explained(&*error))),
         false => None,
     };
+
     let members = store.iter().flatten().next().map_or(&[][..], |store| &store.members[..]);
     let api = match client {
         Some(client) => {
-            Some(within(TIMEOUT, api(machine, client, members)).await.map_err(|error| classify(&error)))
+            Some(within(TIMEOUT, api(spec, client, members)).await.map_err(|error| classify(&error)))
         }
         None => None,
     };
@@ -75,11 +77,11 @@ pub(crate) async fn get(client: &Client, path: &str) -> Result<Vec<u8>, Failure>
 }
 
 /// Reads the facts that files give. Performs blocking I/O.
-pub(super) fn files(machine: &MachineConfig) -> FileFacts {
-    let dir = &machine.data_dir;
+pub(super) fn files(spec: &HealthSpec) -> FileFacts {
+    let dir = &spec.data_dir;
     let disk = disk(dir);
     let certificates = CertificateFile::all(dir);
-    FileFacts { now: Timestamp::now(), disk, certificates, backups: backups(machine) }
+    FileFacts { now: Timestamp::now(), disk, certificates, backups: backups(spec) }
 }
 
 pub(crate) fn disk(dir: &Path) -> Option<DiskFacts> {
@@ -92,17 +94,18 @@ pub(crate) fn disk(dir: &Path) -> Option<DiskFacts> {
     })
 }
 
-fn backups(machine: &MachineConfig) -> Option<BackupFacts> {
-    let data_dir = &machine.data_dir;
-    let schedule = machine.maintenance.schedule();
+fn backups(spec: &HealthSpec) -> Option<BackupFacts> {
+    let data_dir = &spec.data_dir;
+    let schedule = spec.maintenance.schedule();
     let state = DataDirState::read(data_dir).ok()?;
-    if !state.has_store || state.external_store || !machine.has_store_on_disk() {
+    if !state.has_store || state.external_store || !spec.has_store_on_disk {
         return None;
     }
+
     // The state file is last written when the process becomes ready.
     let written = data_dir.join(history::FILE).metadata().and_then(|file| file.modified()).ok();
-    let dir = machine.maintenance.backup_dir(data_dir);
-    let node = machine.node_name();
+    let dir = spec.maintenance.backup_dir(data_dir);
+    let node = spec.node_name.clone();
     Some(BackupFacts {
         last: BackupFileName::in_folder(&dir).into_iter().rfind(|backup| backup.node == node),
         dir,
@@ -154,13 +157,14 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
     }
 }
 
-async fn api(machine: &MachineConfig, client: &Client, members: &[MemberFacts]) -> Result<ApiFacts, Failure> {
-    let dir = &machine.data_dir;
-    let name = machine.node_name();
+async fn api(spec: &HealthSpec, client: &Client, members: &[MemberFacts]) -> Result<ApiFacts, Failure> {
+    let dir = &spec.data_dir;
+    let name = spec.node_name.clone();
     let node = objects::all::<Node>(client).get_opt(&name).await?;
     let published = node.as_ref().and_then(|node| MachineHealth::of_node(&node.metadata));
     let mut facts =
         ApiFacts { node: node.map(|mut node| node.data["status"].take()), published, ..ApiFacts::default() };
+
     if is_control_plane(dir) {
         let checks = get(client, "/readyz").await?;
         let checks = String::from_utf8_lossy(&checks).into_owned();

@@ -12,10 +12,10 @@ use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::config::{MachineConfig, Store, cidrs};
+use crate::config::ClusterCidrs;
 use crate::host::addresses::{self, detect_node_ip, select_node_ip};
-use crate::host::privileges::runs_pods;
 use crate::resolve::ranges;
+use crate::resolve::specs::AddressSpec;
 use crate::state::membership::ControlPlaneMembership;
 
 /// How long the host may have no address before the node switches to a fallback address. DHCP and link
@@ -23,25 +23,26 @@ use crate::state::membership::ControlPlaneMembership;
 const OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 pub(super) fn start(
-    machine: &MachineConfig,
+    spec: &AddressSpec,
     supervisor: &TaskSupervisor,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    host::pin_node_ip(select_node_ip(machine));
-    check_families(machine, progress)?;
-    if machine.node_ip() == LoopbackFallbacks::ADDRESS && !host_network::is_separate() {
+    check_families(spec, progress)?;
+    if spec.node.ip == LoopbackFallbacks::ADDRESS && !host_network::is_separate() {
         progress.say(&format!(
             "  this machine has no IPv4 address: its node has {} until it gets one",
             LoopbackFallbacks::ADDRESS
         ));
     }
-    let machine = machine.clone();
+
+    let spec = spec.clone();
     let shutdown = supervisor.shutdown();
     let mut reported = Vec::new();
-    reconcile(&machine, &mut reported)?;
+    reconcile(&spec, &mut reported)?;
+
     supervisor.spawn("host network", async move {
         while shutdown.run_until_cancelled(sleep(POLL)).await.is_some() {
-            if let Err(error) = reconcile(&machine, &mut reported) {
+            if let Err(error) = reconcile(&spec, &mut reported) {
                 tracing::debug!(%error, "host network sync failed, retrying");
             }
         }
@@ -50,16 +51,18 @@ pub(super) fn start(
     Ok(())
 }
 
-fn check_families(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
-    if !machine.has_ipv6() || !runs_pods(machine) {
+fn check_families(spec: &AddressSpec, progress: &Progress) -> Result<(), Failure> {
+    if !spec.node.ranges.has_ipv6() || !spec.node.runs_pods() {
         return Ok(());
     }
-    if !machine.node_ip_is_primary() {
-        let ip = machine.node_ip();
-        let range = machine.ranges.services;
+
+    if !spec.node.ip_is_primary() {
+        let ip = spec.node.ip;
+        let range = spec.node.ranges.services;
         return Err(format!("the node IP {ip} is not of the primary IP family, that of {range}: give this machine such an address, first in --node-ip").into());
     }
-    if let (Some(range), [_]) = (machine.ranges.second_pods, &machine.node_ips()[..]) {
+
+    if let (Some(range), [_]) = (spec.node.ranges.second_pods, &spec.node.ips()[..]) {
         progress.say(&format!("  this machine has no address in the IP family of {range}: in that family its pods reach only each other (see --node-ip)"));
     }
     Ok(())
@@ -67,62 +70,67 @@ fn check_families(machine: &MachineConfig, progress: &Progress) -> Result<(), Fa
 
 /// Adds the fallback address and routes that the host lacks, and warns about each CIDR overlap that is not
 /// yet in `reported`.
-fn reconcile(machine: &MachineConfig, reported: &mut Vec<String>) -> Result<(), Failure> {
-    let host = addresses::host_networks(machine)?;
-    let conflicts = ranges::conflicts(cidrs::primary_cidrs(machine), &host);
+fn reconcile(spec: &AddressSpec, reported: &mut Vec<String>) -> Result<(), Failure> {
+    let host = addresses::host_networks(&spec.node.ranges, spec.pod_network)?;
+    let conflicts = ranges::conflicts(spec.node.ranges.primary(), &host);
     for conflict in conflicts.iter().filter(|conflict| !reported.contains(conflict)) {
         tracing::warn!("{conflict}: a pod or Service IP there shadows the host with the same address");
     }
     *reported = conflicts;
-    if runs_pods(machine) {
-        fallbacks(machine, &host).apply()?;
+
+    if spec.node.runs_pods() {
+        fallbacks(spec, &host).apply()?;
     }
     Ok(())
 }
 
-fn fallbacks(machine: &MachineConfig, host: &HostNetwork) -> LoopbackFallbacks {
+fn fallbacks(spec: &AddressSpec, host: &HostNetwork) -> LoopbackFallbacks {
     let mut desired = LoopbackFallbacks::default();
-    let node_ip = machine.node_ip();
+    let node_ip = spec.node.ip;
     desired.address = node_ip == LoopbackFallbacks::ADDRESS;
+
     // Always add routes for IPv6, because its default route comes and goes with router advertisements.
     let needs_routes = |ip: &IpAddr| {
         (ip.is_ipv6() || !host.has_default_route) && (*ip == LoopbackFallbacks::ADDRESS || host.has(*ip))
     };
-    for ip in machine.node_ips().into_iter().filter(needs_routes) {
-        desired.routes.extend(machine.proxied_cidrs().into_iter().map(|range| (range, ip)));
+    for ip in spec.node.ips().into_iter().filter(needs_routes) {
+        desired.routes.extend(spec.node.ranges.proxied_cidrs().into_iter().map(|range| (range, ip)));
     }
     desired
 }
 
 /// Watches the host networks that lie within the CIDRs that the service proxy handles.
-pub(crate) fn watch_overlapping_networks(machine: &MachineConfig) -> watch::Receiver<Vec<IpNet>> {
-    host::networks_within(machine.proxied_cidrs())
+pub(crate) fn watch_overlapping_networks(ranges: &ClusterCidrs) -> watch::Receiver<Vec<IpNet>> {
+    host::networks_within(ranges.proxied_cidrs())
 }
 
 /// Waits until the host has lost the node IP and has another one, then returns the reason for a restart. A
 /// restart is needed because certificates, listeners and endpoints all contain the IP. A host that only gains
 /// an address, as from a VPN, keeps its node IP.
-pub(crate) async fn wait_for_address_change(machine: &MachineConfig) -> String {
-    let node_ip = machine.node_ip();
+pub(crate) async fn wait_for_address_change(spec: &AddressSpec) -> String {
+    let node_ip = spec.node.ip;
     let mut lost_at = None;
     loop {
         sleep(POLL).await;
         let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));
         // An HA control plane node cannot start without an address, so it keeps running until it has one.
         let is_member =
-            || ControlPlaneMembership::read(&machine.data_dir).is_ok_and(|membership| membership.is_some());
-        let next = || if is_member() { detect_node_ip(machine) } else { Some(select_node_ip(machine)) };
-        let Some(new) =
-            (machine.node.ip.is_none() && is_gone()).then(next).flatten().filter(|new| *new != node_ip)
+            || ControlPlaneMembership::read(&spec.node.data_dir).is_ok_and(|membership| membership.is_some());
+        let next = || if is_member() { detect_node_ip(&spec.node) } else { Some(select_node_ip(&spec.node)) };
+        let Some(new) = (spec.configured_node_ip.is_none() && is_gone())
+            .then(next)
+            .flatten()
+            .filter(|new| *new != node_ip)
         else {
             lost_at = None;
             continue;
         };
+
         let timeout =
             if new.is_loopback() || new == LoopbackFallbacks::ADDRESS { OUTAGE_GRACE_PERIOD } else { POLL };
         if lost_at.get_or_insert_with(Instant::now).elapsed() >= timeout {
             let change = format!("this machine's address has changed from {node_ip} to {new}");
-            if machine.control_plane.store != Store::Memory {
+            if !spec.has_memory_store {
                 return change;
             }
             tracing::warn!(

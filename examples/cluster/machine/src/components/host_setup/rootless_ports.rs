@@ -10,7 +10,7 @@ use kube_cluster_programs::progress::Progress;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::config::{BuiltinComponent, MachineConfig};
+use crate::resolve::specs::HostPorts;
 
 /// The limit of connections for each port. Further ones wait in the listener's backlog.
 const MAX_CONNECTIONS: usize = 4096;
@@ -20,15 +20,16 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Publishes the API server, which is required, and the ingress and the kubelet, whose ports may be taken.
 pub(super) async fn publish(
-    machine: &MachineConfig,
+    ports: &HostPorts,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let api_port = machine.control_plane.secure_port;
+    let api_port = ports.api_server;
     let api = bind(api_port).await.map_err(|error| format!("port {api_port}: {error}"))?;
     supervisor.spawn_until_shutdown("host ports", forward(api, api_port));
+
     let mut published = vec![format!("API 127.0.0.1:{api_port}")];
-    for (name, flag, port) in optional_ports(machine) {
+    for (name, flag, port) in optional_ports(ports) {
         match bind_or_shift(port).await {
             Ok(listener) => {
                 published.push(format!("{name} {}", listener.local_addr()?));
@@ -39,17 +40,17 @@ pub(super) async fn publish(
             }
         }
     }
+
     progress.ready("host ports", &published.join(", "));
     Ok(())
 }
 
 /// Returns the name, flag and number of each enabled port.
-fn optional_ports(machine: &MachineConfig) -> Vec<(&'static str, &'static str, u16)> {
-    let ingress = |port| if machine.cluster.has(BuiltinComponent::Ingress) { port } else { 0 };
+fn optional_ports(ports: &HostPorts) -> Vec<(&'static str, &'static str, u16)> {
     let ports = [
-        ("HTTP ingress", "ingress-http-port", ingress(machine.cluster.ingress_http_port)),
-        ("HTTPS ingress", "ingress-https-port", ingress(machine.cluster.ingress_https_port)),
-        ("kubelet", "kubelet-port", machine.kubelet_port()),
+        ("HTTP ingress", "ingress-http-port", ports.ingress_http),
+        ("HTTPS ingress", "ingress-https-port", ports.ingress_https),
+        ("kubelet", "kubelet-port", ports.kubelet),
     ];
     ports.into_iter().filter(|(.., port)| *port != 0).collect()
 }

@@ -14,7 +14,6 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
 use crate::components::store::server;
-use crate::config::MachineConfig;
 
 /// The only arguments allowed for a component's binary, because the component is already running.
 const INFO_FLAGS: [&str; 3] = ["-h", "--help", "--version"];
@@ -22,8 +21,8 @@ const INFO_FLAGS: [&str; 3] = ["-h", "--help", "--version"];
 const BUFFER_SIZE: usize = 16 << 10;
 
 /// Returns the environment for exec commands: the store's endpoint and the certificates for it.
-pub(super) fn environment(machine: &MachineConfig) -> Vec<(String, String)> {
-    let pki = machine.data_dir.join("pki");
+pub(super) fn environment(data_dir: &Path) -> Vec<(String, String)> {
+    let pki = data_dir.join("pki");
     let file = |name: &str| etcd_member::pki_dir(&pki).join(name).display().to_string();
     [
         ("ETCDCTL_ENDPOINTS", server::URL.to_owned()),

@@ -18,21 +18,26 @@ use kube_cluster_compose::wrap::WrapperAdapter;
 use kube_node::Kubelet;
 use kube_node::seam::Runtime;
 
-use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
+use crate::resolve::specs::NodeSpec;
 use runtime::InProcessRuntime;
 
 /// Wraps a container runtime so that it also hosts the in-process containers.
-pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, machine: &MachineConfig) -> Arc<dyn Runtime> {
-    remove_stale_logs(&machine.data_dir.join("logs"), &machine.node_name());
-    Arc::new(WrapperAdapter(InProcessRuntime::new(inner, Timestamp::now(), exec::environment(machine))))
+pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, node: &LocalNode) -> Arc<dyn Runtime> {
+    remove_stale_logs(&node.data_dir.join("logs"), &node.name);
+    Arc::new(WrapperAdapter(InProcessRuntime::new(
+        inner,
+        Timestamp::now(),
+        exec::environment(&node.data_dir),
+    )))
 }
 
 /// Registers the in-process components as static pods with this node's kubelet.
-pub(super) fn with_component_pods(agent: Kubelet, machine: &MachineConfig) -> Result<Kubelet, Failure> {
+pub(super) fn with_component_pods(agent: Kubelet, spec: &NodeSpec) -> Result<Kubelet, Failure> {
     let command: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let since = format!("{} on {}", Timestamp::now(), machine.node_name());
-    Ok(agent.with_static_pods(pods::pods(machine, &command, &since)?)?)
+    let since = format!("{} on {}", Timestamp::now(), spec.local().name);
+    Ok(agent.with_static_pods(pods::pods(spec, &command, &since)?)?)
 }
 
 /// Removes the pod logs of earlier processes, whose pods had other UIDs. A kubelet with the fake runtime does

@@ -5,7 +5,7 @@ use kube_cluster_compose::Failure;
 use serde_json::json;
 
 use super::images::NAME;
-use crate::config::MachineConfig;
+use crate::resolve::specs::NodeSpec;
 
 /// The control plane components, by their pod names in `kube-system`.
 pub(super) const COMPONENTS: [&str; 4] =
@@ -13,9 +13,9 @@ pub(super) const COMPONENTS: [&str; 4] =
 
 /// Returns the static pods that represent the in-process components of a process that `command` started at
 /// the time `since`. A different start time yields different pods.
-pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> Result<Vec<Pod>, Failure> {
+pub(super) fn pods(spec: &NodeSpec, command: &[String], since: &str) -> Result<Vec<Pod>, Failure> {
     // An external etcd gets no pod.
-    let is_in_process = |name: &&str| *name != "etcd" || !machine.has_external_store();
+    let is_in_process = |name: &&str| *name != "etcd" || !spec.has_external_store;
     let pod = |name| {
         let labels = json!({"component": name, "tier": "control-plane"});
         let annotations = json!({"cluster.local/process-started": since});
@@ -32,13 +32,16 @@ pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MachineConfig;
+    use crate::host::local_node::LocalNode;
 
     #[test]
     fn external_etcd_gets_no_in_process_pod() {
         let names = |store: &str| -> Vec<_> {
             let machine =
                 MachineConfig::example(|machine| machine.control_plane.store = store.parse().unwrap());
-            let pods = pods(&machine, &["cluster".to_owned()], "now").expect("pods");
+            let spec = NodeSpec::new(&machine, &LocalNode::detect(&machine));
+            let pods = pods(&spec, &["cluster".to_owned()], "now").expect("pods");
             pods.into_iter().filter_map(|pod| pod.metadata.name).collect()
         };
         assert_eq!(names("embedded"), COMPONENTS);

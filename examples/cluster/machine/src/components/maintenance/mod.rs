@@ -19,7 +19,7 @@ use kube_cluster_programs::progress::Progress;
 
 use super::bootstrap::ca_rotation;
 use super::health::HealthBoard;
-use crate::config::MachineConfig;
+use crate::resolve::specs::{DataDirSpec, MaintenanceSpec};
 use crate::state::history::{self, DataDirState};
 use crate::state::store::{self, refuse_removed};
 use crate::state::{disk_space, fence, keys};
@@ -29,12 +29,13 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs before a control plane node starts. Refuses a data directory whose data is lost, has a newer format
 /// or belongs to a removed etcd member. Takes a backup if a different build ran last.
-pub(crate) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
-    let dir = &machine.data_dir;
-    let on_disk = machine.has_store_on_disk();
+pub(crate) async fn prepare(spec: &DataDirSpec) -> Result<(), Failure> {
+    let dir = &spec.store.data_dir;
+    let on_disk = spec.has_store_on_disk;
     let mut state = DataDirState::read(dir)?;
     let program = history::binary_fingerprint();
-    store::check(machine)?;
+
+    store::check(&spec.store)?;
     if let Err(error) = Restore::remove_abandoned(dir) {
         tracing::warn!(%error, "failed to remove the files of a killed restore");
     }
@@ -46,8 +47,8 @@ pub(crate) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     restore_lost_epoch(dir)?;
 
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
-    if has_data && state.program != program && machine.maintenance.schedule().retention > 0 {
-        let taken = backups::take(dir, &machine.maintenance, BackupReason::Upgrade, None).await;
+    if has_data && state.program != program && spec.maintenance.schedule().retention > 0 {
+        let taken = backups::take(dir, &spec.maintenance, BackupReason::Upgrade, None).await;
         let advice = "--backup-retention 0 starts without one";
         let (_, file) =
             taken.map_err(|error| format!("the backup before an upgrade failed ({advice}): {error}"))?;
@@ -57,16 +58,17 @@ pub(crate) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
         // Renew an expiring CA up front. Renewing it after startup would cause an immediate restart.
         Pki::open(dir.join("pki"), Timestamp::now())?;
     }
+
     state.had_external_store = state.has_external_objects();
     state.program = program;
     state.keys = keys::digest(dir);
     state.is_ready = false;
-    state.server = machine.kubeconfigs_server();
-    state.api_features = machine.roles.api_features();
-    state.external_store = machine.has_external_store();
+    state.server = spec.kubeconfigs_server.clone();
+    state.api_features = spec.api_features.clone();
+    state.external_store = spec.store.is_external;
 
-    s3::check(&machine.maintenance)?;
-    match machine.maintenance.store(dir) {
+    s3::check(&spec.maintenance)?;
+    match spec.maintenance.store(dir) {
         Err(error) if is_disk_full(&error) => {
             tracing::warn!(%error, "failed to save the maintenance flags; they apply to this start only");
         }
@@ -85,11 +87,11 @@ fn restore_lost_epoch(dir: &Path) -> Result<(), Failure> {
 }
 
 /// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
-pub(crate) async fn run(machine: &MachineConfig, health: &HealthBoard) -> Result<String, Failure> {
-    let dir = &machine.data_dir;
+pub(crate) async fn run(spec: &MaintenanceSpec, health: &HealthBoard) -> Result<String, Failure> {
+    let dir = &spec.data_dir;
     let mut state = DataDirState::read(dir)?;
     state.keys = state.keys.or_else(|| keys::digest(dir));
-    let on_disk = state.keys.is_some() && machine.has_store_on_disk();
+    let on_disk = state.keys.is_some() && spec.has_store_on_disk;
     state.is_ready = true;
     state.has_store = state.has_store || on_disk;
     if state.keys.is_some() {
@@ -101,10 +103,10 @@ pub(crate) async fn run(machine: &MachineConfig, health: &HealthBoard) -> Result
         biased;
         Err(error) = state.write_once_disk_has_room(dir) => Err(error),
         never = disk_space::keep_reserve(dir), if on_disk => match never {},
-        reason = renewal::run(machine, health, state.keys.as_deref()) => Ok(reason),
+        reason = renewal::run(spec, health, state.keys.as_deref()) => Ok(reason),
         reason = ca_rotation::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
-        never = trusted_keys::publish(machine), if state.keys.is_some() => match never {},
-        never = backups::run_scheduled(machine, health), if on_disk => match never {},
+        never = trusted_keys::publish(&spec.certificates), if state.keys.is_some() => match never {},
+        never = backups::run_scheduled(spec, health), if on_disk => match never {},
         removed = wait_for_member_removal(dir), if on_disk => Err(removed),
     }
 }

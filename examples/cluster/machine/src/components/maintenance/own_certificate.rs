@@ -5,23 +5,25 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 
+use crate::components::certificates;
 use crate::components::health::Reason;
-use crate::config::MachineConfig;
+use crate::resolve::specs::CertificatesSpec;
 use crate::state::fence::{self, RecoveryEpoch};
 use crate::state::keys::split_certificates;
-use crate::state::pki;
 
 const FILE: &str = "pki/apiserver.crt";
 
 /// Returns each possible fault with its cause, which is `None` if the certificate does not have that fault.
-pub(crate) fn faults(machine: &MachineConfig) -> [(Reason, Option<String>); 2] {
-    let read = |file: &str| std::fs::read_to_string(machine.data_dir.join(file)).unwrap_or_default();
+pub(crate) fn faults(spec: &CertificatesSpec) -> [(Reason, Option<String>); 2] {
+    let read = |file: &str| std::fs::read_to_string(spec.node.data_dir.join(file)).unwrap_or_default();
     let pem = read(FILE);
     let ca = read("pki/ca.crt");
+
     let is_own = Certificate::parse(&pem).is_some_and(|certificate| !certificate.is_managed());
-    let missing = if is_own { missing_names(&pem, required_names(machine)) } else { Vec::new() };
+    let missing = if is_own { missing_names(&pem, required_names(spec)) } else { Vec::new() };
     let is_trusted =
         split_certificates(&pem).any(|link| split_certificates(&ca).any(|ca| is_signed_by(link, ca)));
+
     [
         (
             Reason::CertificateNameMissing,
@@ -34,11 +36,11 @@ pub(crate) fn faults(machine: &MachineConfig) -> [(Reason, Option<String>); 2] {
     ]
 }
 
-fn required_names(machine: &MachineConfig) -> Vec<String> {
-    let (mut names, ips) = pki::api_server_names(machine).unwrap_or_default();
+fn required_names(spec: &CertificatesSpec) -> Vec<String> {
+    let (mut names, ips) = certificates::api_server_names(spec).unwrap_or_default();
     names.extend(ips.iter().map(ToString::to_string));
     // Workers require only the name of the latest recovery.
-    let latest = fence::read_epochs(&machine.data_dir).unwrap_or_default().pop();
+    let latest = fence::read_epochs(&spec.node.data_dir).unwrap_or_default().pop();
     names.extend(latest.map(RecoveryEpoch::server_name));
     names.sort();
     names.dedup();
@@ -59,19 +61,22 @@ fn missing_names(pem: &str, mut names: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MachineConfig;
+    use crate::state::pki;
 
     #[test]
     fn own_certificate_needs_all_names_and_cluster_signature() {
         let dir = tempfile::tempdir().unwrap();
         let mut machine = MachineConfig::new(dir.path());
         machine.maintenance.tls_san = vec!["api.example.test".into(), "api.other.test".into()];
-        pki::api_server(&machine, &pki::open(&machine).unwrap()).unwrap();
-        assert_eq!(faults(&machine).map(|(_, cause)| cause), [None, None]);
+        let spec = CertificatesSpec::detect(&machine);
+        certificates::api_server(&spec, &pki::open(&machine.data_dir).unwrap()).unwrap();
+        assert_eq!(faults(&spec).map(|(_, cause)| cause), [None, None]);
 
         let names = ["*.example.test", "127.0.0.1"].map(String::from);
         std::fs::write(dir.path().join(FILE), rcgen::generate_simple_self_signed(names).unwrap().cert.pem())
             .unwrap();
-        let [missing, untrusted] = faults(&machine).map(|(_, cause)| cause.unwrap());
+        let [missing, untrusted] = faults(&spec).map(|(_, cause)| cause.unwrap());
         assert!(
             missing.contains("api.other.test") && missing.contains("kubernetes.default.svc"),
             "{missing}"

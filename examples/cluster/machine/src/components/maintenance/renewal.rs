@@ -13,26 +13,27 @@ use kube_cluster_compose::certificates::{self, AUTHORITIES};
 use kube_cluster_programs::reach;
 
 use super::{POLL_INTERVAL, own_certificate};
+use crate::components::certificates::renew_kubeconfigs;
 use crate::components::health::{HealthBoard, Reason};
 use crate::components::static_pods;
-use crate::config::{MachineConfig, Store};
-use crate::state::{keys, pki};
+use crate::resolve::specs::MaintenanceSpec;
+use crate::state::keys;
 
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Renews certificates until the keys on disk differ from those `loaded`, then returns the reason for a restart.
-pub(super) async fn run(machine: &MachineConfig, health: &HealthBoard, loaded: Option<&str>) -> String {
-    let dir = &machine.data_dir;
+pub(super) async fn run(spec: &MaintenanceSpec, health: &HealthBoard, loaded: Option<&str>) -> String {
+    let dir = &spec.data_dir;
     let mut last_inputs = None;
     loop {
         let inputs = Some(renewal_inputs(dir));
         if std::mem::replace(&mut last_inputs, inputs.clone()) != inputs {
             let has_changed =
                 keys::digest(dir).is_some_and(|keys| loaded.is_some_and(|loaded| loaded != keys));
-            if has_changed && machine.control_plane.store != Store::Memory {
+            if has_changed && !spec.has_memory_store {
                 return "a CA or a service account key has changed".to_owned();
             }
-            if !renewal_pass(machine, health, loaded.is_some()).await {
+            if !renewal_pass(spec, health, loaded.is_some()).await {
                 last_inputs = None;
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -50,22 +51,23 @@ fn renewal_inputs(dir: &Path) -> (i64, Vec<Option<SystemTime>>) {
 }
 
 /// Returns whether every renewal that was due has succeeded.
-async fn renewal_pass(machine: &MachineConfig, health: &HealthBoard, has_ca: bool) -> bool {
-    let config = machine.clone();
-    let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&config) } else { Ok(()) }).await;
+async fn renewal_pass(spec: &MaintenanceSpec, health: &HealthBoard, has_ca: bool) -> bool {
+    let owned = spec.clone();
+    let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&owned) } else { Ok(()) }).await;
     let error = renewed.unwrap_or_else(|panic| Err(panic.into())).err();
     let cause = error.map(|error| format!("certificate renewal failed: {}", reach::explained(&*error)));
     let has_succeeded = cause.is_none();
+
     health.report(Reason::CertificateRenewalFailed, cause);
-    for (reason, cause) in own_certificate::faults(machine) {
+    for (reason, cause) in own_certificate::faults(&spec.certificates) {
         health.report(reason, cause);
     }
     has_succeeded
 }
 
-fn renew(machine: &MachineConfig) -> Result<(), Failure> {
-    let renewed = certificates::renew(&machine.data_dir, Timestamp::now());
-    pki::renew_kubeconfigs(machine)?;
-    static_pods::refresh(machine)?;
+fn renew(spec: &MaintenanceSpec) -> Result<(), Failure> {
+    let renewed = certificates::renew(&spec.data_dir, Timestamp::now());
+    renew_kubeconfigs(&spec.certificates)?;
+    static_pods::refresh(&spec.data_dir)?;
     Ok(renewed?)
 }

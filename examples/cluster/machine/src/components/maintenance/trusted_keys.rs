@@ -9,7 +9,7 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use serde_json::json;
 
-use crate::config::MachineConfig;
+use crate::resolve::specs::CertificatesSpec;
 use crate::state::keys::TrustedKeys;
 use crate::state::pki;
 
@@ -32,18 +32,19 @@ impl TrustedKeys {
 }
 
 /// Publishes the CAs and key fingerprints that this control plane node started with.
-pub(super) async fn publish(machine: &MachineConfig) -> Infallible {
-    while let Err(error) = try_publish(machine).await {
+pub(super) async fn publish(spec: &CertificatesSpec) -> Infallible {
+    while let Err(error) = try_publish(spec).await {
         tracing::debug!(%error, "failed to publish the trusted CAs, retrying");
         tokio::time::sleep(super::POLL_INTERVAL).await;
     }
     std::future::pending().await
 }
 
-async fn try_publish(machine: &MachineConfig) -> Result<(), Failure> {
-    let trusted = TrustedKeys::read(&machine.data_dir)?;
-    let pki = pki::open(machine)?;
-    let admin = pki::admin_client(machine, &machine.kubeconfigs_server()).await?;
+async fn try_publish(spec: &CertificatesSpec) -> Result<(), Failure> {
+    let trusted = TrustedKeys::read(&spec.node.data_dir)?;
+    let pki = pki::open(&spec.node.data_dir)?;
+    let admin = pki::admin_client(&spec.node.data_dir, &spec.kubeconfigs_server).await?;
+
     let metadata = json!({"name": CONFIG_MAP});
     let rbac = "rbac.authorization.k8s.io";
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
@@ -59,5 +60,6 @@ async fn try_publish(machine: &MachineConfig) -> Result<(), Failure> {
     ] {
         objects::put(&api, object).await?;
     }
-    trusted.annotate(&admin, &machine.node_name()).await
+
+    trusted.annotate(&admin, &spec.node.name).await
 }

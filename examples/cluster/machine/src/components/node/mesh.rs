@@ -7,35 +7,37 @@ use kube_cluster_programs::reach;
 use kube_node::network::mesh::{Mesh, MeshConfig, Router};
 use tokio::sync::watch;
 
-use crate::config::{MachineConfig, Runtime};
-use crate::host::privileges;
+use crate::config::Runtime;
+use crate::host::pod_network::PodNetworkSpec;
 
 /// Returns the mesh configuration for this machine, under the node name `node`.
-pub(crate) fn config(machine: &MachineConfig, node: &str) -> MeshConfig {
+pub(crate) fn config(spec: &PodNetworkSpec, node: &str) -> MeshConfig {
     let mut config = MeshConfig::new(node);
-    config.mode = machine.cluster.pod_network;
-    config.cluster_cidrs = machine.cluster_cidrs();
-    config.masquerade = matches!(machine.runtime(), Runtime::Cri(_)) || machine.node.cni.is_on();
-    config.probes = machine.has_built_in_network();
-    config.state_dir = Some(machine.data_dir.join("network"));
+    config.mode = spec.mode;
+    config.cluster_cidrs = spec.node.ranges.cluster_cidrs();
+    config.masquerade = matches!(spec.node.runtime, Runtime::Cri(_)) || spec.cni.is_on();
+    config.probes = spec.is_built_in();
+    config.state_dir = Some(spec.node.data_dir.join("network"));
     config
 }
 
 /// Rejects a mode that this machine's kernel lacks. Only the machine that sets the mode calls this: any other keeps
 /// running, and reports the failure in its node condition.
-pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
-    if !privileges::runs_pods(machine) {
+pub(crate) fn check(spec: &PodNetworkSpec) -> Result<(), Failure> {
+    if !spec.node.runs_pods() {
         return Ok(());
     }
-    let checked = Router::new(config(machine, ""))?.check_kernel();
-    checked.map_err(|error| format!("--pod-network {}: {error}", machine.cluster.pod_network).into())
+
+    let checked = Router::new(config(spec, ""))?.check_kernel();
+    checked.map_err(|error| format!("--pod-network {}: {error}", spec.mode).into())
 }
 
 /// Returns the MTU for pod interfaces on this machine.
-pub(super) fn mtu(machine: &MachineConfig) -> Result<u32, Failure> {
-    let router = Router::new(config(machine, ""))?;
-    Ok(machine
-        .node_ips()
+pub(super) fn mtu(spec: &PodNetworkSpec) -> Result<u32, Failure> {
+    let router = Router::new(config(spec, ""))?;
+    Ok(spec
+        .node
+        .ips()
         .into_iter()
         .try_fold(u32::MAX, |min_mtu, address| router.pod_mtu(address).map(|mtu| mtu.min(min_mtu)))?)
 }
@@ -44,16 +46,20 @@ pub(super) fn mtu(machine: &MachineConfig) -> Result<u32, Failure> {
 /// need no routes.
 pub(crate) fn add(
     node: Node,
-    machine: &MachineConfig,
+    spec: &PodNetworkSpec,
     assembly: &ComponentAssembler,
 ) -> Result<(Node, watch::Receiver<Vec<IpAddr>>), Failure> {
-    if !privileges::runs_pods(machine) {
+    if !spec.node.runs_pods() {
         return Ok((node, watch::channel(Vec::new()).1));
     }
+
     // Use kube-proxy's identity, whose role may list all Nodes.
-    let mesh = Mesh::new(assembly.component("kube-proxy"), config(machine, &machine.node_name()))?
+    let mesh = Mesh::new(assembly.component("kube-proxy"), config(spec, &spec.node.name))?
         .with_node_client(assembly.admin());
     let others = mesh.others();
-    reach::proxy::bypass([machine.cluster_cidrs(), machine.proxied_cidrs()].concat(), mesh.others());
+    reach::proxy::bypass(
+        [spec.node.ranges.cluster_cidrs(), spec.node.ranges.proxied_cidrs()].concat(),
+        mesh.others(),
+    );
     Ok((node.routes(mesh), others))
 }

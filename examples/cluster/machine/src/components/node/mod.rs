@@ -8,6 +8,7 @@ mod runtime;
 pub(crate) mod simulated;
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -24,8 +25,9 @@ use kube_node::server::HostPages;
 use super::health::HealthBoard;
 use super::readiness::{is_ready_in_time, wait_until_ready};
 use super::{dns, host_setup, in_process, storage};
-use crate::config::{MachineConfig, Runtime};
+use crate::config::Runtime;
 use crate::resolve::cluster_dns;
+use crate::resolve::specs::{KubeletSpec, NodeSpec};
 use crate::state::pki;
 use runtime::NodeRuntime;
 
@@ -42,22 +44,22 @@ pub(crate) enum ControlPlaneHosting<'a> {
 
 /// Starts a node that does not host its API server, and prints each component as it becomes ready.
 pub(crate) async fn start_and_wait(
-    machine: &MachineConfig,
+    spec: &NodeSpec,
     assembly: &ComponentAssembler,
     role: ControlPlaneHosting<'_>,
     health: &HealthBoard,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let runtime = open_runtime(machine, assembly.supervisor(), progress).await?;
-    let node = start(machine, assembly, runtime, role, health, progress).await?;
-    wait_for_network(machine, &node, progress).await?;
-    let state = pod_network::wait_for_node(machine, node.ready).await?;
-    progress.ready("kubelet", &format!("node {} {state}", machine.node_name()));
+    let runtime = open_runtime(&spec.runtime, assembly.supervisor(), progress).await?;
+    let node = start(spec, assembly, runtime, role, health, progress).await?;
+    wait_for_network(spec, &node, progress).await?;
+    let state = pod_network::wait_for_node(spec.network(), node.ready).await?;
+    progress.ready("kubelet", &format!("node {} {state}", spec.local().name));
     Ok(())
 }
 
 pub(crate) async fn start(
-    machine: &MachineConfig,
+    spec: &NodeSpec,
     assembly: &ComponentAssembler,
     NodeRuntime { mut runtime, policies }: NodeRuntime,
     role: ControlPlaneHosting<'_>,
@@ -66,34 +68,40 @@ pub(crate) async fn start(
 ) -> Result<RunningNode, Failure> {
     let is_in_process = matches!(role, ControlPlaneHosting::InProcess(_));
     if is_in_process {
-        runtime = in_process::wrap_runtime(runtime, machine);
+        runtime = in_process::wrap_runtime(runtime, spec.local());
     }
-    let config = kubelet_config(machine, &role)?;
+
+    let config = kubelet_config(&spec.kubelet, &role)?;
     let tls_limits = kube_cluster_programs::tls_flags::kubelet_limits(&config);
     let node = Node::with_config(runtime, config);
-    let node =
-        policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
-    let (node, other_nodes) = mesh::add(node, machine, assembly)?;
-    let node = dns::add(node, machine, other_nodes, progress).await?;
-    let config = machine.clone();
+    let node = policies
+        .into_iter()
+        .fold(proxy::add(node, &spec.proxy, assembly.supervisor())?, Node::network_policies);
+    let (node, other_nodes) = mesh::add(node, spec.network(), assembly)?;
+    let node = dns::add(node, &spec.dns, other_nodes, progress).await?;
+
     let board = health.clone();
     let health = Arc::new(move || serde_json::json!(board.announced()));
     let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
     let node =
         node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text), zpages });
-    let mut node = listen(node, machine, assembly, &role, &tls_limits).await?.configure_agent(move |agent| {
-        let agent =
-            host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);
-        if is_in_process { in_process::with_component_pods(agent, &config) } else { Ok(agent) }
+    let node = listen(node, &spec.kubelet, assembly, &role, &tls_limits).await?;
+
+    let owned = spec.clone();
+    let mut node = node.configure_agent(move |agent| {
+        let agent = agent.with_local_volumes(storage::local(&owned.local().data_dir));
+        let agent = host_setup::with_graceful_shutdown(agent, owned.local());
+        if is_in_process { in_process::with_component_pods(agent, &owned) } else { Ok(agent) }
     });
     if let ControlPlaneHosting::StaticPods(_, api_ready) = role {
         node = node.hosts_api_server(api_ready);
     }
-    Ok(assembly.start_node(machine.backends.node.apply(node))?)
+
+    Ok(assembly.start_node(spec.customize.apply(node))?)
 }
 
 pub(crate) async fn wait_for_network(
-    machine: &MachineConfig,
+    spec: &NodeSpec,
     node: &RunningNode,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
@@ -101,16 +109,17 @@ pub(crate) async fn wait_for_network(
         // kube-proxy and the pod network read only built-in kinds, so they are required. The others need RBAC
         // roles, whose creation admission may delay.
         let (detail, is_required) = match name {
-            "kube-proxy" => (proxy::mode(machine).to_owned(), true),
-            "pod network" => (format!("routes to other machines: {}", machine.cluster.pod_network), true),
+            "kube-proxy" => (proxy::mode(spec.local()).to_owned(), true),
+            "pod network" => (format!("routes to other machines: {}", spec.network().mode), true),
             "cluster DNS" => (
-                cluster_dns::address(machine)
-                    .map(|ip| format!("{ip}, for {}", machine.cluster.cluster_domain))
+                cluster_dns::address(spec.local())
+                    .map(|ip| format!("{ip}, for {}", spec.dns.cluster_domain))
                     .unwrap_or_default(),
                 false,
             ),
             _ => ("nftables".to_owned(), false),
         };
+
         let is_ready = if is_required {
             wait_until_ready(ready).await.map(|()| true)
         } else {
@@ -123,12 +132,15 @@ pub(crate) async fn wait_for_network(
     Ok(())
 }
 
-fn kubelet_config(
-    machine: &MachineConfig,
-    role: &ControlPlaneHosting<'_>,
-) -> Result<kube_node::Config, Failure> {
-    let mut config = base_config(machine, machine.node_name(), machine.node_ips());
-    config.credential_providers = machine.node.images.credential_providers()?;
+fn kubelet_config(spec: &KubeletSpec, role: &ControlPlaneHosting<'_>) -> Result<kube_node::Config, Failure> {
+    let mut config = base_config(
+        &spec.node.data_dir,
+        &spec.cluster.cluster_domain,
+        spec.node.name.clone(),
+        spec.node.ips(),
+    );
+    config.credential_providers = spec.images.credential_providers()?;
+
     match role {
         ControlPlaneHosting::Worker { cluster_dns, .. } => {
             config.labels.extend(volumes::worker_labels());
@@ -136,25 +148,31 @@ fn kubelet_config(
         }
         _ => {
             config.labels.extend([volume_label()]);
-            config.cluster_dns = cluster_dns::address(machine).into_iter().collect();
+            config.cluster_dns = cluster_dns::address(&spec.node).into_iter().collect();
         }
     }
-    std::fs::create_dir_all(machine.manifests())?;
-    config.static_pod_path = Some(machine.manifests());
-    host_setup::configure(&mut config, machine)?;
-    if machine.runtime() == Runtime::Fake {
+
+    std::fs::create_dir_all(spec.node.manifests())?;
+    config.static_pod_path = Some(spec.node.manifests());
+    host_setup::configure(&mut config, spec)?;
+    if spec.node.runtime == Runtime::Fake {
         config.files = PodFilesMode::Skip;
     }
     Ok(config)
 }
 
-fn base_config(machine: &MachineConfig, node_name: String, node_ips: Vec<IpAddr>) -> kube_node::Config {
+fn base_config(
+    data_dir: &Path,
+    cluster_domain: &str,
+    node_name: String,
+    node_ips: Vec<IpAddr>,
+) -> kube_node::Config {
     kube_node::Config {
         node_name,
-        root_dir: machine.data_dir.join("kubelet"),
-        log_dir: machine.data_dir.join("logs"),
+        root_dir: data_dir.join("kubelet"),
+        log_dir: data_dir.join("logs"),
         node_ips,
-        cluster_domain: machine.cluster.cluster_domain.clone(),
+        cluster_domain: cluster_domain.to_owned(),
         reports_server_version: true,
         static_pod_validator: Some(pod_validation::validate),
         ..kube_node::Config::default()
@@ -169,19 +187,19 @@ fn volume_label() -> (String, String) {
 /// Serves the kubelet API with a certificate that is reloaded on renewal.
 async fn listen(
     node: Node,
-    machine: &MachineConfig,
+    spec: &KubeletSpec,
     assembly: &ComponentAssembler,
     role: &ControlPlaneHosting<'_>,
     limits: &TlsLimits,
 ) -> Result<Node, Failure> {
-    if machine.kubelet_port() == 0 {
+    if spec.port == 0 {
         return Ok(node);
     }
+
     let tls = match role {
-        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => limits.config_with(
-            pki::kubelet_serving(pki, &machine.node_name(), &machine.node_ips())?,
-            pki.ca_pem(),
-        )?,
+        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => {
+            limits.config_with(pki::kubelet_serving(pki, &spec.node.name, &spec.node.ips())?, pki.ca_pem())?
+        }
         ControlPlaneHosting::Worker { identity, ca_pem, .. } => {
             let serving = ServingIdentity::open(identity)?;
             let supervisor = assembly.supervisor();
@@ -193,5 +211,5 @@ async fn listen(
             tls
         }
     };
-    Ok(node.listen(bind(wildcard_address(machine.kubelet_port())).await?, tls))
+    Ok(node.listen(bind(wildcard_address(spec.port)).await?, tls))
 }

@@ -1,5 +1,6 @@
 //! Sets up this node's pod network, either built in or from CNI plugins, for the embedded runtime or a CRI runtime.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,23 +15,25 @@ use tokio::sync::watch;
 
 use super::mesh;
 use crate::components::readiness::{is_ready_in_time, wait_until_ready};
-use crate::config::{MachineConfig, Runtime};
+use crate::config::Runtime;
 use crate::host::cni_plugin;
+use crate::host::pod_network::PodNetworkSpec;
 
 /// How long startup waits for the node to become Ready, in case its CNI configuration is already installed.
 const READY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Decides whether a CRI runtime uses the built-in network.
-pub(crate) async fn select_network(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
-    match machine.runtime() {
-        Runtime::Cri(_) if machine.node.cni.cni_timeout.is_some() => {
+pub(crate) async fn select_network(spec: &PodNetworkSpec, progress: &Progress) -> Result<(), Failure> {
+    match &spec.node.runtime {
+        Runtime::Cri(_) if spec.cni.cni_timeout.is_some() => {
             Err("--cni-timeout is for the embedded runtime".into())
         }
-        Runtime::Cri(socket) => cni_plugin::reconcile(machine, &socket, progress).await,
+        Runtime::Cri(socket) => cni_plugin::reconcile(spec, socket, progress).await,
         Runtime::Embedded | Runtime::Fake => Ok(()),
     }?;
-    let is_wrappable = matches!(machine.runtime(), Runtime::Embedded) || machine.has_built_in_network();
-    if !is_wrappable && !machine.backends.network.is_empty() {
+
+    let is_wrappable = matches!(spec.node.runtime, Runtime::Embedded) || spec.is_built_in();
+    if !is_wrappable && !spec.wrappers.is_empty() {
         return Err(
             "this program wraps the pod network, which needs the embedded runtime or the built-in network"
                 .into(),
@@ -39,40 +42,39 @@ pub(crate) async fn select_network(machine: &MachineConfig, progress: &Progress)
     Ok(())
 }
 
-fn built_in(machine: &MachineConfig) -> Result<RoutedNetwork, Failure> {
-    pod_network_with(&machine.data_dir, &machine.cluster_cidrs(), mesh::mtu(machine)?)
+fn built_in(spec: &PodNetworkSpec) -> Result<RoutedNetwork, Failure> {
+    pod_network_with(&spec.node.data_dir, &spec.node.ranges.cluster_cidrs(), mesh::mtu(spec)?)
 }
 
 fn wrap_network(
-    machine: &MachineConfig,
+    spec: &PodNetworkSpec,
     network: Arc<dyn NetworkPlugin>,
     policies: Option<&NetworkPolicyEnforcer>,
 ) -> Arc<dyn NetworkPlugin> {
-    policies
-        .into_iter()
-        .fold(machine.backends.network.apply(network), |network, policies| policies.guard(network))
+    policies.into_iter().fold(spec.wrappers.apply(network), |network, policies| policies.guard(network))
 }
 
 /// Returns the network plugin for the embedded runtime.
 pub(super) async fn embedded(
-    machine: &MachineConfig,
+    spec: &PodNetworkSpec,
     policies: Option<&NetworkPolicyEnforcer>,
 ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
-    Ok(wrap_network(machine, machine.node.cni.choose(&machine.data_dir, built_in(machine)?).await?, policies))
+    Ok(wrap_network(spec, spec.cni.choose(&spec.node.data_dir, built_in(spec)?).await?, policies))
 }
 
 /// Serves the built-in network to the CRI runtime's CNI plugin, if that plugin is this binary.
 pub(super) fn attach_to_cri(
-    machine: &MachineConfig,
+    spec: &PodNetworkSpec,
     runtime: CriRuntime,
     policies: Option<&NetworkPolicyEnforcer>,
     supervisor: &TaskSupervisor,
 ) -> Result<CriRuntime, Failure> {
-    if !machine.has_built_in_network() {
+    if !spec.is_built_in() {
         return Ok(runtime);
     }
-    let server = CniServer::new(wrap_network(machine, Arc::new(built_in(machine)?), policies));
-    let serving = server.listen(&machine.data_dir.join(cni_plugin::SOCKET))?;
+
+    let server = CniServer::new(wrap_network(spec, Arc::new(built_in(spec)?), policies));
+    let serving = server.listen(&spec.node.data_dir.join(cni_plugin::SOCKET))?;
     supervisor.spawn_until_shutdown("CNI plugin", serving);
     Ok(runtime.with_cni_server(server))
 }
@@ -80,13 +82,14 @@ pub(super) fn attach_to_cri(
 /// Waits until the node is Ready. With `--cni`, waits only until it is registered, because its network may
 /// come from a DaemonSet that is not applied yet. Returns the node's state as the end of a status line.
 pub(crate) async fn wait_for_node(
-    machine: &MachineConfig,
+    spec: &PodNetworkSpec,
     mut ready: watch::Receiver<bool>,
 ) -> Result<&'static str, Failure> {
-    if !machine.node.cni.is_on() {
+    if !spec.cni.is_on() {
         let is_ready = is_ready_in_time("the node", wait_until_ready(ready)).await?;
         return Ok(if is_ready { "is Ready" } else { "is not Ready yet: see `kubectl describe node`" });
     }
+
     if !is_ready_in_time("the node", ready.changed()).await? {
         return Ok("is not registered yet");
     }
@@ -97,7 +100,7 @@ pub(crate) async fn wait_for_node(
 }
 
 /// Removes the CNI plugin, and the IP leases of pods that a CRI runtime removed while this process was down.
-pub(crate) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
-    pod_network(&machine.data_dir, &[])?.gc(&[]).await?;
-    cni_plugin::uninstall(machine)
+pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
+    pod_network(data_dir, &[])?.gc(&[]).await?;
+    cni_plugin::uninstall(data_dir)
 }

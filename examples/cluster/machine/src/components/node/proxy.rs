@@ -7,27 +7,30 @@ use kube_cluster_compose::{Failure, Node, TaskSupervisor};
 use kube_cluster_programs::binaries::kube_proxy::HealthAndMetricsServers;
 use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
+use serde_json::json;
 
 use crate::components::host_setup;
-use crate::components::settings::kubeadm;
-use crate::config::{BuiltinComponent, MachineConfig};
-use crate::host::privileges;
+use crate::config::cidrs;
+use crate::host::local_node::LocalNode;
+use crate::resolve::specs::ProxySpec;
 
-pub(crate) fn mode(machine: &MachineConfig) -> &'static str {
-    if privileges::owns_nftables(machine) { "nftables" } else { "userspace" }
+pub(crate) fn mode(node: &LocalNode) -> &'static str {
+    if node.owns_nftables() { "nftables" } else { "userspace" }
 }
 
-pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
-    if !machine.cluster.has(BuiltinComponent::KubeProxy) {
+pub(crate) fn add(node: Node, spec: &ProxySpec, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
+    if !spec.is_enabled {
         return Ok(node);
     }
-    let (config, settings) = proxy_config(machine)?;
-    let dataplane: Arc<dyn Dataplane> = match privileges::owns_nftables(machine) {
+
+    let (config, settings) = proxy_config(spec)?;
+    let dataplane: Arc<dyn Dataplane> = match spec.node.owns_nftables() {
         true => Arc::new(Nftables::new(config.clone())?),
         false => Arc::new(Userspace::new(UserspaceConfig::default())),
     };
-    let ports = HealthPorts::new(machine.node_ips(), settings.sync_period * 2);
-    let spared = host_setup::watch_overlapping_networks(machine);
+
+    let ports = HealthPorts::new(spec.node.ips(), settings.sync_period * 2);
+    let spared = host_setup::watch_overlapping_networks(&spec.node.ranges);
     let supervisor = supervisor.clone();
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
         let mut metrics = Registry::default();
@@ -38,15 +41,23 @@ pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervis
     }))
 }
 
-fn proxy_config(machine: &MachineConfig) -> Result<(Config, Settings), Failure> {
-    let mut settings = Settings::from_yaml(&kubeadm::proxy_configuration(machine))?;
-    (settings.healthz_address, settings.metrics_address) = machine.roles.proxy_addresses()?;
+fn proxy_config(spec: &ProxySpec) -> Result<(Config, Settings), Failure> {
+    let mut settings = Settings::from_yaml(&shared_configuration(&spec.node))?;
+    (settings.healthz_address, settings.metrics_address) = spec.bind_addresses()?;
+
     let config = Config {
-        node_name: machine.node_name(),
-        node_ips: machine.node_ips(),
-        cluster_cidrs: machine.cluster_cidrs(),
-        service_cidrs: machine.proxied_cidrs(),
-        ..machine.roles.proxy()?
+        node_name: spec.node.name.clone(),
+        node_ips: spec.node.ips(),
+        cluster_cidrs: spec.node.ranges.cluster_cidrs(),
+        service_cidrs: spec.node.ranges.proxied_cidrs(),
+        ..spec.rules_config()?
     };
     Ok((config, settings))
+}
+
+/// The `KubeProxyConfiguration` that all nodes share.
+pub(crate) fn shared_configuration(node: &LocalNode) -> String {
+    let settings = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
+        "clusterCIDR": cidrs::comma_separated(&node.ranges.cluster_cidrs()), "mode": mode(node)});
+    serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string())
 }

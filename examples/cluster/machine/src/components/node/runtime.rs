@@ -12,8 +12,8 @@ use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime as Seam, SandboxFilter};
 
 use super::pod_network;
-use crate::config::{BuiltinComponent, MachineConfig, Runtime};
-use crate::host::privileges;
+use crate::config::Runtime;
+use crate::resolve::specs::RuntimeSpec;
 use crate::state::last_runtime;
 
 pub(crate) struct NodeRuntime {
@@ -23,32 +23,36 @@ pub(crate) struct NodeRuntime {
 }
 
 pub(crate) async fn open_runtime(
-    machine: &MachineConfig,
+    spec: &RuntimeSpec,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<NodeRuntime, Failure> {
-    let is_enforced = privileges::runs_pods(machine) && machine.cluster.has(BuiltinComponent::NetworkPolicy);
+    let node = &spec.network.node;
+    let is_enforced = node.runs_pods() && spec.enforces_network_policies;
     let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
     let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
-    let runtime = open_built_in(machine, policies.as_ref(), supervisor, progress).await?;
-    last_runtime::save(machine)?;
-    Ok(NodeRuntime { runtime: machine.backends.runtime.apply(runtime), policies })
+
+    let runtime = open_built_in(spec, policies.as_ref(), supervisor, progress).await?;
+    last_runtime::save(&node.data_dir, &node.runtime)?;
+    Ok(NodeRuntime { runtime: spec.wrappers.apply(runtime), policies })
 }
 
 async fn open_built_in(
-    machine: &MachineConfig,
+    spec: &RuntimeSpec,
     policies: Option<&NetworkPolicyEnforcer>,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<Arc<dyn Seam>, Failure> {
-    Ok(match machine.runtime() {
+    let node = &spec.network.node;
+    Ok(match &node.runtime {
         Runtime::Embedded => {
-            let network = pod_network::embedded(machine, policies).await?;
-            let (runtime, images) = machine.node.images.open_embedded(&machine.data_dir, network).await?;
+            let network = pod_network::embedded(&spec.network, policies).await?;
+            let (runtime, images) = spec.images.open_embedded(&node.data_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
-            if machine.control_plane.static_pods {
+            if spec.static_pods {
                 demo_image::build_roles(runtime.image_store()).await?;
             }
+
             let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
             progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
             Arc::new(runtime)
@@ -58,13 +62,13 @@ async fn open_built_in(
             Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))
         }
         Runtime::Cri(socket) => {
-            let runtime = open_cri(&socket, machine.cgroup_driver()).await?;
-            let runtime = pod_network::attach_to_cri(machine, runtime, policies, supervisor)?;
-            supervisor
-                .spawn_until_shutdown("images", machine.node.images.beside_cri(&machine.data_dir, &runtime)?);
+            let runtime = open_cri(socket, spec.cgroup_driver).await?;
+            let runtime = pod_network::attach_to_cri(&spec.network, runtime, policies, supervisor)?;
+            supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &runtime)?);
+
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
-            if machine.has_built_in_network() {
+            if spec.network.is_built_in() {
                 progress.ready("pod network", "built in, as the runtime's CNI plugin");
             } else if !info.network_ready {
                 progress

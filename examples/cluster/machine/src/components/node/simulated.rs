@@ -11,23 +11,29 @@ use tokio::sync::watch;
 
 use super::{base_config, volume_label};
 use crate::components::readiness::{is_ready_in_time, wait_until_ready};
-use crate::config::MachineConfig;
+use crate::resolve::specs::SimulatedNodesSpec;
 
 pub(crate) async fn start(
-    machine: &MachineConfig,
+    spec: &SimulatedNodesSpec,
     cluster: Cluster,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let count = machine.control_plane.simulated_nodes;
+    let count = spec.count;
     let supervisor = cluster.assembly().supervisor().clone();
     if count == 0 {
         return Ok(());
     }
-    let machine = machine.clone();
+
+    let spec = spec.clone();
     let (all_ready, ready) = watch::channel(false);
     let adding = supervisor.shutdown().run_until_cancelled_owned(async move {
         for n in 0..count {
-            let mut config = base_config(&machine, format!("fake-{n}"), vec![IpAddr::from([192, 0, 2, 1])]);
+            let mut config = base_config(
+                &spec.data_dir,
+                &spec.cluster_domain,
+                format!("fake-{n}"),
+                vec![IpAddr::from([192, 0, 2, 1])],
+            );
             config.files = PodFilesMode::Skip;
             config.seed = n as u64 + 1;
             config.labels = [volume_label()].into();
@@ -39,6 +45,7 @@ pub(crate) async fn start(
         Ok::<_, Failure>(())
     });
     supervisor.spawn("simulated nodes", async move { adding.await.unwrap_or(Ok(())) });
+
     if is_ready_in_time("the set of simulated nodes", wait_until_ready(ready)).await? {
         progress.ready("fake nodes", &format!("{count} simulated nodes are Ready"));
     }

@@ -1,17 +1,19 @@
-//! Builds the ConfigMap contents that only users and `kubeadm` read. Does no I/O.
+//! Builds the ConfigMap contents that only users and `kubeadm` read.
 
 use serde_json::{Value, json};
 
 use crate::components::node::proxy;
-use crate::config::{MachineConfig, Store, cidrs};
+use crate::config::Store;
+use crate::config::store_spec::StoreSpec;
+use crate::host::local_node::LocalNode;
 
 /// Returns the informational fields of `ClusterConfiguration`, which nodes do not need: the certificates
 /// directory and the etcd location.
-pub(super) fn local_paths(machine: &MachineConfig) -> Value {
-    let dir = |name: &str| machine.data_dir.join(name);
+pub(super) fn local_paths(spec: &StoreSpec) -> Value {
+    let dir = |name: &str| spec.data_dir.join(name);
     let mut fields = json!({"certificatesDir": dir("pki")});
-    fields["etcd"] = match &machine.control_plane.store {
-        _ if machine.backends.has_store() => return fields,
+    fields["etcd"] = match &spec.kind {
+        _ if spec.custom.is_some() => return fields,
         Store::Memory => return fields,
         Store::Etcd(urls) => json!({"external": {"endpoints": urls}}),
         Store::RocksDb => json!({"local": {"dataDir": dir("rocksdb")}}),
@@ -20,22 +22,16 @@ pub(super) fn local_paths(machine: &MachineConfig) -> Value {
     fields
 }
 
-/// The `KubeProxyConfiguration` that all nodes share.
-pub(crate) fn proxy_configuration(machine: &MachineConfig) -> String {
-    let settings = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
-        "clusterCIDR": cidrs::comma_separated(&machine.cluster_cidrs()), "mode": proxy::mode(machine)});
-    serde_saphyr::to_string(&settings).unwrap_or_else(|_| settings.to_string())
-}
-
 /// Returns the `kube-proxy` ConfigMap, which only users and `kubeadm` read.
-pub(super) fn proxy(machine: &MachineConfig) -> Value {
+pub(super) fn proxy(node: &LocalNode) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
-        "data": {"config.conf": proxy_configuration(machine)}})
+        "data": {"config.conf": proxy::shared_configuration(node)}})
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MachineConfig;
 
     #[test]
     fn published_kubeadm_config_reflects_flags() {
@@ -44,8 +40,11 @@ mod tests {
                 ("/d".into(), Store::Etcd(vec!["http://a:1".into()]))
         });
         let etcd = json!({"external": {"endpoints": ["http://a:1"]}});
-        assert_eq!(local_paths(&machine), json!({"certificatesDir": "/d/pki", "etcd": etcd}));
-        let map = proxy(&machine);
+        assert_eq!(
+            local_paths(&StoreSpec::new(&machine)),
+            json!({"certificatesDir": "/d/pki", "etcd": etcd})
+        );
+        let map = proxy(&LocalNode::detect(&machine));
         let text = map["data"]["config.conf"].as_str().expect("a document");
         let read = kube_netproxy::Settings::from_yaml(text).expect("settings");
         assert_eq!(read.proxy.cluster_cidrs, [machine.ranges.pods]);

@@ -1,7 +1,6 @@
-//! Reads the cluster-wide settings from their ConfigMaps at startup, writes this machine's values to them,
-//! and polls them for changes.
+//! Writes this machine's cluster-wide settings to their ConfigMaps, and polls those for changes.
 
-pub(crate) mod kubeadm;
+mod kubeadm;
 
 use std::path::Path;
 use std::time::Duration;
@@ -39,22 +38,25 @@ async fn write(spec: SettingsSpec, admin: Client) -> Result<(), Failure> {
         .as_ref()
         .zip(kubelet.as_ref())
         .and_then(|(cluster, kubelet)| PublishedSettings::read(cluster, kubelet).ok());
+
     let base = match stored.clone() {
-        Some(stored) => without_deleted_owners(stored, &spec.machine.node_name(), &admin).await?,
+        Some(stored) => without_deleted_owners(stored, &spec.node.name, &admin).await?,
         None => fallback(&spec)?,
     };
     let (desired, notes) = desired(&spec, Some(base));
+
     let version = admin.apiserver_version().await?.git_version;
     let has_version =
         cluster.as_ref().is_some_and(|map| map.data["data"][CLUSTER.1].to_string().contains(&version));
     let is_current = stored.as_ref() == Some(&desired);
+
     // `kubeadm-config` holds the API endpoint and local paths of the machine that wrote it last. Only the
     // machine that created the cluster keeps rewriting these values, or the machines would overwrite each
     // other in turn.
-    if !is_current || !has_version || spec.inherited.is_none() {
-        let mut extra_fields = kubeadm::local_paths(&spec.machine);
+    if !is_current || !has_version || spec.sources.inherited.is_none() {
+        let mut extra_fields = kubeadm::local_paths(&spec.store);
         extra_fields["kubernetesVersion"] = version.into();
-        let [mut cluster_map, mut kubelet_map] = desired.objects(&spec.machine.server(), &extra_fields);
+        let [mut cluster_map, mut kubelet_map] = desired.objects(&spec.endpoint.url(), &extra_fields);
         for (map, read) in [(&mut cluster_map, cluster), (&mut kubelet_map, kubelet)] {
             if let Some(version) = read.and_then(|read| read.metadata.resource_version) {
                 map["metadata"]["resourceVersion"] = version.into();
@@ -62,18 +64,19 @@ async fn write(spec: SettingsSpec, admin: Client) -> Result<(), Failure> {
         }
         // Write `kubeadm-config` last, because it records which node set each setting. Until it is written,
         // this machine's change counts as new and is retried.
-        for map in [kubeadm::proxy(&spec.machine), kubelet_map, cluster_map] {
+        for map in [kubeadm::proxy(&spec.node), kubelet_map, cluster_map] {
             objects::apply(&maps, &map).await?;
         }
     }
+
     notes.iter().filter(|_| !is_current).for_each(log);
-    save(&spec.machine.data_dir, &desired)
+    save(&spec.node.data_dir, &desired)
 }
 
 /// Returns the settings for a cluster whose ConfigMaps are missing, because it is new or they were deleted.
 fn fallback(spec: &SettingsSpec) -> Result<PublishedSettings, Failure> {
-    let owners = cached(&spec.machine.data_dir)?.map(|cache| cache.owners).unwrap_or_default();
-    Ok(PublishedSettings::new(spec, spec.machine.cluster.clone(), owners))
+    let owners = cached(&spec.node.data_dir)?.map(|cache| cache.owners).unwrap_or_default();
+    Ok(PublishedSettings::new(spec, spec.cluster.clone(), owners))
 }
 
 /// Removes deleted Nodes from the record of which node set each setting. The settings keep their values.
@@ -109,9 +112,10 @@ async fn fetch_changed(spec: &SettingsSpec, assembly: &ComponentAssembler) -> Op
         .await
         .ok()?
         .ok()?;
+
     let current = if assembly.is_control_plane() { desired(spec, Some(stored)).0 } else { stored };
-    let is_same = current.settings() == spec.machine.cluster && current.ranges() == spec.machine.ranges;
-    (!is_same && spec.machine.control_plane.store != Store::Memory).then_some(current)
+    let is_same = current.settings() == spec.cluster && current.ranges() == spec.node.ranges;
+    (!is_same && spec.store.kind != Store::Memory).then_some(current)
 }
 
 /// Returns the [`RestartRequest`] that applies the `current` settings, or `None` while they cannot be written to
@@ -122,16 +126,15 @@ fn restart(
     current: &PublishedSettings,
     outage: &mut Outage,
 ) -> Option<Failure> {
-    let before = spec.machine.cluster.values();
+    let before = spec.cluster.values();
     let after = current.settings().values();
     let names =
         after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
     let names =
-        Vec::from_iter(names.chain((current.ranges() != spec.machine.ranges).then_some("ranges"))).join(", ");
+        Vec::from_iter(names.chain((current.ranges() != spec.node.ranges).then_some("ranges"))).join(", ");
 
-    let saved = disk_space::check_room_for_restart(&spec.machine.data_dir).and_then(|()| {
-        if assembly.is_control_plane() { save(&spec.machine.data_dir, current) } else { Ok(()) }
-    });
+    let saved = disk_space::check_room_for_restart(&spec.node.data_dir)
+        .and_then(|()| if assembly.is_control_plane() { save(&spec.node.data_dir, current) } else { Ok(()) });
     if let Err(error) = saved {
         outage::record_failure(outage, "apply the cluster's changed settings", &*error);
         return None;
@@ -167,7 +170,7 @@ pub(crate) async fn wait_for_change(spec: &SettingsSpec, assembly: &ComponentAss
         sleep(POLL_INTERVAL).await;
         let Some(current) = fetch_changed(spec, assembly).await else { continue };
         // Always wait at least a second, because the two ConfigMaps are not written atomically.
-        sleep(delay(&spec.machine.node_name(), &current) + Duration::from_secs(1)).await;
+        sleep(delay(&spec.node.name, &current) + Duration::from_secs(1)).await;
         if let Some(current) = fetch_changed(spec, assembly).await
             && let Some(request) = restart(spec, assembly, &current, &mut outage)
         {

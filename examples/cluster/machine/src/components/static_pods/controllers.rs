@@ -19,35 +19,39 @@ use crate::components::bootstrap::rbac;
 use crate::components::control_plane::{self, ControlPlaneHandle, metrics_api};
 use crate::components::ha::{LABEL, member_removal};
 use crate::components::readiness::{is_ready_in_time, wait_until_ready};
-use crate::config::MachineConfig;
+use crate::resolve::specs::StaticPodsSpec;
 use crate::state::membership::ControlPlaneMembership;
 
 const LEASE: &str = "cluster";
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn start(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
     let supervisor = assembly.supervisor();
-    let membership = ControlPlaneMembership::read(&machine.data_dir)?;
-    control_plane::ensure_storage_classes(machine, assembly).await;
-    let volumes = control_plane::with_local_provisioners(machine, empty_manager(assembly));
+    let membership = ControlPlaneMembership::read(&spec.node.data_dir)?;
+
+    control_plane::ensure_storage_classes(&spec.controllers.storage, assembly).await;
+    let volumes = control_plane::with_local_provisioners(&spec.controllers.storage, empty_manager(assembly));
     let ready = volumes.ready();
     supervisor.spawn("volumes", volumes.run(supervisor.shutdown()));
+
     if let Some(node) = membership.as_ref().map(|membership| membership.node.clone()) {
         assembly
             .reconcile("the node's control plane label", move |admin| {
                 label_control_plane_node(admin, node.clone())
             })
             .await;
-        let dir = machine.data_dir.clone();
+        let dir = spec.node.data_dir.clone();
         let record = move |admin| member_removal::record(dir.clone(), admin);
         assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
     }
-    let info = ClusterInfo::new(machine.server(), pki.ca_pem());
-    let controllers = LeaderElectedControllers { api: assembly.clone(), info, machine: machine.clone() };
+
+    let info = ClusterInfo::new(spec.endpoint.url(), pki.ca_pem());
+    let controllers = LeaderElectedControllers { api: assembly.clone(), info, spec: spec.clone() };
     supervisor.spawn("controllers of the machine", controllers.run(membership, supervisor.shutdown()));
+
     is_ready_in_time("the volume provisioner", wait_until_ready(ready)).await.map(drop)
 }
 
@@ -72,7 +76,7 @@ fn empty_manager(assembly: &ComponentAssembler) -> ControllerManager {
 struct LeaderElectedControllers {
     api: ComponentAssembler,
     info: ClusterInfo,
-    machine: MachineConfig,
+    spec: StaticPodsSpec,
 }
 
 impl LeaderElectedControllers {
@@ -104,14 +108,15 @@ impl LeaderElectedControllers {
         let admin = self.api.admin();
         let publish =
             cancel.run_until_cancelled(retry_until_ok(|| rbac::publish_cluster_info(&admin, &self.info)));
-        let members = cancel.run_until_cancelled(member_removal::run(&self.machine.data_dir, &admin));
+        let members = cancel.run_until_cancelled(member_removal::run(&self.spec.node.data_dir, &admin));
         tokio::join!(publish, members, self.run_controllers(cancel.clone())).2
     }
 
     async fn run_controllers(&self, cancel: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
         let cleanup = retry_until_ok(|| metrics_api::remove_legacy_objects(&admin));
-        let controllers = control_plane::with_cluster_controllers(&self.machine, empty_manager(&self.api));
+        let controllers =
+            control_plane::with_cluster_controllers(&self.spec.controllers, empty_manager(&self.api));
         Ok(tokio::join!(cancel.run_until_cancelled(cleanup), controllers.run(cancel.clone())).1?)
     }
 }

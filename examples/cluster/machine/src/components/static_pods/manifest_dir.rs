@@ -15,7 +15,7 @@ use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::manifests::{ManifestParams, with_build_annotation};
 use super::{PROGRAM, ROLES, manifest_patch, revision};
-use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
 
 /// The termination grace period of a control plane container.
 const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -109,8 +109,8 @@ pub(crate) fn generated_roles(dir: &Path) -> Vec<&'static str> {
 
 /// Stops these components' static pods from an earlier start, and moves their manifests aside. Returns
 /// whether there were any manifests.
-pub(crate) async fn stop(machine: &MachineConfig, components: &[&str]) -> Result<bool, Failure> {
-    let dir = machine.manifests();
+pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, Failure> {
+    let dir = node.manifests();
     let mut roles = Vec::new();
     for role in components.iter().rev() {
         let path = dir.join(format!("{role}.yaml"));
@@ -122,9 +122,10 @@ pub(crate) async fn stop(machine: &MachineConfig, components: &[&str]) -> Result
     if roles.is_empty() || !host::is_root() {
         return Ok(!roles.is_empty());
     }
-    let runtime = open_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
+
+    let runtime = open_embedded(&node.data_dir, &[node.ranges.pods]).await?;
     for role in roles {
-        stop_pod(&runtime, role, &machine.node_name()).await?;
+        stop_pod(&runtime, role, &node.name).await?;
     }
     Ok(true)
 }

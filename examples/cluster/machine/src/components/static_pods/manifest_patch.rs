@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::components::store::quota;
-use crate::config::MachineConfig;
+use crate::resolve::specs::ControlPlaneArguments;
 
 const ANNOTATION: &str = "cluster.local/options";
 /// The name prefix of the volumes that a patch adds.
@@ -36,15 +36,16 @@ struct AppliedPatch {
     displaced: Vec<String>,
 }
 
-pub(crate) fn manifest_patches(machine: &MachineConfig) -> Vec<ManifestPatch> {
-    let options = &machine.roles;
-    let mut api_server = machine.api_server_arguments(&Path::new(KUBERNETES_DIR).join("pki"));
+pub(crate) fn manifest_patches(arguments: &ControlPlaneArguments) -> Vec<ManifestPatch> {
+    let options = &arguments.roles;
+    let mut api_server = arguments.api_server_arguments(&Path::new(KUBERNETES_DIR).join("pki"));
     api_server.push("--wait-for-etcd".to_owned());
     let mut etcd = vec![
         format!("--quota-reserve-bytes={}", quota::RESERVE_BYTES),
         format!("--quota-reserve-prefixes={}", quota::RESERVE_PREFIXES.join(",")),
     ];
     etcd.extend(options.store_quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
+
     let mut patches = vec![
         ManifestPatch { role: "etcd", arguments: etcd, mounts: BTreeMap::new() },
         ManifestPatch::new(&API_SERVER, api_server, &options.kube_apiserver_arg),
@@ -55,6 +56,7 @@ pub(crate) fn manifest_patches(machine: &MachineConfig) -> Vec<ManifestPatch> {
         ),
         ManifestPatch::new(&SCHEDULER, options.kube_scheduler_arg.clone(), &options.kube_scheduler_arg),
     ];
+
     let log = LogFlags::active().unwrap_or_default();
     patches.iter_mut().for_each(|patch| patch.arguments.extend(log.arguments_for(patch.role)));
     patches

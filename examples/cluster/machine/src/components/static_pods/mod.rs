@@ -30,8 +30,9 @@ use super::ha::{EtcdMembershipClient, address_change};
 use super::health::HealthBoard;
 use super::node::{self, ControlPlaneHosting, pod_network};
 use super::restart::RestartRequest;
-use super::{host_setup, maintenance};
-use crate::config::{MachineConfig, Runtime, cidrs};
+use super::{certificates, host_setup, maintenance};
+use crate::config::{Runtime, cidrs};
+use crate::resolve::specs::{NodeSpec, StaticPodsSpec};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{pki, store};
 use manifests::ManifestParams;
@@ -46,70 +47,78 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// Starts the node with its static pods, then the extra controllers that an in-process control plane would
 /// also run.
 pub(crate) async fn start(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
+    node_spec: &NodeSpec,
     health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
-    if machine.runtime() != Runtime::Embedded {
+    if spec.node.runtime != Runtime::Embedded {
         return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
     }
-    address_change::reconcile_address(machine, progress).await?;
+
+    address_change::reconcile_address(spec, progress).await?;
     tokio::select! {
-        started = Box::pin(start_at_address(machine, health, supervisor, progress)) => started,
+        started = Box::pin(start_at_address(spec, node_spec, health, supervisor, progress)) => started,
         // Restart on an address change, or startup would keep waiting for an API server at the old address.
-        change = host_setup::wait_for_address_change(machine) => Err(RestartRequest::because(change)),
+        change = host_setup::wait_for_address_change(&spec.address) => Err(RestartRequest::because(change)),
     }
 }
 
 async fn start_at_address(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
+    node_spec: &NodeSpec,
     health: &HealthBoard,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
-    if let Some(membership) = ControlPlaneMembership::read(&machine.data_dir)? {
+    if let Some(membership) = ControlPlaneMembership::read(&spec.node.data_dir)? {
         supervisor.spawn_until_shutdown(
             "etcd peer URL",
-            address_change::publish_peer_url(machine.data_dir.clone(), membership),
+            address_change::publish_peer_url(spec.node.data_dir.clone(), membership),
         );
     }
-    let host = machine.node_name();
-    pki::write_all(machine)?;
-    etcd_member::identity(&machine.data_dir.join("pki"), &host, machine.advertise_address())?;
+
+    let host = spec.node.name.clone();
+    certificates::write_all(&spec.certificates)?;
+    etcd_member::identity(&spec.node.data_dir.join("pki"), &host, spec.endpoint.address.ip())?;
     // Create the directories for the store and for the socket through which the API server reaches it.
     for dir in ["store", "etcd"] {
-        make_private(&machine.data_dir.join(dir))?;
+        make_private(&spec.node.data_dir.join(dir))?;
     }
-    let assembly = ComponentAssembler::impersonating(admin::client(machine), supervisor.clone());
-    let control_plane = ControlPlaneHandle { assembly, pki: pki::open(machine)? };
-    let node = start_node(machine, &control_plane, health, progress).await?;
+
+    let assembly = ComponentAssembler::impersonating(admin::client(&spec.certificates), supervisor.clone());
+    let control_plane = ControlPlaneHandle { assembly, pki: pki::open(&spec.node.data_dir)? };
+    let node = start_node(spec, &control_plane, node_spec, health, progress).await?;
     progress.ready(
         "control plane",
-        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), machine.manifests().display()),
+        &format!("{} as static pods of {host}, from {}", ROLES.join(", "), spec.node.manifests().display()),
     );
-    node::wait_for_network(machine, &node, progress).await?;
-    controllers::start(machine, &control_plane).await?;
-    revision::wait_for_rollout(machine, &control_plane.assembly.admin(), &host).await;
+
+    node::wait_for_network(node_spec, &node, progress).await?;
+    controllers::start(spec, &control_plane).await?;
+    revision::wait_for_rollout(&spec.node.data_dir, &control_plane.assembly.admin(), &host).await;
     Ok(control_plane)
 }
 
 /// Writes the manifests and starts the node. Returns once the API server is up and the node has registered.
 async fn start_node(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    node_spec: &NodeSpec,
     health: &HealthBoard,
     progress: &mut Progress,
 ) -> Result<RunningNode, Failure> {
-    let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
+    let opened = node::open_runtime(&node_spec.runtime, assembly.supervisor(), progress).await?;
     let runtime = opened.runtime.clone();
-    let host = machine.node_name();
-    let membership = ControlPlaneMembership::read(&machine.data_dir)?;
+    let host = spec.node.name.clone();
+    let membership = ControlPlaneMembership::read(&spec.node.data_dir)?;
     let program = build_id(&*runtime).await?;
-    let api_ready = until_api_is_ready(assembly.clone(), machine.has_rbac()).boxed().shared();
+
+    let api_ready = until_api_is_ready(assembly.clone(), spec.has_rbac).boxed().shared();
     let started = async {
         let node = node::start(
-            machine,
+            node_spec,
             assembly,
             opened,
             ControlPlaneHosting::StaticPods(pki, api_ready.clone().boxed()),
@@ -118,7 +127,7 @@ async fn start_node(
         )
         .await?;
         api_ready.await;
-        pod_network::wait_for_node(machine, node.ready.clone()).await.map(|_| node)
+        pod_network::wait_for_node(node_spec.network(), node.ready.clone()).await.map(|_| node)
     };
     let running = async {
         tokio::select! {
@@ -126,7 +135,8 @@ async fn start_node(
             never = crashes::report(&*runtime) => match never {},
         }
     };
-    bring_up(machine, &manifest_params(machine, &host, membership.as_ref(), &program), running).await
+
+    bring_up(spec, &manifest_params(spec, &host, membership.as_ref(), &program), running).await
 }
 
 /// Waits until a read that needs the store succeeds. Unlike the kubelet's registration, a read cannot be
@@ -144,24 +154,26 @@ async fn until_api_is_ready(assembly: ComponentAssembler, has_rbac: bool) {
 /// Writes any missing static pod manifests, then waits for `node_ready`, which resolves once the kubelet and
 /// the API server are both up.
 async fn bring_up(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
     plan: &ManifestParams<'_>,
     node_ready: impl Future<Output = Result<RunningNode, Failure>>,
 ) -> Result<RunningNode, Failure> {
     if let Some(membership) = plan.membership.filter(|membership| !membership.votes) {
-        return tokio::try_join!(join_etcd_cluster(machine, plan, membership), node_ready)
+        return tokio::try_join!(join_etcd_cluster(spec, plan, membership), node_ready)
             .map(|((), node)| node);
     }
-    manifest_dir::write(&machine.manifests(), plan, &ROLES)?;
+
+    manifest_dir::write(&spec.node.manifests(), plan, &ROLES)?;
     if let Some(membership) = plan.membership {
         // No timeout in an HA control plane: after a power failure, the other members may come back at any time.
         return tokio::select! {
             ready = node_ready => ready,
-            removed = maintenance::wait_for_member_removal(&machine.data_dir) => Err(removed),
+            removed = maintenance::wait_for_member_removal(&spec.node.data_dir) => Err(removed),
             unreachable = address_change::wait_until_unreachable(membership) => Err(unreachable),
         };
     }
-    let logs = machine.data_dir.join("logs");
+
+    let logs = spec.node.data_dir.join("logs");
     let timeout_message =
         |_| format!("the control plane is not responding; see its container logs under {}", logs.display());
     tokio::time::timeout(TIMEOUT, node_ready).await.map_err(timeout_message)?
@@ -170,20 +182,21 @@ async fn bring_up(
 /// Adds this machine's store to etcd and promotes it to a voter. The other components start afterwards,
 /// because a learner does not serve their requests.
 async fn join_etcd_cluster(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
     plan: &ManifestParams<'_>,
     membership: &ControlPlaneMembership,
 ) -> Result<(), Failure> {
-    let members = EtcdMembershipClient::new(&machine.data_dir, membership)?;
-    let dir = machine.manifests();
-    if !dir.join("etcd.yaml").exists() && !store::exists(&machine.data_dir) {
+    let members = EtcdMembershipClient::new(&spec.node.data_dir, membership)?;
+    let dir = spec.node.manifests();
+    if !dir.join("etcd.yaml").exists() && !store::exists(&spec.node.data_dir) {
         members.add().await?;
     }
     manifest_dir::write(&dir, plan, &["etcd"])?;
     members.promote().await?;
+
     let mut membership = membership.clone();
     membership.votes = true;
-    membership.write(&machine.data_dir)?;
+    membership.write(&spec.node.data_dir)?;
     manifest_dir::write(&dir, &ManifestParams { membership: Some(&membership), ..plan.clone() }, &ROLES)
 }
 
@@ -196,24 +209,23 @@ async fn build_id(runtime: &dyn Seam) -> Result<String, Failure> {
 }
 
 fn manifest_params<'a>(
-    machine: &'a MachineConfig,
+    spec: &'a StaticPodsSpec,
     host: &'a str,
     membership: Option<&'a ControlPlaneMembership>,
     program: &'a str,
 ) -> ManifestParams<'a> {
-    let modes: Vec<String> =
-        machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+    let modes: Vec<String> = spec.arguments.authorization_modes.iter().map(ToString::to_string).collect();
     ManifestParams {
-        data_dir: &machine.data_dir,
+        data_dir: &spec.node.data_dir,
         node: host,
         membership,
-        advertise_address: machine.advertise_address(),
-        secure_port: machine.control_plane.secure_port,
-        cluster_cidr: cidrs::comma_separated(&machine.cluster_cidrs()),
-        service_cidr: cidrs::comma_separated(&machine.service_cidrs()),
-        cluster_domain: &machine.cluster.cluster_domain,
+        advertise_address: spec.endpoint.address.ip(),
+        secure_port: spec.endpoint.address.port(),
+        cluster_cidr: cidrs::comma_separated(&spec.node.ranges.cluster_cidrs()),
+        service_cidr: cidrs::comma_separated(&spec.node.ranges.service_cidrs()),
+        cluster_domain: &spec.cluster_domain,
         authorization_mode: modes.join(","),
-        options: manifest_patch::manifest_patches(machine),
+        options: manifest_patch::manifest_patches(&spec.arguments),
         program,
     }
 }

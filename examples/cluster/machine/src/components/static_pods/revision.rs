@@ -12,7 +12,6 @@ use super::manifest_dir::put;
 use super::manifests::with_build_annotation;
 use super::{PROGRAM, ROLES};
 use crate::components::control_plane::version;
-use crate::config::MachineConfig;
 use crate::state::keys::short_hash;
 
 /// The files that each component reads only at startup, relative to the data directory.
@@ -33,27 +32,27 @@ pub(super) fn compute(data_dir: &Path, role: &str, program: &str) -> String {
 }
 
 /// Reads a component's manifest and its revision annotation, if both exist.
-fn read(machine: &MachineConfig, role: &str) -> Option<(String, String)> {
-    let text = std::fs::read_to_string(machine.manifests().join(format!("{role}.yaml"))).ok()?;
+fn read(data_dir: &Path, role: &str) -> Option<(String, String)> {
+    let text = std::fs::read_to_string(data_dir.join("manifests").join(format!("{role}.yaml"))).ok()?;
     let revision = text.split_once(&format!("{PROGRAM}: "))?.1.lines().next()?.trim().to_owned();
     Some((text, revision))
 }
 
 /// Updates the revision annotations, so that the kubelet replaces the pods whose input files have changed.
-pub(crate) fn refresh(machine: &MachineConfig) -> Result<(), Failure> {
-    for (role, (text, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
-        let desired = compute(&machine.data_dir, role, revision.split('.').next().unwrap_or_default());
+pub(crate) fn refresh(data_dir: &Path) -> Result<(), Failure> {
+    for (role, (text, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(data_dir, role)?))) {
+        let desired = compute(data_dir, role, revision.split('.').next().unwrap_or_default());
         if desired != revision {
-            put(&machine.manifests(), role, &with_build_annotation(&text, &desired))?;
+            put(&data_dir.join("manifests"), role, &with_build_annotation(&text, &desired))?;
         }
     }
     Ok(())
 }
 
 /// Waits until the running pods match the manifests and are ready. Only then may the next machine be upgraded.
-pub(super) async fn wait_for_rollout(machine: &MachineConfig, admin: &Client, node: &str) {
+pub(super) async fn wait_for_rollout(data_dir: &Path, admin: &Client, node: &str) {
     let pods = objects::namespaced::<Pod>(admin, "kube-system");
-    for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(machine, role)?))) {
+    for (role, (_, revision)) in ROLES.into_iter().filter_map(|role| Some((role, read(data_dir, role)?))) {
         let name = format!("{role}-{node}");
         let pods = &pods;
         let ready = async {

@@ -5,6 +5,9 @@ use serde_json::{Value, json};
 use super::manifest_patch::{manifest_patches, patch_manifest};
 use super::{ROLES, manifest_dir, manifest_params};
 use crate::config::{BuiltinComponent, MachineConfig, Store};
+use crate::host::local_node::LocalNode;
+use crate::resolve::settings::SettingSources;
+use crate::resolve::specs::{ControlPlaneArguments, StaticPodsSpec};
 
 /// A change to these snapshots affects only the static pods of new clusters. `UPDATE_SNAPSHOTS=1` rewrites
 /// the files.
@@ -18,7 +21,9 @@ fn static_pod_manifests_match_snapshots() {
         machine.roles.kube_apiserver_arg = vec!["--event-ttl=2h".into()];
         machine.roles.kube_controller_manager_arg = vec!["--node-monitor-grace-period=20s".into()];
     });
-    manifest_dir::write(dir.path(), &manifest_params(&machine, "one", None, "PROGRAM"), &ROLES).unwrap();
+    let spec =
+        StaticPodsSpec::new(&machine, &LocalNode::detect(&machine), &SettingSources::new(&machine, None));
+    manifest_dir::write(dir.path(), &manifest_params(&spec, "one", None, "PROGRAM"), &ROLES).unwrap();
     for file in ROLES.map(|role| format!("{role}.yaml")) {
         let written = dir.path().join(&file);
         let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("snapshots").join(&file);
@@ -44,7 +49,12 @@ fn manifest_patch_tracks_options_and_keeps_manual_edits() {
         .to_string();
     let plain = MachineConfig::example(|machine| machine.control_plane.store = Store::Memory);
     let with = |text: &str, machine: &MachineConfig| {
-        patch_manifest(text.to_owned(), "kube-apiserver", &manifest_patches(machine)).unwrap()
+        patch_manifest(
+            text.to_owned(),
+            "kube-apiserver",
+            &manifest_patches(&ControlPlaneArguments::new(machine)),
+        )
+        .unwrap()
     };
     let spec = |text: &str| serde_saphyr::from_str::<Value>(text).unwrap()["spec"].take();
     let mut configured = plain.clone();

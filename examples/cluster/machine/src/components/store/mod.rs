@@ -14,7 +14,8 @@ use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
 use kube_cluster_programs::progress::Progress;
 use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 
-use crate::config::{MachineConfig, Store};
+use crate::config::Store;
+use crate::config::store_spec::StoreSpec;
 use crate::state::store::check;
 
 /// The machine's open store, with and without the caller's wrappers.
@@ -25,41 +26,39 @@ pub(crate) struct OpenedStore {
     pub(crate) wrapped: Arc<dyn Backend>,
 }
 
-pub(crate) async fn open(machine: &MachineConfig, progress: &mut Progress) -> Result<OpenedStore, Failure> {
-    let (inner, detail) = match machine.backends.open_store(&machine.data_dir) {
+pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<OpenedStore, Failure> {
+    let (inner, detail) = match spec.open_custom() {
         Some(opening) => (opening.await?, "this program's own".to_owned()),
-        None => open_built_in(machine).await?,
+        None => open_built_in(spec).await?,
     };
     progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
-    Ok(OpenedStore { wrapped: machine.backends.store.apply(inner.clone()), inner })
+    Ok(OpenedStore { wrapped: spec.wrappers.apply(inner.clone()), inner })
 }
 
-async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, String), Failure> {
-    check(machine)?;
+async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), Failure> {
+    check(spec)?;
     let config = Config {
         max_request_bytes: MAX_REQUEST_BYTES,
         pack: true,
-        quota_bytes: machine.roles.quota_bytes(),
+        quota_bytes: spec.quota_bytes(),
         quota_reserve_bytes: quota::RESERVE_BYTES,
         quota_reserve_prefixes: quota::RESERVE_PREFIXES.map(String::from).into(),
         ..Config::default()
     };
-    Ok(match &machine.control_plane.store {
+
+    Ok(match &spec.kind {
         Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
         Store::Embedded => {
-            let dir = machine.data_dir.join("store");
+            let dir = spec.data_dir.join("store");
             let store = EmbeddedStore::open(&dir, config).await;
             let store = store.map_err(|error| corruption::explain(error, &dir, corruption::RESTORE))?;
             (Arc::new(store), dir.display().to_string())
         }
         Store::Etcd(urls) => {
-            let dialer = install_egress_selector(machine.roles.egress_selector_file())?;
-            (
-                machine.control_plane.etcd.with_dialer(dialer).open(urls).await?,
-                format!("etcd at {}", urls.join(", ")),
-            )
+            let dialer = install_egress_selector(spec.egress_selector_file.as_deref())?;
+            (spec.etcd.with_dialer(dialer).open(urls).await?, format!("etcd at {}", urls.join(", ")))
         }
-        Store::RocksDb => rocksdb(&machine.data_dir.join("rocksdb"), config).await?,
+        Store::RocksDb => rocksdb(&spec.data_dir.join("rocksdb"), config).await?,
     })
 }
 

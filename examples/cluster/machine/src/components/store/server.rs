@@ -10,7 +10,7 @@ use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio_util::sync::CancellationToken;
 
 use super::local_store::StoreSocket;
-use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
 use crate::state::pki;
 
 /// The store's client URL, the same as for a stacked etcd member. Clients need a certificate from the store's
@@ -22,16 +22,17 @@ pub(crate) const URL: &str = "https://127.0.0.1:2379";
 /// # Errors
 /// Fails if the certificates cannot be loaded or issued.
 pub(crate) async fn serve(
-    machine: &MachineConfig,
+    node: &LocalNode,
     store: Arc<dyn Store>,
+    quota_bytes: u64,
     shutdown: CancellationToken,
     progress: &Progress,
 ) -> Result<impl Future<Output = Result<(), Failure>> + Send + use<>, Failure> {
-    let node = machine.node_name();
-    let (identity, ca) = etcd_member::identity(&machine.data_dir.join("pki"), &node, machine.node_ip())?;
-    let tls = pki::mutual_tls(&identity, &ca, &machine.data_dir.join("pki/etcd"), "server")?;
-    make_private(&machine.data_dir.join("etcd"))?;
-    let socket = StoreSocket::open(&machine.data_dir)?;
+    let (identity, ca) = etcd_member::identity(&node.data_dir.join("pki"), &node.name, node.ip)?;
+    let tls = pki::mutual_tls(&identity, &ca, &node.data_dir.join("pki/etcd"), "server")?;
+
+    make_private(&node.data_dir.join("etcd"))?;
+    let socket = StoreSocket::open(&node.data_dir)?;
     let mut listeners = Vec::new();
     for (url, client) in [(URL.to_owned(), "etcdctl"), (socket.url(), "`cluster backup`")] {
         match etcd_member::listen(&url, Some(&tls)).await {
@@ -39,11 +40,12 @@ pub(crate) async fn serve(
             Err(error) => progress.say(&format!("  {client} cannot connect to this store: {error}")),
         }
     }
-    let member = Member { name: node, client_urls: vec![URL.to_owned()], peer_urls: Vec::new() };
+
+    let member = Member { name: node.name.clone(), client_urls: vec![URL.to_owned()], peer_urls: Vec::new() };
     let config = ServerConfig {
         member,
         max_request_bytes: MAX_REQUEST_BYTES,
-        quota_bytes: machine.roles.quota_bytes(),
+        quota_bytes,
         space_alarm_blocks_puts: false,
         ..ServerConfig::default()
     };

@@ -5,7 +5,7 @@ use std::path::Path;
 use rustix::fs::{statfs, statvfs};
 
 use super::PreflightCheckResult;
-use crate::config::MachineConfig;
+use crate::config::ClusterSettings;
 
 /// The magic numbers of file systems that cannot be the upper layer of an overlayfs mount.
 const UNSUPPORTED_FILE_SYSTEMS: [(u32, &str); 3] =
@@ -13,8 +13,8 @@ const UNSUPPORTED_FILE_SYSTEMS: [(u32, &str); 3] =
 pub(crate) const GIB: f64 = (1 << 30) as f64;
 
 /// Returns the data directory, or its nearest existing ancestor.
-pub(crate) fn nearest_existing_dir(machine: &MachineConfig) -> &Path {
-    machine.data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(&machine.data_dir)
+pub(crate) fn nearest_existing_dir(data_dir: &Path) -> &Path {
+    data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(data_dir)
 }
 
 pub(crate) fn unsupported_file_system(dir: &Path) -> Option<&'static str> {
@@ -23,20 +23,25 @@ pub(crate) fn unsupported_file_system(dir: &Path) -> Option<&'static str> {
 }
 
 /// Returns a human-readable explanation if the node would report DiskPressure.
-pub(crate) fn pressure(machine: &MachineConfig) -> Option<String> {
-    check_eviction_threshold(machine).map(|finding| format!("{}; {}", finding.message, finding.remedy))
+pub(crate) fn pressure(data_dir: &Path, cluster: &ClusterSettings) -> Option<String> {
+    check_eviction_threshold(data_dir, cluster)
+        .map(|finding| format!("{}; {}", finding.message, finding.remedy))
 }
 
-pub(crate) fn check_eviction_threshold(machine: &MachineConfig) -> Option<PreflightCheckResult> {
-    let space = statvfs(nearest_existing_dir(machine)).ok()?;
+pub(crate) fn check_eviction_threshold(
+    data_dir: &Path,
+    cluster: &ClusterSettings,
+) -> Option<PreflightCheckResult> {
+    let space = statvfs(nearest_existing_dir(data_dir)).ok()?;
     let mut config = kube_node::Config::default();
-    machine.cluster.apply_to_kubelet(&serde_json::json!({}), &mut config).ok()?;
+    cluster.apply_to_kubelet(&serde_json::json!({}), &mut config).ok()?;
     let [free, size] = [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
     let threshold = config.eviction_hard.disk_shortage(free, size)?;
+
     let message = format!(
         "{:.1} GiB are free at {} and the eviction threshold is {:.1} GiB: the node runs no pods",
         free as f64 / GIB,
-        nearest_existing_dir(machine).display(),
+        nearest_existing_dir(data_dir).display(),
         threshold as f64 / GIB,
     );
     let remedy = "make room, or lower it: --eviction-hard 'memory.available<100Mi,nodefs.available<1Gi' --image-gc-high-threshold 100";

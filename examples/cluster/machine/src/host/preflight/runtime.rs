@@ -39,7 +39,7 @@ pub(crate) fn check_host(dir: &Path) -> Result<(), Failure> {
 
 /// Checks the runtime that startup would use.
 pub(crate) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let dir = disk::nearest_existing_dir(machine);
+    let dir = disk::nearest_existing_dir(&machine.data_dir);
     if rootless::is_requested(machine) {
         return match rootless::check_options(machine).and_then(|()| rootless::survey(&machine.data_dir, dir))
         {

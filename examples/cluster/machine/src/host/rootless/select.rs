@@ -31,12 +31,13 @@ pub(crate) fn is_requested(machine: &MachineConfig) -> bool {
     selection(machine) != RuntimeSelection::Configured && !host::is_root()
 }
 
-/// Re-executes the process in the namespaces of a rootless node, or falls back to simulated containers, if the
+/// Re-executes the process in the namespaces of a rootless node, or returns the runtime to fall back to, if the
 /// configuration asks for it. The caller holds the data directory's lock.
-pub(crate) async fn select_runtime(machine: &mut MachineConfig) -> Result<(), Failure> {
+pub(crate) async fn select_runtime(machine: &MachineConfig) -> Result<Option<Runtime>, Failure> {
     if is_inside() {
-        return Ok(());
+        return Ok(None);
     }
+
     let has_holder = Holder::find(&machine.data_dir)?.is_some();
     if has_holder && !is_requested(machine) {
         return Err(format!(
@@ -45,23 +46,24 @@ pub(crate) async fn select_runtime(machine: &mut MachineConfig) -> Result<(), Fa
         )
         .into());
     }
+
     let outcome = match (selection(machine), host::is_root()) {
-        (RuntimeSelection::Configured, _) => return Ok(()),
+        (RuntimeSelection::Configured, _) => return Ok(None),
         (RuntimeSelection::Rootless, true) => {
             return Err("--runtime rootless is not for root: use auto".into());
         }
         (RuntimeSelection::Auto, true) => runtime::check_host(&machine.data_dir),
         (_, false) => enter(machine).await.map(drop),
     };
-    let Err(cause) = outcome else { return Ok(()) };
+    let Err(cause) = outcome else { return Ok(None) };
+
     // Simulated containers must not take the place of real ones.
     let was_real = LastRuntime::read(&machine.data_dir).is_some_and(|runtime| !runtime.is_simulated());
     if selection(machine) == RuntimeSelection::Rootless || has_holder || was_real {
         return Err(cause);
     }
     Progress::new().say(&format!("no real containers, because {cause}"));
-    machine.node.runtime = Some(Runtime::Fake);
-    Ok(())
+    Ok(Some(Runtime::Fake))
 }
 
 async fn enter(machine: &MachineConfig) -> Result<Infallible, Failure> {
@@ -80,7 +82,7 @@ pub(crate) fn check_options(machine: &MachineConfig) -> Result<(), Failure> {
         ("--store etcd", matches!(control_plane.store, Store::Etcd(_))),
         ("--virtual-ip", cluster.virtual_ip.is_some()),
         ("--load-balancer-range", cluster.load_balancer_range.is_some()),
-        ("IPv6", machine.has_ipv6()),
+        ("IPv6", machine.ranges.has_ipv6()),
     ];
     match options.into_iter().find(|(_, is_set)| *is_set) {
         Some((option, _)) => Err(format!("a rootless node does not support {option}").into()),

@@ -10,9 +10,10 @@ use crate::components::health::{Reason, checks};
 use crate::components::maintenance::own_certificate;
 use crate::config::MachineConfig;
 use crate::host::preflight::PreflightCheckResult;
+use crate::resolve::specs::CertificatesSpec;
 
 pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let faults = own_certificate::faults(machine).into_iter();
+    let faults = own_certificate::faults(&CertificatesSpec::detect(machine)).into_iter();
     let mut results =
         Vec::from_iter(faults.filter_map(|(reason, cause)| Some(reason.because(cause?).into())));
     results.extend(check_expiry(&CertificateFile::all(&machine.data_dir), Timestamp::now()));

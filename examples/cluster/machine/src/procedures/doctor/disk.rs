@@ -10,7 +10,7 @@ use crate::host::preflight::disk::{
 };
 
 pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let dir = nearest_existing_dir(machine);
+    let dir = nearest_existing_dir(&machine.data_dir);
     let remedy = "set --data-dir to a directory on another file system";
     let space = match statvfs(dir) {
         Ok(space) => space,
@@ -26,7 +26,9 @@ pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
         .map(|problem| PreflightCheckResult::failure(format!("{} is {problem}", dir.display()), remedy));
     let free = space.f_bavail.saturating_mul(space.f_frsize) as f64 / GIB;
     PreflightCheckResult::problems_or_ok(
-        problems.chain(condition.map(Into::into)).chain(check_eviction_threshold(machine)),
+        problems
+            .chain(condition.map(Into::into))
+            .chain(check_eviction_threshold(&machine.data_dir, &machine.cluster)),
         format!("{free:.1} GiB free at {}", dir.display()),
     )
 }

@@ -60,9 +60,8 @@ impl PreflightCheckContext {
         let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
         let is_new = !machine.data_dir.join("pki").exists() && stored.is_none();
         let is_running = state_dir::holder(&machine.data_dir).is_some();
-        let mut machine = stored.unwrap_or(machine);
-        node_name::load_into(&mut machine);
-        last_runtime::load_into(&mut machine);
+
+        let machine = last_runtime::apply(node_name::apply(stored.unwrap_or(machine)));
         Ok(Self { machine, is_new, is_worker, is_running })
     }
 }
@@ -109,8 +108,7 @@ pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Resu
     if let Some(file) = &options.bundle {
         // The cause of an error may quote the file, so the bundle gets only its location.
         let results = render(|error| error.split(": ").next().unwrap_or_default());
-        let mut machine = machine;
-        node_name::load_into(&mut machine);
+        let machine = node_name::apply(machine);
         bundle::write(&machine, results, file).await?;
         Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
     }

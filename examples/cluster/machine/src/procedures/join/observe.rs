@@ -18,7 +18,10 @@ use crate::components::bootstrap::epochs;
 use crate::components::ha::{EtcdMember, EtcdMembershipClient};
 use crate::components::maintenance::s3;
 use crate::config::{CertificateKey, JoinRequest, MachineConfig};
-use crate::resolve::settings;
+use crate::host::addresses;
+use crate::host::local_node::LocalNode;
+use crate::resolve::membership::check_ha_supported;
+use crate::resolve::{ranges, settings};
 use crate::state::joined::JoinRecord;
 use crate::state::keys::{TRUSTED_CAS, short_hash, split_certificates};
 use crate::state::membership::ControlPlaneMembership;
@@ -37,19 +40,22 @@ pub(super) async fn observe(
     if records.joined.is_none() {
         // A machine that created a cluster and later left it keeps its node name, because its volumes are
         // bound to that name.
-        node_name::load_into(&mut machine);
+        machine = node_name::apply(machine);
     }
+
     let mut facts = local_facts(&machine, &records, request);
     if facts.is_running
         || matches!(facts.role, MachineRole::First | MachineRole::FirstMember | MachineRole::Leaving)
     {
         return Ok((facts, None));
     }
+
     let is_control_plane = matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane);
     s3::check(&machine.maintenance)?;
     if !is_control_plane && request.certificate_key.is_none() {
         machine.roles.check_worker()?;
     }
+
     let joined = match records.joined {
         Some(joined) => {
             Some(observe_joined_cluster(&mut facts, joined.updated_from(&machine)?, request).await?)
@@ -57,6 +63,7 @@ pub(super) async fn observe(
         None => observe_new_cluster(&mut facts, &machine, request).await?,
     };
     let Some(joined) = joined else { return Ok((facts, None)) };
+
     let mut enrollment = DiscoveredJoinData { joined, control_plane: None };
     if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
         match observe_control_plane(&machine, &enrollment.joined, request, key).await {
@@ -103,7 +110,7 @@ async fn observe_new_cluster(
         return Ok(None);
     };
     let joined = JoinRecord::new(info, settings, machine);
-    discover::check_ranges(&joined, machine)?;
+    check_ranges(&joined, machine)?;
     if request.certificate_key.is_none() {
         settings::check_worker(machine, &joined.settings)?;
     }
@@ -199,12 +206,17 @@ async fn observe_control_plane(
 ) -> Result<(ControlPlaneJoinData, Vec<ConflictingEtcdMember>), Failure> {
     let token = request.token.as_ref().ok_or("a certificate key needs a token")?;
     let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
-    let (keys, membership) =
-        SharedKeys::download(&client, key, &joined.node_name, &joined.apply(machine.clone())).await?;
+
+    let config = joined.apply(machine.clone());
+    let node = LocalNode::detect(&config);
+    check_ha_supported(&config, &node)?;
+    let (keys, membership) = SharedKeys::download(&client, key, &node).await?;
+
     let sponsor = membership.sponsor.unwrap_or(membership.address);
     let server = membership.server(sponsor);
     let epochs = epochs::fetch_epochs(server.trim_start_matches("https://"), &joined.ca).await;
     let epochs = epochs.map_err(|error| format!("the API server at {server}: {error}"))?;
+
     let members =
         EtcdMembershipClient::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
     let mut conflicts = Vec::new();
@@ -229,4 +241,17 @@ async fn find_conflict(
     let name = member.name.clone();
     let has_node = name != own.node && objects::all::<Node>(client).get_metadata_opt(&name).await?.is_some();
     Ok(Some(ConflictingEtcdMember { id, name, address, is_listening: member.is_listening().await, has_node }))
+}
+
+/// Rejects a cluster whose CIDRs overlap this machine's networks.
+fn check_ranges(joined: &JoinRecord, machine: &MachineConfig) -> Result<(), Failure> {
+    let config = joined.apply(machine.clone());
+    let server =
+        joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
+    ranges::refuse_overlap(
+        config.ranges.primary(),
+        &addresses::host_networks(&config.ranges, config.cluster.pod_network)?,
+        server.map(|server| server.ip()),
+    )?;
+    ranges::refuse_second_overlap(&config)
 }

@@ -19,6 +19,7 @@ use super::{LeaveProcedure, files};
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::static_pods::{self, ROLES};
 use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
 use crate::procedures::clean;
 use crate::procedures::drain::drain;
 use crate::state::pki;
@@ -71,7 +72,9 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
             LeaveStep::Drain { server } => self.ignore_if_forced(self.drain(&server).await)?,
             LeaveStep::StopProcess => self.lock = Some(stop_process(dir).await?),
             LeaveStep::DeleteNode { server } => self.ignore_if_forced(self.delete_node(&server).await)?,
-            LeaveStep::StopRoles => static_pods::stop(&self.machine()?, &ROLES[1..]).await.map(drop)?,
+            LeaveStep::StopRoles => {
+                static_pods::stop(&LocalNode::detect(&self.machine()?), &ROLES[1..]).await.map(drop)?
+            }
             LeaveStep::RemoveMember { id, through } => {
                 let removed = self.remove_member(&id, through).await;
                 self.is_still_member = removed.is_err();
@@ -108,7 +111,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
             (MachineRole::Worker | MachineRole::Enrolling, Some(joined)) => {
                 joined.node_client(&self.leave.data_dir).await
             }
-            _ => pki::admin_client(&self.machine()?, server).await,
+            _ => pki::admin_client(&self.machine()?.data_dir, server).await,
         }
     }
 

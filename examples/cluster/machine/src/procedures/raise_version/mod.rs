@@ -26,6 +26,7 @@ use crate::components::ha::{self, retry};
 use crate::components::maintenance::backups;
 use crate::components::static_pods::PROGRAM;
 use crate::config::{MachineConfig, MaintenanceConfig, Store};
+use crate::resolve::specs::ControlPlaneArguments;
 use crate::state::history::DataDirState;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::pki;
@@ -197,7 +198,7 @@ async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Fa
     let mut machine = MachineConfig::new("/nonexistent");
     machine.control_plane.store = Store::Memory;
     machine.roles.kube_apiserver_arg = arguments;
-    let options = machine.api_server_options()?;
+    let options = ControlPlaneArguments::new(&machine).api_server_options()?;
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);
     Ok(options.apply(builder).await?.builder.level(version).build().await.map(drop)?)
 }
@@ -228,7 +229,7 @@ fn internal_ip(node: &DynamicObject) -> Option<std::net::IpAddr> {
 }
 
 async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {
-    let request = async { served_version(&pki::admin_client(machine, url).await?).await };
+    let request = async { served_version(&pki::admin_client(&machine.data_dir, url).await?).await };
     tokio::time::timeout(std::time::Duration::from_secs(5), request).await?
 }
 

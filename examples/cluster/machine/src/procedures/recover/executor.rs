@@ -11,12 +11,15 @@ use kube_store::raft::force_new_cluster_and_bump_revision;
 
 use super::plan::RecoverStep;
 use crate::components::bootstrap::epochs;
+use crate::components::certificates::renew_kubeconfigs;
 use crate::components::ha::retry;
 use crate::components::maintenance::backups;
 use crate::components::{admin_client, static_pods};
 use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
+use crate::resolve::specs::CertificatesSpec;
 use crate::state::membership::ControlPlaneMembership;
-use crate::state::{fence, pki, store};
+use crate::state::{fence, store};
 
 pub(super) struct RecoverExecutor {
     machine: MachineConfig,
@@ -46,7 +49,7 @@ impl RecoverExecutor {
             RecoverStep::ForceNewCluster(_) => self.force_new_cluster().await?,
             RecoverStep::ReissueCertificate => self.reissue_certificate().await?,
             RecoverStep::RenewKubeconfigs => {
-                pki::renew_kubeconfigs(machine)?;
+                renew_kubeconfigs(&CertificatesSpec::detect(machine))?;
                 Progress::new().say(
                     "hand out admin.kubeconfig again: earlier copies would also trust the removed machines",
                 );
@@ -117,7 +120,7 @@ impl RecoverExecutor {
 /// interrupted call had only moved aside.
 pub(crate) async fn stop_static_pods(machine: &MachineConfig, roles: &[&str]) -> Result<(), Failure> {
     roles.iter().try_for_each(|role| restore_manifest(machine, role))?;
-    static_pods::stop(machine, roles).await.map(drop)
+    static_pods::stop(&LocalNode::detect(machine), roles).await.map(drop)
 }
 
 fn restore_manifest(machine: &MachineConfig, role: &str) -> Result<(), Failure> {

@@ -5,9 +5,10 @@ use tokio::net::TcpSocket;
 
 use super::plan::RecoverStep;
 use super::*;
+use crate::components::certificates::write_all;
 use crate::components::ha;
 use crate::components::ha::peers::example;
-use crate::state::pki;
+use crate::resolve::specs::CertificatesSpec;
 
 fn facts(member: LocalMemberState) -> RecoveryPlanInput {
     RecoveryPlanInput { member, has_epoch: false, is_running: false, force: false }
@@ -56,8 +57,9 @@ async fn survivor(dir: &Path, has_joined: bool, port: u16) -> MachineConfig {
     machine.node.name = Some("one".into());
     machine.node.ip = Some([192, 0, 2, 1].into());
     machine.control_plane.secure_port = port;
-    pki::write_all(&machine).unwrap();
-    let mut membership = ControlPlaneMembership::first("one".into(), &machine);
+    write_all(&CertificatesSpec::detect(&machine)).unwrap();
+    let mut membership = ControlPlaneMembership::example();
+    membership.secure_port = port;
     membership.votes = true;
     membership.sponsor = has_joined.then_some([192, 0, 2, 2].into());
     membership.write(dir).unwrap();

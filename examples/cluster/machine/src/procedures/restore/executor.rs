@@ -85,7 +85,7 @@ fn reset_state(machine: &MachineConfig) -> Result<(), Failure> {
 fn keep_node_name(machine: &MachineConfig, staged: &Staged, name: String) -> Result<(), Failure> {
     let mut named = MachineConfig::new(staged.dir());
     named.node.name = Some(name);
-    node_name::resolve_and_save(&mut named)?;
+    node_name::resolve_and_save(&named)?;
     Ok(std::fs::rename(staged.dir().join(NODE_FILE), machine.data_dir.join(NODE_FILE))?)
 }
 

@@ -15,7 +15,7 @@ use super::plan::{BackupMetadata, PreflightResults, RestorePlanInput, RestoreTar
 use crate::components::bootstrap::epochs;
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::ha::peers::{ControlPlanePeer, PeerState};
-use crate::config::{MachineConfig, MaintenanceConfig, cidrs};
+use crate::config::{MachineConfig, MaintenanceConfig};
 use crate::host::addresses;
 use crate::resolve::ranges;
 use crate::state::former_join::FORMER_JOIN_FILE;
@@ -38,7 +38,7 @@ pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
         machine.cluster = published.settings();
     }
     machine.node.name = machine.node.name.take().or_else(|| node_name::recorded(dir).ok().flatten());
-    node_name::load_into(&mut machine);
+    machine = node_name::apply(machine);
     let membership = ControlPlaneMembership::read(dir).ok().flatten();
     membership.and_then(|membership| membership.apply(machine.clone()).ok()).unwrap_or(machine)
 }
@@ -116,10 +116,11 @@ pub(super) async fn preflight(
     let unknown = members.as_ref().and(servers.as_ref()).err().map(ToString::to_string);
     // Skip the overlap check on a machine that has run pods, where the CIDRs would overlap the cluster's own
     // networks.
-    let networks = (!current.data_dir.join("kubelet").exists()).then(|| addresses::host_networks(restored));
+    let networks = (!current.data_dir.join("kubelet").exists())
+        .then(|| addresses::host_networks(&restored.ranges, restored.cluster.pod_network));
     let overlap = networks.and_then(|networks| match networks {
         Ok(networks) => {
-            ranges::conflicts(cidrs::primary_cidrs(restored), &networks).first().map(ToString::to_string)
+            ranges::conflicts(restored.ranges.primary(), &networks).first().map(ToString::to_string)
         }
         Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
     });

@@ -1,8 +1,9 @@
 use RotationStep::{Switched, Trusted};
 
 use super::*;
+use crate::components::certificates::write_all;
 use crate::config::MachineConfig;
-use crate::state::pki;
+use crate::resolve::specs::CertificatesSpec;
 
 fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationPlanInput {
     RotationPlanInput {
@@ -69,7 +70,7 @@ fn ca_rotation_phase_requires_force_if_other_nodes_are_in_wrong_phase() {
 /// Creates a stopped control plane node, and two files with new CA keys, named `right` and `wrong`.
 fn machine(dir: &Path) -> CaRotationProcedure {
     let machine = MachineConfig::new(dir);
-    pki::write_all(&machine).unwrap();
+    write_all(&CertificatesSpec::detect(&machine)).unwrap();
     kube_api::pki::Pki::open(dir.join("pki/etcd"), Timestamp::now()).unwrap();
     for file in ["right", "wrong"] {
         CaRotationProcedure::create(&dir.join(file), false).unwrap();
@@ -121,7 +122,7 @@ async fn rotation_resumes_after_interruption_at_any_file() {
             std::fs::create_dir(&obstacle).unwrap();
             rotate.run(phase.clone()).await.unwrap_err();
             std::fs::remove_dir(obstacle).unwrap();
-            pki::write_all(&MachineConfig::new(dir)).expect("the machine can start");
+            write_all(&CertificatesSpec::detect(&MachineConfig::new(dir))).expect("the machine can start");
             rotate.run(phase).await.unwrap();
         }
 

@@ -13,7 +13,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::network::host::Network;
 use kube_store::Store;
 
-use crate::config::cidrs::{self, KINDS, PrimaryCidrs, primary_cidrs};
+use crate::config::cidrs::{KINDS, PrimaryCidrs};
 use crate::config::{ClusterCidrs, MachineConfig};
 use crate::host::addresses::host_networks;
 use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
@@ -46,15 +46,15 @@ pub(crate) fn load_saved(machine: &MachineConfig) -> Result<Option<MachineConfig
 fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<MachineConfig, Failure> {
     let mut config = with_primary_cidrs(machine, choice::resolve_existing(explicit_cidrs(machine), stored)?);
     [config.ranges.second_services, config.ranges.second_pods] =
-        second::resolve_existing(cidrs::secondary_cidrs(machine), stored.second)?;
+        second::resolve_existing(machine.ranges.secondary(), stored.second)?;
     Ok(config)
 }
 
 /// Refuses to join if a CIDR of the secondary IP family overlaps a host network. Routes into those CIDRs do
 /// not count.
 pub(crate) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failure> {
-    let mut host = host_networks(machine)?;
-    let second = cidrs::secondary_cidrs(machine);
+    let mut host = host_networks(&machine.ranges, machine.cluster.pod_network)?;
+    let second = machine.ranges.secondary();
     host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
     Ok(second::refuse_overlap(second, machine.ranges.load_balancers, &host)?)
 }
@@ -65,7 +65,7 @@ pub(crate) fn choose_initial(
     mut report: impl FnMut(String),
 ) -> Result<PrimaryCidrs, Failure> {
     second::check_families(machine)?;
-    let host = host_networks(machine)?;
+    let host = host_networks(&machine.ranges, machine.cluster.pod_network)?;
     let mut explicit = explicit_cidrs(machine);
     explicit[2] = explicit[2].or(machine
         .ranges
@@ -74,7 +74,7 @@ pub(crate) fn choose_initial(
         .is_ipv6()
         .then_some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6));
     let ranges = choice::choose(explicit, &host)?;
-    second::refuse_overlap(cidrs::secondary_cidrs(machine), ranges[2], &host)?;
+    second::refuse_overlap(machine.ranges.secondary(), ranges[2], &host)?;
     for ((kind, range), explicit) in KINDS.iter().zip(ranges).zip(explicit) {
         if let (None, Some(network)) = (explicit, host.overlap(kind.default)) {
             report(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
@@ -96,7 +96,7 @@ fn with_primary_cidrs(
 /// Returns the explicitly set CIDRs. A non-default value counts as explicit, because a library caller may set
 /// the field directly.
 fn explicit_cidrs(machine: &MachineConfig) -> [Option<IpNet>; 3] {
-    let ranges = primary_cidrs(machine);
+    let ranges = machine.ranges.primary();
     std::array::from_fn(|n| {
         (machine.explicit.contains(KINDS[n].flag) || ranges[n] != KINDS[n].default).then_some(ranges[n])
     })

@@ -107,7 +107,7 @@ async fn cidrs_of_earlier_releases_are_read_from_store() {
 
 #[test]
 fn routes_into_cluster_are_not_cidr_overlaps() {
-    let ranges = primary_cidrs(&machine(""));
+    let ranges = machine("").ranges.primary();
     let server = "192.0.2.10".parse().ok();
     let routed = HostNetwork::new([route("10.112.0.0/24")]);
     assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
@@ -123,7 +123,7 @@ fn ip_families_are_fixed_at_first_start() {
     for line in ["--cluster-cidr fd00:1::/56", "--service-cidr 10.2.0.0/16,fd00:2::/112"] {
         assert!(second::check_families(&machine(line)).is_err(), "{line}");
     }
-    let ranges = cidrs::secondary_cidrs(&dual);
+    let ranges = dual.ranges.secondary();
     let host = HostNetwork::new([lan("fd00:1::7/64")]);
     let refusal = second::refuse_overlap(ranges, dual.ranges.load_balancers, &host).unwrap_err();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");

@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 use super::member::accepts_connections;
 use super::{EtcdMember, EtcdMembershipClient, LocalMemberList, retry_for};
 use crate::components::restart::RestartRequest;
-use crate::config::MachineConfig;
 use crate::host::addresses;
+use crate::resolve::specs::StaticPodsSpec;
 use crate::state::membership::{CLIENT_PORT, ControlPlaneMembership};
 use plan::{AddressChangeDecision, ObservedNodeAddresses, decide};
 
@@ -32,13 +32,14 @@ const FORWARDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Updates the node's saved etcd member address, if the machine's IP has changed, before the static pods
 /// start. Returns `Ok` if the address is current, and a [`RestartRequest`] error after a change.
-pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
-    let Some(mut membership) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(()) };
+pub(crate) async fn reconcile_address(spec: &StaticPodsSpec, progress: &Progress) -> Result<(), Failure> {
+    let Some(mut membership) = ControlPlaneMembership::read(&spec.node.data_dir)? else { return Ok(()) };
     let old = membership.address;
     let started = Instant::now();
     let mut has_waited = false;
+
     loop {
-        match decide(&observe(machine, &membership, started.elapsed())?)? {
+        match decide(&observe(spec, &membership, started.elapsed())?)? {
             AddressChangeDecision::Wait if has_waited => {}
             AddressChangeDecision::Wait => progress.say(&format!(
                 "  waiting for the network: this control plane node has the address {old}, which no interface has now"
@@ -48,9 +49,9 @@ pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progre
             AddressChangeDecision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
             AddressChangeDecision::Stay { is_node_ip } => {
                 membership.is_node_ip = is_node_ip;
-                return membership.write(&machine.data_dir);
+                return membership.write(&spec.node.data_dir);
             }
-            AddressChangeDecision::Follow(new) => return Err(move_to_address(&machine.data_dir, membership, new).await),
+            AddressChangeDecision::Follow(new) => return Err(move_to_address(&spec.node.data_dir, membership, new).await),
         }
         has_waited = true;
         sleep(POLL).await;
@@ -58,7 +59,7 @@ pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progre
 }
 
 fn observe(
-    machine: &MachineConfig,
+    spec: &StaticPodsSpec,
     membership: &ControlPlaneMembership,
     waited: Duration,
 ) -> Result<ObservedNodeAddresses, Failure> {
@@ -66,10 +67,10 @@ fn observe(
         recorded: membership.address,
         is_on_interface: HostNetwork::read()?.has(membership.address),
         // A joined machine does not accept `--advertise-address`, so its address is the node IP.
-        was_node_ip: membership.is_node_ip || crate::state::joined::has_joined(&machine.data_dir),
-        advertised: ControlPlaneMembership::explicit_advertise_address(machine),
-        configured_node_ip: machine.node.ip,
-        detected: addresses::detect_node_ip(machine),
+        was_node_ip: membership.is_node_ip || spec.has_joined,
+        advertised: spec.address.configured_advertise_address,
+        configured_node_ip: spec.address.configured_node_ip,
+        detected: addresses::detect_node_ip(&spec.node),
         waited,
     })
 }

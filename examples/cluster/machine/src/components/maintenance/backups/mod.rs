@@ -18,7 +18,8 @@ use super::s3;
 use crate::components::addons;
 use crate::components::health::{HealthBoard, Reason};
 use crate::components::store::local_store;
-use crate::config::{MachineConfig, MaintenanceConfig};
+use crate::config::MaintenanceConfig;
+use crate::resolve::specs::MaintenanceSpec;
 use crate::state::node_name;
 
 /// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
@@ -90,20 +91,21 @@ fn list_local(dir: &Path) -> Vec<BackupFileName> {
     names
 }
 
-pub(super) async fn run_scheduled(machine: &MachineConfig, health: &HealthBoard) -> Infallible {
-    let interval = machine.maintenance.schedule().interval.unsigned_abs();
+pub(super) async fn run_scheduled(spec: &MaintenanceSpec, health: &HealthBoard) -> Infallible {
+    let interval = spec.backups.schedule().interval.unsigned_abs();
     let mut pending_upload = None;
     loop {
         sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
         let mut has_upload = false;
-        let result = match take_if_due(machine).await {
+        let result = match take_if_due(spec).await {
             Ok(taken) => {
                 pending_upload = taken.or(pending_upload);
                 has_upload = pending_upload.is_some();
-                upload_pending(&machine.maintenance, &mut pending_upload).await
+                upload_pending(&spec.backups, &mut pending_upload).await
             }
             Err(error) => Err(ScheduledBackupError::Backup(error)),
         };
+
         let (failed, expiry_failed) = match result {
             Ok(()) => (None, None),
             Err(ScheduledBackupError::Backup(error)) => (Some(error), None),
@@ -118,9 +120,9 @@ pub(super) async fn run_scheduled(machine: &MachineConfig, health: &HealthBoard)
     }
 }
 
-async fn take_if_due(machine: &MachineConfig) -> Result<Option<(BackupFileName, PathBuf)>, Failure> {
-    let dir = &machine.data_dir;
-    let config = &machine.maintenance;
+async fn take_if_due(spec: &MaintenanceSpec) -> Result<Option<(BackupFileName, PathBuf)>, Failure> {
+    let dir = &spec.data_dir;
+    let config = &spec.backups;
     let existing = list_local(&config.backup_dir(dir));
     if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
         return Ok(None);

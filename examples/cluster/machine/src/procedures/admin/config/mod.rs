@@ -15,13 +15,17 @@ use kube_cluster_programs::state_dir;
 use crate::components::maintenance::s3;
 use crate::components::node::mesh;
 use crate::components::virtual_ips;
+use crate::config::store_spec::StoreSpec;
 use crate::config::{self, JoinRequest, MachineConfig, Runtime, RuntimeSelection, Store};
+use crate::host::local_node::LocalNode;
+use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{neighbors, rootless};
 use crate::resolve::ranges;
+use crate::resolve::specs::{ControlPlaneArguments, ProxySpec, VirtualIpSpec};
 use crate::state::history::DataDirState;
 use crate::state::joined::{self, JoinRecord};
 use crate::state::{former_join, last_runtime, node_name, role, store};
-use resolution::ResolvedConfig;
+use resolution::ConfigPreview;
 
 /// The effective value of a setting at the next start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +77,7 @@ impl fmt::Display for SettingSource {
 pub async fn effective_settings(
     machine: MachineConfig,
 ) -> Result<BTreeMap<String, EffectiveSetting>, Failure> {
-    Ok(ResolvedConfig::resolve(machine).await?.settings)
+    Ok(ConfigPreview::resolve(machine).await?.settings)
 }
 
 /// Validates the configuration and the files that it references, as startup would. `request` is set for a
@@ -88,23 +92,25 @@ pub async fn validate_config(machine: MachineConfig, request: Option<&JoinReques
     DataDir::inspect(&dir)?.check()?;
     neighbors::refuse_copy_of_running(&dir)?;
     DataDirState::read(&dir)?;
+
     let role = NodeStartMode::detect(&dir, request)?;
     if role == NodeStartMode::Worker {
         machine.roles.check_worker()?;
     }
-    let sets_lan_addresses =
-        machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
-    mesh::check(&machine)?;
-    let machine = ResolvedConfig::resolve(machine).await?.machine;
+    let sets_lan_addresses = machine.cluster.has_virtual_ips();
+    mesh::check(&PodNetworkSpec::detect(&machine))?;
+
+    let machine = ConfigPreview::resolve(machine).await?.machine;
     if role == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
         ranges::choose_initial(&machine, drop)?;
     }
     if sets_lan_addresses && role != NodeStartMode::Worker {
-        virtual_ips::check(&machine)?;
+        virtual_ips::check(&VirtualIpSpec::new(&machine, &LocalNode::detect(&machine)))?;
     }
+
     last_runtime::check(&machine)?;
     check_node(&machine)?;
-    if role == NodeStartMode::Worker { Ok(()) } else { check_control_plane(machine).await }
+    if role == NodeStartMode::Worker { Ok(()) } else { check_control_plane(&machine).await }
 }
 
 /// Returns the stored node name if an earlier release derived it from `configured` by parsing the value as a
@@ -150,9 +156,10 @@ fn check_node(machine: &MachineConfig) -> Result<(), Failure> {
     let kubelet = machine.roles.kubelet()?.document()?;
     let applied = machine.cluster.apply_to_kubelet(&kubelet, &mut kube_node::Config::default());
     applied.map_err(|error| format!("the kubelet's configuration: {error}"))?;
-    machine.roles.proxy()?;
+    ProxySpec::new(machine, &LocalNode::detect(machine)).rules_config()?;
     s3::check(&machine.maintenance)?;
     machine.node.images.credential_providers()?;
+
     if machine.node.runtime_selection == RuntimeSelection::Rootless {
         rootless::check_options(machine)?;
     }
@@ -163,18 +170,20 @@ fn check_node(machine: &MachineConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn check_control_plane(mut machine: MachineConfig) -> Result<(), Failure> {
-    store::check(&machine)?;
+async fn check_control_plane(machine: &MachineConfig) -> Result<(), Failure> {
+    store::check(&StoreSpec::new(machine))?;
     if let Store::Etcd(urls) = &machine.control_plane.store {
         machine.control_plane.etcd.check(urls)?;
     }
+
     // The API server that is built for validation must not create the audit log, or need the encryption keys
     // that startup writes.
-    for argument in &mut machine.roles.kube_apiserver_arg {
+    let mut arguments =
+        ControlPlaneArguments { manages_encryption: false, ..ControlPlaneArguments::new(machine) };
+    for argument in &mut arguments.roles.kube_apiserver_arg {
         if name(argument) == "audit-log-path" {
             *argument = "--audit-log-path=-".to_owned();
         }
     }
-    machine.control_plane.store = Store::Memory;
-    machine.check_options().await
+    arguments.check().await
 }

@@ -7,8 +7,10 @@ use serde_json::json;
 
 use super::values::flag_values;
 use super::{EffectiveSetting, SettingSource, cluster_exists};
-use crate::config::{MachineConfig, Store};
-use crate::resolve::{self, membership, ranges};
+use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
+use crate::resolve::settings::{SettingSources, merge_stored};
+use crate::resolve::{ranges, stored};
 use crate::state::joined::JoinRecord;
 use crate::state::settings::{self, PublishedSettings};
 use crate::state::{former_join, last_runtime, node_name};
@@ -16,12 +18,12 @@ use crate::state::{former_join, last_runtime, node_name};
 const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
 
 /// A machine's configuration while stored settings are merged into it, in the same order as at startup.
-pub(super) struct ResolvedConfig {
+pub(super) struct ConfigPreview {
     pub(super) machine: MachineConfig,
     pub(super) settings: BTreeMap<String, EffectiveSetting>,
 }
 
-impl ResolvedConfig {
+impl ConfigPreview {
     pub(super) async fn resolve(configured: MachineConfig) -> Result<Self, Failure> {
         let configured_values = flag_values(&configured);
         let setting = |value: &String| EffectiveSetting {
@@ -39,10 +41,11 @@ impl ResolvedConfig {
             None => resolution.merge_first_machine_state()?,
         }
         resolution.apply_layer(
-            membership::with_membership(resolution.machine.clone())?,
+            stored::with_membership(resolution.machine.clone())?,
             &SettingSource::Cluster { owners: Vec::new() },
         );
         resolution.merge_cluster_settings(inherited).await?;
+
         for (key, setting) in &mut resolution.settings {
             setting.overrides = configured_values.get(key) != Some(&setting.value);
         }
@@ -68,20 +71,18 @@ impl ResolvedConfig {
     fn merge_joined_state(&mut self, joined: JoinRecord) -> Result<(), Failure> {
         let mut configured = self.machine.clone();
         configured.maintenance = configured.maintenance.or_stored(&configured.data_dir)?;
-        let cluster = configured.cluster.clone();
-        self.apply_layer(
-            MachineConfig { cluster, ..joined.updated_from(&configured)?.apply(configured) },
-            &SettingSource::Remembered,
-        );
+        let joined = joined.updated_from(&configured)?;
+
+        self.apply_layer(stored::with_join_record(configured, &joined), &SettingSource::Remembered);
         self.set_origin(&["node-name"], &SettingSource::Remembered);
         self.set_origin(&CIDR_FLAGS, &SettingSource::Cluster { owners: Vec::new() });
         Ok(())
     }
 
     fn merge_first_machine_state(&mut self) -> Result<(), Failure> {
-        let mut remembered = self.machine.clone();
-        last_runtime::load_into(&mut remembered);
+        let remembered = last_runtime::apply(self.machine.clone());
         self.apply_layer(former_join::with_former_settings(remembered)?, &SettingSource::Remembered);
+
         let mut machine = self.machine.clone();
         machine.node.name = Some(node_name::resolve(&machine)?);
         if cluster_exists(&machine) {
@@ -92,6 +93,7 @@ impl ResolvedConfig {
             }
         }
         self.apply_layer(machine.clone(), &SettingSource::FirstStart);
+
         // The first start replaces a default CIDR that overlaps a host network.
         if !cluster_exists(&machine)
             && let Ok(chosen) = ranges::choose_initial(&machine, drop)
@@ -103,14 +105,18 @@ impl ResolvedConfig {
     }
 
     async fn merge_cluster_settings(&mut self, inherited: Option<PublishedSettings>) -> Result<(), Failure> {
-        let mut machine = self.machine.clone();
-        let cached =
-            settings::cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
+        let machine = self.machine.clone();
+        let cached = settings::read_latest(&machine.data_dir, &machine.control_plane.store, None).await?;
         let Some(stored) = cached.or(inherited.clone()) else { return Ok(()) };
-        match machine.data_dir.join("pki/ca.key").exists() {
-            true => _ = resolve::settings::resolve(&mut machine, inherited, None).await?,
-            false => machine.cluster = stored.settings(),
-        }
+
+        let machine = if machine.data_dir.join("pki/ca.key").exists() {
+            let node = LocalNode::detect(&machine);
+            let sources = SettingSources::new(&machine, inherited);
+            merge_stored(machine, &node, &sources, Some(stored.clone()))?
+        } else {
+            MachineConfig { cluster: stored.settings(), ..machine }
+        };
+
         self.apply_layer(machine, &SettingSource::Cluster { owners: Vec::new() });
         self.set_owners(&stored);
         Ok(())

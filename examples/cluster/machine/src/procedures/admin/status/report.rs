@@ -17,7 +17,9 @@ use crate::components::admin_client::admin_client;
 use crate::components::health::facts::{ApiFailure, FileFacts, MachineFacts, StoreFacts};
 use crate::components::health::{Condition, MachineHealth, Reason, checks, observe, printable, socket};
 use crate::config::MachineConfig;
+use crate::host::local_node::LocalNode;
 use crate::host::severity::Severity;
+use crate::resolve::specs::HealthSpec;
 use crate::state::history::DataDirState;
 use crate::state::joined::JoinRecord;
 use crate::state::last_runtime::LastRuntime;
@@ -205,7 +207,8 @@ async fn process(dir: &Path, state: DataDirState) -> (ProcessStatus, Vec<Conditi
 async fn facts(machine: &MachineConfig) -> (MachineFacts, Option<Client>) {
     let client = own_client(&machine.data_dir).await;
     let usable = client.as_ref().ok().and_then(Option::as_ref);
-    let mut facts = observe::machine(machine, usable).await;
+    let spec = HealthSpec::new(machine, &LocalNode::detect(machine));
+    let mut facts = observe::machine(&spec, usable).await;
     if let Err(error) = &client {
         facts.api = Some(Err(ApiFailure::Rejected(reach::explained(&**error))));
     }

@@ -10,7 +10,8 @@ use kube_node::network::firewall::FirewallState as Firewall;
 
 use super::PreflightCheckContext;
 use crate::components::dns;
-use crate::config::{MachineConfig, cidrs};
+use crate::config::MachineConfig;
+use crate::host::pod_network::PodNetworkSpec;
 use crate::host::preflight::PreflightCheckResult;
 use crate::host::{addresses, firewall, rootless};
 use crate::resolve::ranges;
@@ -21,14 +22,17 @@ pub(super) async fn firewall(
     if !host::is_root() {
         return vec![PreflightCheckResult::warning("only root can read it", "run as root")];
     }
-    let found = match firewall::for_machine(machine).inspect().await {
+
+    let network = PodNetworkSpec::detect(machine);
+    let found = match firewall::for_network(&network).inspect().await {
         Ok(found) => found,
         Err(error) => {
             return vec![PreflightCheckResult::failure(error.to_string(), "load the module nf_tables")];
         }
     };
+
     let findings = found.iter().map(|finding| match finding {
-        Firewall::Blocked { firewall, can_open: true, .. } if machine.manages_firewall() && !runs => {
+        Firewall::Blocked { firewall, can_open: true, .. } if network.manages_firewall() && !runs => {
             PreflightCheckResult::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
         }
         Firewall::Blocked { firewall, remedy, .. } => {
@@ -89,10 +93,13 @@ pub(super) fn address_ranges(
     PreflightCheckContext { machine, is_new, .. }: &PreflightCheckContext,
 ) -> Vec<PreflightCheckResult> {
     let checked = || {
-        let chosen =
-            if *is_new { ranges::choose_initial(machine, drop)? } else { cidrs::primary_cidrs(machine) };
+        let chosen = if *is_new { ranges::choose_initial(machine, drop)? } else { machine.ranges.primary() };
         let remedy = "move the machine to another network, or narrow the range with its flag";
-        let conflicts = ranges::conflicts(chosen, &addresses::host_networks(machine)?).into_iter();
+        let conflicts = ranges::conflicts(
+            chosen,
+            &addresses::host_networks(&machine.ranges, machine.cluster.pod_network)?,
+        )
+        .into_iter();
         let [services, pods, balancers] = chosen;
         let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
         Ok(PreflightCheckResult::problems_or_ok(

@@ -5,6 +5,7 @@ use kube_node::network::mesh::Mode;
 
 use crate::components::node::mesh;
 use crate::config::MachineConfig;
+use crate::host::pod_network::PodNetworkSpec;
 
 /// Returns the commands for `firewall`, if it is ufw or firewalld.
 pub(super) fn commands(firewall: &str, machine: &MachineConfig) -> Option<String> {
@@ -32,8 +33,8 @@ fn ports(machine: &MachineConfig) -> Vec<String> {
         cluster.ingress_https_port,
     ];
     let tcp = tcp.into_iter().filter(|port| *port != 0).map(|port| format!("{port}/tcp"));
-    tcp.chain(mesh::config(machine, "").tunnel_ports().into_iter().map(|port| format!("{port}/udp")))
-        .collect()
+    let udp = mesh::config(&PodNetworkSpec::detect(machine), "").tunnel_ports();
+    tcp.chain(udp.into_iter().map(|port| format!("{port}/udp"))).collect()
 }
 
 fn firewalld_changes(machine: &MachineConfig) -> Vec<String> {

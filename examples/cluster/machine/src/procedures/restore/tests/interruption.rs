@@ -9,14 +9,16 @@ use kube_cluster_programs::state_dir::{StateDir, make_private};
 use kube_store::{Config, EmbeddedStore, StoreExt};
 use tempfile::TempDir;
 
+use crate::components::certificates::write_all;
 use crate::components::maintenance::{self, backups};
 use crate::config::{MachineConfig, Runtime};
 use crate::procedures::restore::plan::plan;
 use crate::procedures::restore::{PreparedRestore, Restore};
 use crate::resolve::ranges;
+use crate::resolve::specs::{CertificatesSpec, DataDirSpec};
 use crate::state::history::{self, DataDirState};
 use crate::state::membership::ControlPlaneMembership;
-use crate::state::{fence, former_join, joined, node_name, pki, store};
+use crate::state::{fence, former_join, joined, node_name, store};
 
 const KEY: &str = "/registry/core/namespaces/default";
 const JOINED: &str = include_str!("../../../../snapshots/joined.json");
@@ -43,7 +45,7 @@ async fn create(dir: &Path, kind: MachineKind, name: &str) {
     if matches!(kind, MachineKind::New | MachineKind::Worker) {
         return;
     }
-    pki::write_all(&machine).unwrap();
+    write_all(&CertificatesSpec::detect(&machine)).unwrap();
     let store = EmbeddedStore::open(dir.join("store"), Config::default()).await.unwrap();
     ranges::resolve_and_save(&machine, Some(&store), &Progress::new()).await.unwrap();
     store.put(KEY, name.to_owned()).await.unwrap();
@@ -53,8 +55,12 @@ async fn create(dir: &Path, kind: MachineKind, name: &str) {
     state.external_store = kind == MachineKind::ExternalStore;
     state.write(dir).unwrap();
     match kind {
-        MachineKind::Joined => ControlPlaneMembership::first(name.into(), &machine).write(dir).unwrap(),
-        _ => node_name::resolve_and_save(&mut machine).unwrap(),
+        MachineKind::Joined => {
+            let mut membership = ControlPlaneMembership::example();
+            membership.node = name.into();
+            membership.write(dir).unwrap();
+        }
+        _ => _ = node_name::resolve_and_save(&machine).unwrap(),
     }
 }
 
@@ -95,7 +101,7 @@ async fn starts_as(dir: &Path) -> Option<String> {
     let file = dir.join(history::FILE);
     machine.maintenance.backup_retention = Some(0);
     let state = fs::read(&file);
-    let checked = maintenance::prepare(&machine).await;
+    let checked = maintenance::prepare(&DataDirSpec::new(&machine)).await;
     // Revert the state file that the startup checks wrote.
     state.map_or_else(|_| json_file::remove(&file), |state| Ok(fs::write(&file, state)?)).unwrap();
     checked.ok()?;

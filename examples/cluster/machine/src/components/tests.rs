@@ -1,7 +1,11 @@
+//! Tests that a machine's configuration reaches its components.
+
 use serde_json::json;
 
-use super::{CustomBackends, MachineConfig, MaintenanceConfig, Runtime, Store};
-use crate::components::host_setup;
+use super::host_setup;
+use crate::config::{CustomBackends, MachineConfig, Runtime, Store};
+use crate::host::local_node::LocalNode;
+use crate::resolve::specs::{ControlPlaneArguments, KubeletSpec, ProxySpec};
 
 type MachineConfigMutator = fn(&mut MachineConfig);
 
@@ -9,17 +13,17 @@ fn kubelet_config(change: MachineConfigMutator) -> Result<kube_node::Config, Str
     let mut machine = MachineConfig::example(change);
     machine.node.runtime = Some(Runtime::Fake);
     let mut config = kube_node::Config { node_name: "one".into(), ..Default::default() };
-    machine
-        .validate()
-        .and_then(|()| host_setup::configure(&mut config, &machine))
-        .map_err(|error| error.to_string())?;
+
+    machine.validate().map_err(|error| error.to_string())?;
+    let spec = KubeletSpec::new(&machine, &LocalNode::detect(&machine));
+    host_setup::configure(&mut config, &spec).map_err(|error| error.to_string())?;
     Ok(config)
 }
 
 #[test]
 fn components_use_defaults_without_extra_arguments() {
     let machine = MachineConfig::new("/data");
-    let config = machine.api_server_options().unwrap().config().unwrap();
+    let config = ControlPlaneArguments::new(&machine).api_server_options().unwrap().config().unwrap();
     let defaults = kube_api::Config::default();
     let summary = |c: kube_api::Config| {
         format!(
@@ -36,11 +40,13 @@ fn components_use_defaults_without_extra_arguments() {
         )
     };
     assert_eq!(summary(config), summary(defaults));
-    let config = machine.controller_options().unwrap().settings.config().unwrap();
+    let config =
+        ControlPlaneArguments::new(&machine).controller_options().unwrap().settings.config().unwrap();
     let defaults =
         kube_ctrl::Config { cluster_cidr: "10.244.0.0/16".into(), clock: config.clock, ..Default::default() };
     assert_eq!(format!("{config:?}"), format!("{defaults:?}"));
-    assert_eq!(machine.roles.proxy().unwrap(), kube_netproxy::Config::default());
+    let proxy = ProxySpec::new(&machine, &LocalNode::detect(&machine));
+    assert_eq!(proxy.rules_config().unwrap(), kube_netproxy::Config::default());
 }
 
 #[test]
@@ -99,15 +105,13 @@ fn invalid_or_unsupported_component_settings_are_rejected() {
 }
 
 #[test]
-fn maintenance_settings_match_snapshot_and_persist() {
-    let dir = tempfile::tempdir().unwrap();
-    let snapshot = include_str!("../../snapshots/maintenance.json");
-    std::fs::write(dir.path().join("maintenance.json"), snapshot).unwrap();
-    assert_eq!(
-        json!(MaintenanceConfig::stored(dir.path()).unwrap()),
-        snapshot.parse::<serde_json::Value>().unwrap()
-    );
-    let configured = MaintenanceConfig { backup_retention: Some(3), ..MaintenanceConfig::default() };
-    let merged = configured.or_stored(dir.path()).unwrap();
-    assert_eq!((merged.sans().0, merged.schedule().retention), (vec!["api.test"], 3));
+fn cluster_domain_sets_token_issuer_unless_user_does() {
+    let issuer = |arguments: &[&str]| {
+        let mut machine =
+            MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
+        machine.roles.kube_apiserver_arg = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        ControlPlaneArguments::new(&machine).api_server_options().unwrap().config().unwrap().issuer
+    };
+    assert_eq!(issuer(&[]), "https://kubernetes.default.svc.k8s.example");
+    assert_eq!(issuer(&["--service-account-issuer=https://a"]), "https://a");
 }

@@ -1,0 +1,50 @@
+//! The store's part of the configuration. It is needed before anything can be resolved.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::etcd::EtcdFlags;
+
+use super::backends::{CustomizeFnChain, StoreFactory};
+use super::{MachineConfig, Store, store_quota};
+
+type SharedStore = Arc<dyn kube_store::Store>;
+
+/// The kind, location and limits of a machine's store.
+#[derive(Clone)]
+pub(crate) struct StoreSpec {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) kind: Store,
+    /// The caller's own store, which takes the place of `kind`.
+    pub(crate) custom: Option<StoreFactory>,
+    pub(crate) wrappers: CustomizeFnChain<SharedStore>,
+    pub(crate) is_external: bool,
+    pub(crate) etcd: EtcdFlags,
+    pub(crate) egress_selector_file: Option<PathBuf>,
+    pub(crate) quota: Option<u64>,
+}
+
+impl StoreSpec {
+    pub(crate) fn new(config: &MachineConfig) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            kind: config.control_plane.store.clone(),
+            custom: config.backends.open_store.clone(),
+            wrappers: config.backends.store.clone(),
+            is_external: config.has_external_store(),
+            etcd: config.control_plane.etcd.clone(),
+            egress_selector_file: config.roles.egress_selector_file().map(PathBuf::from),
+            quota: config.roles.store_quota,
+        }
+    }
+
+    pub(crate) fn quota_bytes(&self) -> u64 {
+        self.quota.unwrap_or(store_quota::DEFAULT_BYTES)
+    }
+
+    pub(crate) fn open_custom(&self) -> Option<BoxFuture<'static, Result<SharedStore, Failure>>> {
+        self.custom.as_ref().map(|open| open(self.data_dir.clone()))
+    }
+}

@@ -1,0 +1,77 @@
+//! The specs of the host's setup.
+
+use std::net::IpAddr;
+
+use kube_node::network::mesh::Mode;
+
+use super::cluster::DisabledSpec;
+use crate::config::{BuiltinComponent, ClusterSettings, MachineConfig, Store};
+use crate::host::local_node::LocalNode;
+use crate::host::pod_network::PodNetworkSpec;
+use crate::state::membership::ControlPlaneMembership;
+
+/// The changes that a node needs on its host.
+#[derive(Clone)]
+pub(crate) struct HostSpec {
+    pub(crate) address: AddressSpec,
+    pub(crate) network: PodNetworkSpec,
+    pub(crate) disabled: DisabledSpec,
+    pub(crate) ports: HostPorts,
+    /// The source of the kubelet's eviction thresholds.
+    pub(crate) cluster: ClusterSettings,
+}
+
+impl HostSpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            address: AddressSpec::new(config, node),
+            network: PodNetworkSpec::new(config, node),
+            disabled: DisabledSpec::new(config),
+            ports: HostPorts::new(config),
+            cluster: config.cluster.clone(),
+        }
+    }
+}
+
+/// The node's address, and the settings that decide whether it follows the host's.
+#[derive(Clone)]
+pub(crate) struct AddressSpec {
+    pub(crate) node: LocalNode,
+    pub(crate) configured_node_ip: Option<IpAddr>,
+    pub(crate) configured_advertise_address: Option<IpAddr>,
+    pub(crate) pod_network: Mode,
+    pub(crate) has_memory_store: bool,
+}
+
+impl AddressSpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            node: node.clone(),
+            configured_node_ip: config.node.ip,
+            configured_advertise_address: ControlPlaneMembership::explicit_advertise_address(config),
+            pod_network: config.cluster.pod_network,
+            has_memory_store: config.control_plane.store == Store::Memory,
+        }
+    }
+}
+
+/// The ports that a rootless node publishes on the host. A disabled port is 0.
+#[derive(Clone)]
+pub(crate) struct HostPorts {
+    pub(crate) api_server: u16,
+    pub(crate) ingress_http: u16,
+    pub(crate) ingress_https: u16,
+    pub(crate) kubelet: u16,
+}
+
+impl HostPorts {
+    pub(crate) fn new(config: &MachineConfig) -> Self {
+        let ingress = |port| if config.cluster.has(BuiltinComponent::Ingress) { port } else { 0 };
+        Self {
+            api_server: config.control_plane.secure_port,
+            ingress_http: ingress(config.cluster.ingress_http_port),
+            ingress_https: ingress(config.cluster.ingress_https_port),
+            kubelet: config.kubelet_port(),
+        }
+    }
+}

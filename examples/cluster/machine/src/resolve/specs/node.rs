@@ -1,0 +1,166 @@
+//! The specs of the node's components.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kube_cluster_compose::{Failure, Node};
+use kube_cluster_programs::node_role::ImageFlags;
+use kube_cluster_programs::role_arguments::{PROXY, ProxyOptions};
+use kube_node::adapter::cri::CgroupDriver;
+use kube_node::seam::Runtime;
+
+use crate::config::backends::CustomizeFnChain;
+use crate::config::{BuiltinComponent, ClusterSettings, ComponentOptions, MachineConfig};
+use crate::host::local_node::LocalNode;
+use crate::host::pod_network::PodNetworkSpec;
+
+/// The components that every machine runs.
+#[derive(Clone)]
+pub(crate) struct NodeSpec {
+    pub(crate) kubelet: KubeletSpec,
+    pub(crate) runtime: RuntimeSpec,
+    pub(crate) proxy: ProxySpec,
+    pub(crate) dns: DnsSpec,
+    pub(crate) has_external_store: bool,
+    pub(crate) customize: CustomizeFnChain<Node>,
+}
+
+impl NodeSpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            kubelet: KubeletSpec::new(config, node),
+            runtime: RuntimeSpec::new(config, node),
+            proxy: ProxySpec::new(config, node),
+            dns: DnsSpec::new(config, node),
+            has_external_store: config.has_external_store(),
+            customize: config.backends.node.clone(),
+        }
+    }
+
+    pub(crate) fn local(&self) -> &LocalNode {
+        &self.kubelet.node
+    }
+
+    pub(crate) fn network(&self) -> &PodNetworkSpec {
+        &self.runtime.network
+    }
+}
+
+/// The inputs of the kubelet's configuration.
+#[derive(Clone)]
+pub(crate) struct KubeletSpec {
+    pub(crate) node: LocalNode,
+    pub(crate) port: u16,
+    pub(crate) cluster: ClusterSettings,
+    pub(crate) roles: ComponentOptions,
+    pub(crate) images: ImageFlags,
+}
+
+impl KubeletSpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            node: node.clone(),
+            port: config.kubelet_port(),
+            cluster: config.cluster.clone(),
+            roles: config.roles.clone(),
+            images: config.node.images.clone(),
+        }
+    }
+}
+
+/// The container runtime, with the network that it attaches pods to.
+#[derive(Clone)]
+pub(crate) struct RuntimeSpec {
+    pub(crate) network: PodNetworkSpec,
+    pub(crate) images: ImageFlags,
+    pub(crate) cgroup_driver: CgroupDriver,
+    pub(crate) enforces_network_policies: bool,
+    pub(crate) static_pods: bool,
+    pub(crate) wrappers: CustomizeFnChain<Arc<dyn Runtime>>,
+}
+
+impl RuntimeSpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            network: PodNetworkSpec::new(config, node),
+            images: config.node.images.clone(),
+            cgroup_driver: config.cgroup_driver(),
+            enforces_network_policies: config.cluster.has(BuiltinComponent::NetworkPolicy),
+            static_pods: config.control_plane.static_pods,
+            wrappers: config.backends.runtime.clone(),
+        }
+    }
+}
+
+/// This node's kube-proxy.
+#[derive(Clone)]
+pub(crate) struct ProxySpec {
+    pub(crate) node: LocalNode,
+    pub(crate) is_enabled: bool,
+    pub(crate) arguments: Vec<String>,
+}
+
+impl ProxySpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            node: node.clone(),
+            is_enabled: config.cluster.has(BuiltinComponent::KubeProxy),
+            arguments: config.roles.kube_proxy_arg.clone(),
+        }
+    }
+
+    /// Returns kube-proxy's healthz and metrics bind addresses.
+    pub(crate) fn bind_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
+        let options: ProxyOptions = PROXY.read(&self.arguments)?;
+        Ok((options.healthz_bind_address, options.metrics_bind_address))
+    }
+
+    pub(crate) fn rules_config(&self) -> Result<kube_netproxy::Config, Failure> {
+        let options: ProxyOptions = PROXY.read(&self.arguments)?;
+        let defaults = kube_netproxy::Config::default();
+        Ok(kube_netproxy::Config {
+            ignores_external_ips: options.ignores_external_ips(),
+            node_port_addresses: options.nodeport_addresses,
+            masquerade_all: options.masquerade_all.unwrap_or(defaults.masquerade_all),
+            masquerade_bit: options.iptables_masquerade_bit.unwrap_or(defaults.masquerade_bit),
+            ..defaults
+        })
+    }
+}
+
+/// This node's cluster DNS server.
+#[derive(Clone)]
+pub(crate) struct DnsSpec {
+    pub(crate) node: LocalNode,
+    pub(crate) is_enabled: bool,
+    pub(crate) cluster_domain: String,
+}
+
+impl DnsSpec {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        Self {
+            node: node.clone(),
+            is_enabled: config.cluster.has(BuiltinComponent::Dns),
+            cluster_domain: config.cluster.cluster_domain.clone(),
+        }
+    }
+}
+
+/// The simulated nodes beside the real one.
+#[derive(Clone)]
+pub(crate) struct SimulatedNodesSpec {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) count: usize,
+    pub(crate) cluster_domain: String,
+}
+
+impl SimulatedNodesSpec {
+    pub(crate) fn new(config: &MachineConfig) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            count: config.control_plane.simulated_nodes,
+            cluster_domain: config.cluster.cluster_domain.clone(),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The order of resolution at a start. Each stage consumes the one before it.
+
+use std::sync::Arc;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+use kube_store::Store;
+
+use super::resolved_machine::ResolvedMachine;
+use super::settings::SettingSources;
+use super::specs::{DataDirSpec, EncryptionSpec};
+use super::stored::{with_join_record, with_membership};
+use super::{ranges, settings};
+use crate::config::store_spec::StoreSpec;
+use crate::config::{MachineConfig, Runtime};
+use crate::host::addresses;
+use crate::host::local_node::LocalNode;
+use crate::host::pod_network::PodNetworkSpec;
+use crate::state::joined::JoinRecord;
+use crate::state::settings::{PublishedSettings, read_latest};
+
+/// The results of the checks that follow the locking of the data directory.
+pub(crate) struct StartupFacts {
+    pub(crate) node_name: String,
+    /// The runtime to use because the host cannot run real containers.
+    pub(crate) fallback_runtime: Option<Runtime>,
+    /// The caller's own store, if a check has already opened it.
+    pub(crate) custom_store: Option<Arc<dyn Store>>,
+}
+
+/// The machine that created the cluster, resolved far enough to open its store.
+pub(crate) struct AwaitingCidrs {
+    config: MachineConfig,
+}
+
+impl AwaitingCidrs {
+    pub(crate) fn new(mut config: MachineConfig, facts: StartupFacts) -> Result<Self, Failure> {
+        config.node.name = Some(facts.node_name);
+        config.node.runtime = facts.fallback_runtime.or(config.node.runtime);
+        config.maintenance.addons_dir.clone_from(&config.control_plane.addons_dir);
+        if let Some(store) = facts.custom_store {
+            config.backends = config.backends.store(move |_| std::future::ready(Ok(store.clone())));
+        }
+
+        Ok(Self { config: with_membership(config)? })
+    }
+
+    pub(crate) fn data_dir(&self) -> DataDirSpec {
+        DataDirSpec::new(&self.config)
+    }
+
+    /// Returns the store to open, or `None` if it runs as a static pod.
+    pub(crate) fn in_process_store(&self) -> Option<StoreSpec> {
+        (!self.config.control_plane.static_pods).then(|| StoreSpec::new(&self.config))
+    }
+
+    /// Returns the node with its final name and runtime. Its IP and CIDRs may still change.
+    pub(crate) fn provisional_node(&self) -> LocalNode {
+        LocalNode::detect(&self.config)
+    }
+
+    /// Chooses or reads the CIDRs, and saves them. Also returns whether this is the cluster's first start.
+    pub(crate) async fn resolve_cidrs(
+        self,
+        store: Option<&dyn Store>,
+        progress: &Progress,
+    ) -> Result<(AwaitingSettings, bool), Failure> {
+        let (config, is_first_start) = ranges::resolve_and_save(&self.config, store, progress).await?;
+        Ok((AwaitingSettings { config, inherited: None }, is_first_start))
+    }
+}
+
+/// A control plane node that has its CIDRs. Its cluster-wide settings are still the requested ones.
+pub(crate) struct AwaitingSettings {
+    config: MachineConfig,
+    inherited: Option<PublishedSettings>,
+}
+
+impl AwaitingSettings {
+    /// Begins the resolution of a joined control plane node, whose CIDRs are in its record.
+    pub(crate) fn joined(requested: MachineConfig, joined: &JoinRecord) -> Result<Self, Failure> {
+        let config = with_membership(with_join_record(requested, joined))?;
+        Ok(Self { config, inherited: Some(joined.settings.clone()) })
+    }
+
+    pub(crate) fn data_dir(&self) -> DataDirSpec {
+        DataDirSpec::new(&self.config)
+    }
+
+    pub(crate) fn store(&self) -> StoreSpec {
+        StoreSpec::new(&self.config)
+    }
+
+    pub(crate) fn encryption(&self) -> EncryptionSpec {
+        EncryptionSpec::new(&self.config, &LocalNode::detect(&self.config))
+    }
+
+    pub(crate) fn requested_network(&self) -> PodNetworkSpec {
+        PodNetworkSpec::detect(&self.config)
+    }
+
+    pub(crate) fn requests_virtual_ips(&self) -> bool {
+        self.config.cluster.has_virtual_ips()
+    }
+
+    /// Merges in the cluster's settings, and pins the node IP. `store` is `None` with static pods.
+    pub(crate) async fn resolve_settings(
+        self,
+        store: Option<&dyn Store>,
+    ) -> Result<Arc<ResolvedMachine>, Failure> {
+        let Self { config, inherited } = self;
+        let stored = read_latest(&config.data_dir, &config.control_plane.store, store).await?;
+        let node = LocalNode::detect(&config);
+
+        let sources = SettingSources::new(&config, inherited);
+        let merged = settings::merge_stored(config, &node, &sources, stored)?;
+        Ok(finish(&merged, sources))
+    }
+}
+
+/// Resolves a worker, whose record has all CIDRs and cluster-wide settings, and pins the node IP.
+pub(crate) fn worker(requested: MachineConfig, joined: &JoinRecord) -> Arc<ResolvedMachine> {
+    let sources = SettingSources::new(&requested, Some(joined.settings.clone()));
+    finish(&joined.apply(requested), sources)
+}
+
+/// Pins the node IP last, because its IP family is that of the final Service CIDR.
+fn finish(config: &MachineConfig, sources: SettingSources) -> Arc<ResolvedMachine> {
+    addresses::pin_node_ip(&LocalNode::detect(config));
+
+    let pinned = LocalNode::detect(config);
+    Arc::new(ResolvedMachine::new(config, &pinned, sources))
+}
