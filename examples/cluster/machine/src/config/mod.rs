@@ -16,6 +16,8 @@ mod roles;
 pub(crate) mod settings;
 pub(crate) mod store_quota;
 pub(crate) mod store_spec;
+#[cfg(test)]
+mod tests;
 mod text;
 
 use std::collections::BTreeSet;
@@ -86,10 +88,24 @@ impl MachineConfig {
     /// # Errors
     /// Returns an error for the first invalid setting.
     pub fn validate(&self) -> Result<(), Failure> {
-        self.node.name.as_deref().map(node_name::parse).transpose()?;
-        domain::parse(&self.cluster.cluster_domain).map_err(|cause| format!("--cluster-domain: {cause}"))?;
-        self.roles.validate()?;
-        self.backends.check(&self.control_plane)
+        self.normalized().map(drop)
+    }
+
+    /// Validates the settings, and returns them in the form that the command line's parsers produce.
+    pub(crate) fn normalized(&self) -> Result<Self, Failure> {
+        let mut config = self.clone();
+        config.node.name = self.node.name.as_deref().map(node_name::parse).transpose()?;
+        config.cluster.cluster_domain = domain::parse(&self.cluster.cluster_domain)
+            .map_err(|cause| format!("--cluster-domain: {cause}"))?;
+        config.roles = config.roles.normalized()?;
+
+        self.backends.check(&self.control_plane)?;
+        Ok(config)
+    }
+
+    /// Normalizes the settings for a command that must agree with a start, but accepts invalid ones.
+    pub(crate) fn normalized_if_valid(self) -> Self {
+        self.normalized().unwrap_or(self)
     }
 
     /// Returns the path of the admin kubeconfig.

@@ -61,21 +61,25 @@ impl ComponentOptions {
         }
     }
 
-    pub(crate) fn validate(&self) -> Result<(), Failure> {
+    /// Validates the options, and returns them with each argument as `--NAME=VALUE`.
+    pub(super) fn normalized(mut self) -> Result<Self, Failure> {
         self.emulated_version.as_deref().map(kube_apiserver::emulated_version).transpose()?;
         self.node_label.iter().try_for_each(|label| labels::label(label).map(drop))?;
         self.node_taint.iter().try_for_each(|taint| labels::taint(taint).map(drop))?;
+
         let roles = [
-            (API_SERVER, &self.kube_apiserver_arg),
-            (CONTROLLER_MANAGER, &self.kube_controller_manager_arg),
-            (SCHEDULER, &self.kube_scheduler_arg),
-            (KUBELET, &self.kubelet_arg),
-            (PROXY, &self.kube_proxy_arg),
+            (API_SERVER, &mut self.kube_apiserver_arg),
+            (CONTROLLER_MANAGER, &mut self.kube_controller_manager_arg),
+            (SCHEDULER, &mut self.kube_scheduler_arg),
+            (KUBELET, &mut self.kubelet_arg),
+            (PROXY, &mut self.kube_proxy_arg),
         ];
         for (role, arguments) in roles {
-            arguments.iter().try_for_each(|argument| role.argument(argument).map(drop))?;
+            for argument in arguments {
+                *argument = role.argument(argument)?;
+            }
         }
-        Ok(())
+        Ok(self)
     }
 
     /// Rejects arguments for control plane components, which a worker node does not run.

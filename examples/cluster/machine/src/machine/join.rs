@@ -43,7 +43,7 @@ pub async fn join(
 
     // A joined machine has its runtime among its remembered settings.
     let machine = if has_joined(&dir) { machine } else { last_runtime::apply(machine) };
-    machine.validate()?;
+    let machine = machine.normalized()?;
     let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
 
     let next = shutdown.run_until_cancelled(Box::pin(join::run(&machine, &request))).await;

@@ -34,7 +34,7 @@ use crate::state::{former_join, last_runtime, node_name, role, store_kind};
 pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
     // Reject a joined machine before taking the data directory's lock, which the joined node's process may hold.
     role::refuse_joined(&machine.data_dir)?;
-    machine.validate()?;
+    let machine = machine.normalized()?;
 
     let dir = DataDir::inspect(&machine.data_dir)?;
     neighbors::refuse_copy_of_running(&machine.data_dir)?;
@@ -71,7 +71,7 @@ pub fn write_certificates(machine: MachineConfig) -> Result<(), Failure> {
         dir.claim()?;
     }
 
-    let machine = node_name::apply(machine);
+    let machine = node_name::apply(machine.normalized_if_valid());
     let machine = ranges::load_saved(&machine)?.unwrap_or(machine);
     certificates::write_all(&CertificatesSpec::detect(&machine))?;
     dir.record_created();

@@ -88,6 +88,7 @@ pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
 /// # Errors
 /// Fails if any check fails, or if the bundle cannot be written. A failed check does not prevent the bundle.
 pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Result<(), Failure> {
+    let machine = machine.normalized_if_valid();
     let mut findings = Vec::new();
     let configuration = check_config(machine.clone()).await;
     if options.config_errors.is_empty() || configuration.level.is_some() {
@@ -97,6 +98,7 @@ pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Resu
         Ok(target) => findings.extend(check_host_and_data(&target).await),
         Err(error) => findings.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
     }
+
     let rest = Vec::from_iter(findings.iter().map(|(subject, finding)| finding.render(subject)));
     let render = |show: fn(&str) -> &str| {
         let errors = options.config_errors.iter();
@@ -105,6 +107,7 @@ pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Resu
         Vec::from_iter(errors.chain(rest.iter().cloned())).join("\n")
     };
     Progress::new().say(&render(|error| error));
+
     if let Some(file) = &options.bundle {
         // The cause of an error may quote the file, so the bundle gets only its location.
         let results = render(|error| error.split(": ").next().unwrap_or_default());
@@ -112,6 +115,7 @@ pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Resu
         bundle::write(&machine, results, file).await?;
         Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
     }
+
     let failures = findings.iter().filter(|(_, finding)| finding.level == Some(Severity::Error));
     match failures.count() + options.config_errors.len() {
         0 => Ok(()),

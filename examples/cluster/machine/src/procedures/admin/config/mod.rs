@@ -77,7 +77,7 @@ impl fmt::Display for SettingSource {
 pub async fn effective_settings(
     machine: MachineConfig,
 ) -> Result<BTreeMap<String, EffectiveSetting>, Failure> {
-    Ok(ConfigPreview::resolve(machine).await?.settings)
+    Ok(ConfigPreview::resolve(machine.normalized_if_valid()).await?.settings)
 }
 
 /// Validates the configuration and the files that it references, as startup would. `request` is set for a
@@ -88,7 +88,7 @@ pub async fn effective_settings(
 /// Returns the first validation error.
 pub async fn validate_config(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
-    machine.validate()?;
+    let machine = machine.normalized()?;
     DataDir::inspect(&dir)?.check()?;
     neighbors::refuse_copy_of_running(&dir)?;
     DataDirState::read(&dir)?;
