@@ -7,6 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
+#[cfg(feature = "rocksdb")]
+use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcdctl::EndpointClient;
 use kube_store::engine::{Engine, Format, LogEngine};
 use kube_store::snapshot;
