@@ -79,7 +79,7 @@ pub mod procedure {
 pub mod parse {
     pub use crate::config::domain::parse as cluster_domain;
     pub use crate::config::labels::{label, taint};
-    pub use crate::config::maintenance::url as s3_url;
+    pub use crate::config::maintenance::parse_s3_url as s3_url;
     pub use crate::config::node_name::parse as node_name;
     pub use crate::config::store_quota::parse as store_quota;
 }

@@ -71,6 +71,6 @@ impl MaintenanceConfig {
 }
 
 /// Parses `--backup-s3-url`. Rejects every URL in a build without the `s3` feature.
-pub fn url(text: &str) -> Result<String, &'static str> {
+pub fn parse_s3_url(text: &str) -> Result<String, &'static str> {
     if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(S3_DISABLED_MESSAGE) }
 }

@@ -1,3 +1,5 @@
+//! Parses node names.
+
 /// Validates a node name and returns it in lowercase.
 pub fn parse(text: &str) -> Result<String, String> {
     let name = text.to_lowercase();

@@ -118,7 +118,7 @@ impl ClusterSettings {
     }
 
     /// Returns the settings that are `explicit` or differ from their defaults.
-    pub(crate) fn statement(&self, explicit: &BTreeSet<String>) -> DeclaredSettings {
+    pub(crate) fn declared(&self, explicit: &BTreeSet<String>) -> DeclaredSettings {
         let mut values = self.values();
         let defaults = Self::default().values();
         values.retain(|name, value| explicit.contains(name) || defaults.get(name) != Some(value));

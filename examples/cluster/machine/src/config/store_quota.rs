@@ -1,3 +1,5 @@
+//! The store's size limit.
+
 pub(crate) const DEFAULT_BYTES: u64 = 8 << 30;
 /// The minimum quota. The default objects alone take about a megabyte.
 const MIN_BYTES: u64 = 4 << 20;

@@ -1,4 +1,6 @@
-use super::MachineConfig;
+use serde_json::json;
+
+use super::{ClusterSettings, MachineConfig};
 
 #[test]
 fn valid_config_is_normalized_for_start() {
@@ -18,4 +20,11 @@ fn valid_config_is_normalized_for_start() {
     assert_eq!(config.roles.kube_proxy_arg, [""], "an empty argument clears the saved list");
 
     assert_eq!(config.normalized().unwrap().roles, config.roles);
+}
+
+#[test]
+fn default_value_is_owned_only_if_flag_is_set_explicitly() {
+    let settings = ClusterSettings { gateway_api: true, ..ClusterSettings::default() };
+    let declared = settings.declared(&["pod-network".to_owned()].into());
+    assert_eq!(json!(declared), json!({"gateway-api": true, "pod-network": "auto"}));
 }

@@ -1,3 +1,5 @@
+//! The severity of a failed check or a health condition.
+
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

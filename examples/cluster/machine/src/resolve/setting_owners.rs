@@ -134,11 +134,4 @@ mod tests {
         assert_eq!(ports(&starts), [81, 82, 82, 82, 80, 81]);
         assert_eq!(ports(&[("a", Some(81)), ("b", Some(80)), ("a", Some(81))]), [81, 80, 80]);
     }
-
-    #[test]
-    fn default_value_is_owned_only_if_flag_is_set_explicitly() {
-        let settings = ClusterSettings { gateway_api: true, ..ClusterSettings::default() };
-        let declared = settings.statement(&["pod-network".to_owned()].into());
-        assert_eq!(json!(declared), json!({"gateway-api": true, "pod-network": "auto"}));
-    }
 }

@@ -136,7 +136,7 @@ pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings)
 }
 
 fn declared_settings(machine: &MachineConfig) -> DeclaredSettings {
-    machine.cluster.statement(&machine.explicit)
+    machine.cluster.declared(&machine.explicit)
 }
 
 /// Computes the settings that the cluster's ConfigMaps should hold, given the `stored` settings. Only the

@@ -1,4 +1,5 @@
-//! Records a data directory's history, so that lost or newer-format data is never mistaken for a first start.
+//! The `state.json` file, which describes the last start, so that lost or newer-format data is never mistaken for
+//! a first start.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! Tracks which CAs and service account keys each machine trusts, so that a rotation locks no machine out.
 //!
-//! The control plane publishes its CAs in a ConfigMap, which workers poll. Each machine lists the keys that
-//! it has loaded in annotations on its Node, signing key first. `kube-public/cluster-info` is not used,
-//! because write access to it must not grant control over which CA kubelets trust.
+//! Each machine lists the keys that it has loaded in annotations on its Node, signing key first.
 
 use std::collections::BTreeMap;
 use std::path::Path;

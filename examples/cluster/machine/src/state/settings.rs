@@ -195,8 +195,8 @@ impl PublishedSettings {
     /// earlier release that did not record which node set each setting.
     fn with_first_machine_as_owner(mut self, endpoint: &str) -> Self {
         if self.owners.is_empty() {
-            let statement = self.settings().statement(&BTreeSet::new());
-            self.owners.insert(format!("{LEGACY_OWNER_PREFIX}{endpoint}"), statement);
+            let declared = self.settings().declared(&BTreeSet::new());
+            self.owners.insert(format!("{LEGACY_OWNER_PREFIX}{endpoint}"), declared);
         }
         self
     }

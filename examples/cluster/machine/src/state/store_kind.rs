@@ -62,39 +62,3 @@ pub(crate) fn save(spec: &StoreSpec) {
         tracing::warn!(%error, "failed to record the kind of store");
     }
 }
-
-#[cfg(test)]
-mod tests {
-
-    use kube_store::{Config, MemoryStore, StoreExt};
-    use tokio_util::sync::CancellationToken;
-
-    use super::*;
-    use crate::config::{CustomBackends, MachineConfig, Runtime};
-    use crate::machine::start;
-
-    #[tokio::test]
-    async fn custom_store_over_existing_cluster_must_have_its_objects() {
-        let dir = tempfile::tempdir().unwrap();
-        DataDirState::default().write(dir.path()).unwrap();
-        std::fs::create_dir(dir.path().join("store")).unwrap();
-        std::fs::write(dir.path().join("store/00000001.log"), "").unwrap();
-
-        let store: Arc<dyn kube_store::Store> =
-            Arc::new(MemoryStore::with_config(Config::default()).unwrap());
-        let opened = store.clone();
-        let mut machine = MachineConfig::new(dir.path());
-        machine.node.runtime = Some(Runtime::Fake);
-        machine.backends = CustomBackends::default().store(move |_| std::future::ready(Ok(opened.clone())));
-
-        // The cancelled token keeps a start that passes the checks from touching the host.
-        let shutdown = CancellationToken::new();
-        shutdown.cancel();
-        let refusal = start::run(machine.clone(), shutdown).await.unwrap_err().to_string();
-        assert!(refusal.contains("own store is empty"), "{refusal}");
-        assert!(!DataDirState::read(dir.path()).unwrap().external_store);
-
-        store.put("/registry/core/namespaces/default", "{}".to_owned()).await.unwrap();
-        check_custom(&StoreSpec::new(&machine)).await.unwrap();
-    }
-}

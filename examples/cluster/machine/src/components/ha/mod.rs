@@ -1,13 +1,15 @@
 //! A highly available control plane on several machines.
 //!
-//! Each control plane node has a [`ControlPlaneMembership`] and runs all components as static pods. The nodes' stores
-//! form one Raft group.
+//! Each control plane node has a [membership record](crate::state::membership) and runs all components as static
+//! pods. The nodes' stores form one Raft group.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `promotion` | makes the first machine an HA member when a control plane join token is created |
 //! | `shared_keys` | passes the cluster's keys to joining nodes in an encrypted Secret |
 //! | `etcd_members` | adds nodes to etcd as learners, and removes them |
+//! | `member` | reads the local etcd member's list of members |
+//! | `peers` | decides whether a node may safely continue without the others |
 //! | `member_removal` | removes the etcd member of a deleted Node |
 //! | `address_change` | moves a member to its machine's new address |
 

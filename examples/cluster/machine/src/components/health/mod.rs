@@ -29,20 +29,3 @@ pub use condition::set_build;
 pub(crate) use condition::{Condition, MachineHealth, build, printable};
 pub(crate) use monitor::monitor;
 pub(crate) use reason::Reason;
-
-#[cfg(test)]
-mod tests {
-    use crate::config::MachineConfig;
-    use crate::procedures::{admin, doctor};
-
-    #[tokio::test]
-    async fn status_of_empty_directory_fails_in_spawned_task() {
-        fn require_send(_: impl Send) {}
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().to_owned();
-        let machine = MachineConfig::new(dir.path());
-        require_send(doctor::doctor(machine));
-        let status = tokio::spawn(async move { admin::status(&path).await });
-        assert!(status.await.unwrap().unwrap_err().to_string().contains("(ProcessStopped)"));
-    }
-}

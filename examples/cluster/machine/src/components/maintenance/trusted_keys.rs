@@ -1,4 +1,7 @@
 //! Publishes the cluster's CAs in a ConfigMap, and this machine's trusted keys on its Node.
+//!
+//! Workers poll the ConfigMap. `kube-public/cluster-info` is not used, because write access to it must not grant
+//! control over which CA kubelets trust.
 
 use std::convert::Infallible;
 

@@ -2,7 +2,7 @@
 //!
 //! A small *holder* process creates the namespaces and outlives the machine's process, as pods do. The machine's
 //! process re-executes itself, because only a single-threaded process can enter a user namespace, and leaves one
-//! thread in the host's network for listeners and outbound connections ([`host_network`]).
+//! thread in the host's network for listeners and outbound connections ([`kube_api_dial::host_network`]).
 //!
 //! | module | runs | purpose |
 //! |---|---|---|
@@ -10,7 +10,8 @@
 //! | `holder`, `hold` | outside, in the holder | finds or starts the holder; creates the namespaces |
 //! | `id_map`, `cgroup` | outside | subordinate IDs, and a delegated cgroup v2 subtree |
 //! | `entry` | both | re-executes the process, and enters the namespaces |
-//! | `ports`, `pasta` | inside | listeners on the host's loopback, and the outbound traffic of pods |
+//! | `pasta` | inside | the outbound traffic of pods |
+//! | `process` | both | identifies a process |
 //! | `limitation` | both | describes what the host lacks, with remedies |
 //! | `clean`, `members` | both | removes the pods and the namespaces |
 
