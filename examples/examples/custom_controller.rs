@@ -154,6 +154,7 @@ async fn apply_crd(client: Client) -> Result<(), Failure> {
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
         },
     });
+
     let definitions: Api<CustomResourceDefinition> = Api::all(client);
     let params = PatchParams::apply("custom-controller").force();
     definitions.patch("websites.example.com", &params, &Patch::Apply(definition)).await?;

@@ -40,12 +40,12 @@ async fn ip_address(pod: &PodNetwork, verb: &str, address: IpNet) -> Result<()> 
         "dev",
         "lo",
     ]);
+
     let output = command.output().await.map_err(Error::io("run nsenter"))?;
-    output
-        .status
-        .success()
-        .then_some(())
-        .ok_or_else(|| Error::Failed(String::from_utf8_lossy(&output.stderr).into()))
+    if !output.status.success() {
+        return Err(Error::Failed(String::from_utf8_lossy(&output.stderr).into()));
+    }
+    Ok(())
 }
 
 #[async_trait]

@@ -56,6 +56,7 @@ impl Runtime for ProcessRuntime {
         if !runtime_handler.is_empty() {
             return Err(Error::Invalid(format!("unknown handler {runtime_handler}")));
         }
+
         let number = self.counter.fetch_add(1, Ordering::Relaxed);
         // All of 127.0.0.0/8 is loopback, so each pod can get its own local IP.
         let id = SandboxId(format!("pod-{number}"));
@@ -64,6 +65,7 @@ impl Runtime for ProcessRuntime {
         let created_at = Timestamp::now();
         let status =
             SandboxStatus { id: id.clone(), pod, attempt, state, created_at, ips, labels, annotations };
+
         self.sandboxes.lock().await.insert(id.clone(), status);
         Ok(id)
     }
@@ -98,11 +100,11 @@ impl Runtime for ProcessRuntime {
         let state = self.sandboxes.lock().await.get(sandbox).map(|one| one.state);
         let id = ContainerId(format!("{sandbox}-{}-{}", config.name, config.attempt));
         let mut containers = self.containers.lock().await;
-        if state.ok_or_else(|| Error::not_found("sandbox", &sandbox.0))? != SandboxState::Ready
-            || containers.contains_key(&id)
-        {
+        let state = state.ok_or_else(|| Error::not_found("sandbox", &sandbox.0))?;
+        if state != SandboxState::Ready || containers.contains_key(&id) {
             return Err(Error::Conflict(format!("{id} exists, or its sandbox is stopped")));
         }
+
         let status = watch::Sender::new(ContainerStatus {
             id: id.clone(),
             sandbox: sandbox.clone(),
@@ -117,6 +119,7 @@ impl Runtime for ProcessRuntime {
             log_path: if has_log(config) { pod.log_dir.join(&config.log_path) } else { Default::default() },
             ..Default::default()
         });
+
         containers.insert(id.clone(), ProcessContainer { config: config.clone(), status, group: None });
         Ok(id)
     }

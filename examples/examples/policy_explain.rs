@@ -52,6 +52,7 @@ fn explain(dump: &str, from: &str, to: &str, port: &str) -> Result<String, Failu
         }
     }
     pods.iter().for_each(|pod| policies.set_pod(pod));
+
     let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
     let protocol =
         Protocol::parse(Some(&protocol.to_uppercase())).ok_or("the protocol is tcp, udp or sctp")?;

@@ -67,6 +67,7 @@ fn report(command: &PlanCommand, dump: ClusterDump) -> Result<Vec<String>, Failu
             let pending = pods.into_iter().filter(|pod| pod.node_name.is_none() && !pod.is_finished());
             let (added, left) =
                 estimate(snapshot.fork(), pending.collect(), &node_template(&snapshot, like)?, *max);
+
             let first = match added {
                 0 => "no more nodes are needed".to_owned(),
                 1 => format!("1 more node like {like}"),
@@ -112,23 +113,27 @@ fn estimate(
     largest_first(&mut pods);
     let mut added = 0;
     let mut left = Vec::new();
+
     let mut profile = dump::profile();
     // A gated pod will need a node too, once its gates are removed.
     profile.plugins.retain(|enabled| enabled.plugin.as_pre_enqueue().is_none());
+
     for pod in pods {
         if schedule_and_assume(&mut fork, &pod, &profile).is_ok() {
             continue;
         }
+
         // Keep the new node only if the pod then fits; otherwise discard the snapshot copy that contains the node.
         let mut larger = fork.fork();
         larger.upsert_node(Arc::new(numbered(template, added)));
         if added < max && schedule_and_assume(&mut larger, &pod, &profile).is_ok() {
             fork = larger;
-            added = added + 1;
+            added += 1;
         } else {
             left.push(pod);
         }
     }
+
     (added, left)
 }
 
@@ -151,10 +156,12 @@ fn drain(mut fork: Snapshot, name: &str) -> Result<Vec<DrainedPodPlacement>, Fai
     let info = view.info().map(|info| NodeInfo::clone(info)).unwrap_or_default();
     let mut pods: Vec<_> = view.pods().iter().filter(|pod| !is_tied_to_node(pod)).cloned().collect();
     pods.sort_by(|a, b| a.key.cmp(&b.key));
+
     fork.upsert_node(Arc::new(NodeInfo { unschedulable: true, ..info }));
     for pod in &pods {
         fork.remove_pod(&pod.key);
     }
+
     let profile = dump::profile();
     let moved = pods.iter().map(|pod| {
         let free = unbound(pod)?;
@@ -182,20 +189,24 @@ fn is_tied_to_node(pod: &PodInfo) -> bool {
 fn pack(snapshot: &Snapshot) -> Result<Vec<String>, Failure> {
     let mut lines: Vec<_> = snapshot.nodes().map(utilization).collect();
     lines.sort_unstable();
+
     let mut fork = snapshot.fork();
     let profile = bin_packing_profile()?;
     let movable = |view: NodeView<'_>| {
         view.pods().iter().filter(|pod| !is_tied_to_node(pod)).cloned().collect::<Vec<_>>()
     };
     let busy = |snapshot: &Snapshot| snapshot.nodes().filter(|view| !movable(*view).is_empty()).count();
+
     let mut pods = Vec::new();
     for pod in snapshot.nodes().flat_map(movable) {
         fork.remove_pod(&pod.key);
         pods.push(unbound(&pod)?);
     }
+
     largest_first(&mut pods);
     let unschedulable =
         pods.iter().filter(|pod| schedule_and_assume(&mut fork, pod, &profile).is_err()).count();
+
     lines.push(match unschedulable {
         0 => format!(
             "{} pods that can move are on {} nodes and would fit on {}",

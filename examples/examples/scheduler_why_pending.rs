@@ -43,6 +43,7 @@ fn explanations(flags: &WhyPendingFlags, dump: ClusterDump) -> Result<Vec<String
     let snapshot = Snapshot::from_objects(&dump.nodes, &dump.pods)?;
     let larger = flags.add_node_like.as_deref().map(|name| with_node_like(&snapshot, name)).transpose()?;
     let profile = dump::profile();
+
     let mut lines = Vec::new();
     for pod in dump.pods {
         let pod = PodInfo::parse(pod)?;
@@ -51,6 +52,7 @@ fn explanations(flags: &WhyPendingFlags, dump: ClusterDump) -> Result<Vec<String
             lines.extend(explain(&snapshot, larger.as_ref(), &pod, &profile));
         }
     }
+
     if lines.is_empty() {
         lines.push("no such pod is pending".to_owned());
     }
@@ -74,17 +76,20 @@ fn explain(snapshot: &Snapshot, larger: Option<&Snapshot>, pod: &PodInfo, profil
     if let Some(reason) = skip_reason(pod, profile) {
         return vec![format!("{}: {reason}", pod.key)];
     }
+
     let decide = |snapshot| schedule(snapshot, pod, profile, &mut Rng::with_seed(1));
     let decision = decide(snapshot);
     if let Some(node) = decision.node() {
         return vec![format!("{}: would run on {node}", pod.key)];
     }
+
     let mut lines = vec![format!("{}: {}", pod.key, decision.message())];
     lines.extend(rejections_by_reason(snapshot, &decision));
     if let Some(preemption) = &decision.preemption {
         let node = snapshot.view(preemption.node).name();
         lines.push(format!("  would run on {node} once {} are evicted", preemption.victims.join(", ")));
     }
+
     let Some(larger) = larger else { return lines };
     let decision = decide(larger);
     lines.push(match decision.node() {

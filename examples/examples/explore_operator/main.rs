@@ -59,14 +59,17 @@ async fn scenario(cluster: &TestCluster) -> Result<(), Failure> {
             .apply(&format!("{{apiVersion: example.com/v1, kind: Database, metadata: {{name: db}}, {spec}}}"))
             .await
     };
+
     apply(1).await?;
     cluster.wait_ready::<Database>("db").await?;
+
     Api::<Database>::default_namespaced(cluster.admin()).delete("db", &Default::default()).await?;
     cluster.wait_deleted::<Database>("db").await?;
     cluster.wait_deleted::<PersistentVolumeClaim>("db").await?;
     cluster.wait_deleted::<Secret>("db").await?;
     cluster.wait_deleted::<ConfigMap>("db").await?;
     cluster.wait_deleted::<Pod>("db-0").await?;
+
     apply(3).await?;
     cluster.wait_ready::<Database>("db").await?;
     apply(2).await?;
@@ -98,6 +101,7 @@ fn explorer(bug: Option<Bug>) -> Explorer {
 fn main() -> Result<ExitCode, ExploreError> {
     let args = Args::parse();
     let start = Instant::now();
+
     let mut explorer = explorer(args.bug).budget(args.budget);
     if let Some(kind) = args.only {
         explorer = explorer.perturbations([kind]);
@@ -105,14 +109,14 @@ fn main() -> Result<ExitCode, ExploreError> {
     if let Some(line) = args.replay {
         explorer = explorer.replay(line);
     }
+
     let report = match explorer.run() {
         Ok(report) | Err(ExploreError::Failed(report)) => report,
         Err(error) => return Err(error),
     };
+
     let seconds = start.elapsed().as_secs_f64();
-    println!(
-        "{report}\n{seconds:.1} s, {:.0} perturbed runs a minute",
-        report.runs() as f64 * 60.0 / seconds
-    );
+    let runs_per_minute = report.runs() as f64 * 60.0 / seconds;
+    println!("{report}\n{seconds:.1} s, {runs_per_minute:.0} perturbed runs a minute");
     Ok(if report.findings().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -71,6 +71,7 @@ async fn reconcile(cached: Arc<Database>, context: Arc<Context>) -> Result<Actio
         databases.get_opt(&cached.name_any()).await?.map(Arc::new)
     };
     let Some(database) = database else { return Ok(Action::await_change()) };
+
     let context = &context;
     let handle = |event: Event<Database>| async move {
         match event {
@@ -109,8 +110,10 @@ impl Context {
             )
             .await?;
         }
+
         let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         self.ensure::<PersistentVolumeClaim>(json!({"metadata": {"name": name}, "spec": spec})).await?;
+
         self.initialize(database).await?;
         let is_ready = self.scale(database).await?;
         self.update_status(database, is_ready).await
@@ -126,10 +129,12 @@ impl Context {
         if exists {
             return Ok(());
         }
+
         let mut metadata = metadata(database, "");
         metadata["generateName"] = json!(format!("{}-init-", database.name_any()));
         let pod = json!({"restartPolicy": "Never", "containers": [{"name": "init", "image": "init"}]});
         let job: Job = decode(json!({"metadata": metadata, "spec": {"template": {"spec": pod}}}))?;
+
         match jobs.create(&Default::default(), &job).await {
             Err(_) if self.bug == Some(Bug::BlindRetry) => {
                 jobs.create(&Default::default(), &job).await.map(drop)
@@ -147,15 +152,18 @@ impl Context {
             .iter()
             .filter(|pod| is_owned(*pod, database))
             .partition(|pod| desired.contains(&pod.name_any()));
+
         for pod in surplus.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
             if self.bug != Some(Bug::SingleStep) || pod.name_any() == pod_name(desired.len()) {
                 self.delete::<Pod>(&pod.name_any()).await?;
             }
         }
+
         for name in desired.iter().filter(|name| current.iter().all(|pod| pod.name_any() != **name)) {
             let spec = json!({"containers": [{"name": "database", "image": "database"}]});
             self.ensure::<Pod>(json!({"metadata": metadata(database, name), "spec": spec})).await?;
         }
+
         let running = current.iter().filter(|pod| conditions::is_pod_running().matches_object(Some(**pod)));
         Ok(running.count() == desired.len())
     }

@@ -23,22 +23,26 @@ pub(super) fn plan(view: &DeploymentReconcileInput, now: Timestamp) -> Plan {
         let message = "This deployment is selecting all pods. A non-empty selector is required.";
         return Plan::of(vec![EventToRecord::warning(deployment, "SelectingAll", message).into()]);
     }
+
     let mut sets = PlannedReplicaSets::new(view, spec);
     let mut actions = view.claim.actions(deployment);
     if deployment.metadata.deletion_timestamp.is_some() {
         let status = status::calculate_status(&sets, now);
         return finish_with_status(deployment, actions, status, now);
     }
+
     if let Some(status) = pause_status(deployment, spec, now) {
         actions.push(update_status(deployment, status));
         return Plan::of(actions);
     }
+
     let paused = spec.paused == Some(true);
     let rollback_actions = || rollback::plan_rollback(deployment, &view.claim.owned).filter(|_| !paused);
     if let Some(first) = sync_revision(view, &mut sets, now).or_else(rollback_actions) {
         actions.extend(first);
         return Plan::of(actions);
     }
+
     if paused || scale::is_scaling_event(&sets) {
         scale::scale(&mut sets);
         actions.extend(sets.update_actions());
@@ -48,6 +52,7 @@ pub(super) fn plan(view: &DeploymentReconcileInput, now: Timestamp) -> Plan {
         let status = status::calculate_status(&sets, now);
         return finish_with_status(deployment, actions, status, now);
     }
+
     plan_rollout(view, &mut sets, actions, now)
 }
 
@@ -63,6 +68,7 @@ fn plan_rollout(
     } else {
         rollout::scale_old_to_zero(sets)
     };
+
     if !has_scaled && !is_rolling(sets.spec) && !has_running_old_pods(view, sets) {
         if sets.newest().is_none() {
             actions.extend(create_new_replica_set(view, sets, now));
@@ -70,11 +76,13 @@ fn plan_rollout(
         }
         rollout::reconcile_new_replica_set(sets);
     }
+
     actions.extend(sets.update_actions());
     if !has_scaled && deployment.status.as_ref().is_some_and(|status| status::is_complete(deployment, status))
     {
         actions.extend(cleanup(sets));
     }
+
     let status = status::rollout_status(sets, now);
     finish_with_status(deployment, actions, status, now)
 }
@@ -95,6 +103,7 @@ fn sync_revision(
         let is_deferred = paused || !is_rolling(spec) || scale::is_scaling_event(sets);
         return (!is_deferred).then(|| create_new_replica_set(view, sets, now));
     };
+
     let name = newest.metadata.name.clone().unwrap_or_default();
     let revision = sets.next_revision();
     sets.modify(&name, |set| {
@@ -104,9 +113,11 @@ fn sync_revision(
             set_spec.min_ready_seconds = spec.min_ready_seconds;
         }
     });
+
     let mut actions = sets.update_actions();
     let revision = sets.newest().map(history::revision).unwrap_or_default().to_string();
     actions.extend(set_deployment_revision(deployment, &revision));
+
     let lacks_condition =
         deployment.status.as_ref().is_none_or(|status| conditions::get(status, PROGRESSING).is_none());
     if lacks_condition && progress_deadline(deployment).is_some() {
@@ -114,6 +125,7 @@ fn sync_revision(
         let found = conditions::new(PROGRESSING, "True", "FoundNewReplicaSet", message, now);
         actions.push(patch_condition(deployment, found, None));
     }
+
     (!actions.is_empty()).then_some(actions)
 }
 
@@ -126,6 +138,7 @@ fn create_new_replica_set(
     let (set, size) = build_replica_set(sets);
     let name = set.metadata.name.clone().unwrap_or_default();
     let revision = history::revision(&set).to_string();
+
     // If a ReplicaSet with another owner or template already has this name, the create fails and `report`
     // increments `collisionCount`.
     let mut actions = vec![Action::Create(set.into(), None)];
@@ -133,6 +146,7 @@ fn create_new_replica_set(
         actions.push(replica_sets::scaling_event(deployment, &name, 0, size));
     }
     actions.extend(set_deployment_revision(deployment, &revision));
+
     if progress_deadline(deployment).is_some() {
         let message = format!("Created new replica set {name:?}");
         let created = conditions::new(PROGRESSING, "True", "NewReplicaSetCreated", message, now);
@@ -147,6 +161,7 @@ fn build_replica_set(sets: &PlannedReplicaSets<'_>) -> (ReplicaSet, i32) {
     let hash = template::current_hash(deployment);
     let template = template::with_hash_label(&spec.template, &hash);
     let size = rollout::new_replica_set_replicas(sets, 0);
+
     let metadata = ObjectMeta {
         name: Some(template::new_replica_set_name(deployment)),
         namespace: deployment.metadata.namespace.clone(),
@@ -160,6 +175,7 @@ fn build_replica_set(sets: &PlannedReplicaSets<'_>) -> (ReplicaSet, i32) {
         selector: template::selector_with_hash(&spec.selector, &hash),
         template: Some(template),
     };
+
     let mut set = ReplicaSet { metadata, spec: Field::of(set_spec), status: None };
     history::set_new_replica_set_annotations(&mut set, deployment, sets.next_revision());
     history::set_replicas_annotations(&mut set, sets.bounds);
@@ -178,10 +194,12 @@ fn cleanup(sets: &PlannedReplicaSets<'_>) -> Vec<Action> {
     let Some(limit) = sets.spec.revision_history_limit.filter(|limit| *limit != i32::MAX) else {
         return Vec::new();
     };
+
     let mut old: Vec<&ReplicaSet> =
         sets.old().filter(|set| set.metadata.deletion_timestamp.is_none()).collect();
     let surplus = old.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
     old.sort_by_key(|set| history::revision(set));
+
     let is_empty = |set: &&&ReplicaSet| {
         let status = set.status.clone().unwrap_or_default();
         let observed = status.observed_generation.unwrap_or(0) >= set.metadata.generation.unwrap_or(0);
@@ -201,6 +219,7 @@ fn finish_with_status(
     if deployment.status.as_ref() != Some(&status) {
         actions.push(update_status(deployment, status));
     }
+
     let plan = Plan::of(actions);
     match check {
         Some(delay) => plan.again_after(delay),
@@ -269,6 +288,7 @@ pub(super) fn report(view: &DeploymentReconcileInput, outcome: &Result<()>, now:
             if exists {
                 return Plan::nothing();
             }
+
             let event = EventToRecord::warning(deployment, "ReplicaSetCreateError", message.clone());
             let failed = conditions::new(PROGRESSING, "False", "ReplicaSetCreateError", message, now);
             let patch = progress_deadline(deployment).map(|_| patch_condition(deployment, failed, None));

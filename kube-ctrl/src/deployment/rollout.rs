@@ -52,6 +52,7 @@ fn cleanup_unhealthy_replicas(sets: &mut PlannedReplicaSets<'_>, max_count: i32)
         .map(|set| (name_and_replicas(set), available_replicas(set)))
         .map(|((name, size), up)| (name, size, up))
         .collect();
+
     let mut removed = 0;
     for (name, size, available) in old {
         let count = (size - available).min(max_count - removed);

@@ -57,11 +57,13 @@ fn proportional_replicas(sets: &PlannedReplicaSets<'_>) -> Vec<(String, i32)> {
     let allowed = if sets.bounds.replicas > 0 { sets.bounds.max_total() } else { 0 };
     let mut active: Vec<&ReplicaSet> = sets.active().collect();
     let change = allowed - active.iter().map(|set| spec_replicas(set)).sum::<i32>();
+
     if change > 0 {
         active.reverse();
     }
     // Among ReplicaSets of equal size, newer ones grow first and older ones shrink first, since the sort is stable.
     active.sort_by_key(|set| std::cmp::Reverse(spec_replicas(set)));
+
     let mut distributed = 0;
     let mut shares: Vec<(String, i32)> = Vec::with_capacity(active.len());
     for set in active {
@@ -69,6 +71,7 @@ fn proportional_replicas(sets: &PlannedReplicaSets<'_>) -> Vec<(String, i32)> {
         distributed += share;
         shares.push((replica_set_name(set), spec_replicas(set) + share));
     }
+
     if let Some((_, largest)) = shares.first_mut() {
         *largest = (*largest + change - distributed).max(0);
     }

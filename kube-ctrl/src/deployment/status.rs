@@ -18,6 +18,7 @@ pub(super) fn calculate_status(sets: &PlannedReplicaSets<'_>, now: Timestamp) ->
     let sum = |count: &dyn Fn(&ReplicaSet) -> i32| sets.all().map(count).sum::<i32>();
     let actual = |set: &ReplicaSet| set.status.as_ref().map_or(0, |status| status.replicas);
     let non_zero = |count: i32| Some(count).filter(|count| *count > 0);
+
     let available = sum(&available_replicas);
     let mut status = DeploymentStatus {
         observed_generation: sets.deployment.metadata.generation,
@@ -32,6 +33,7 @@ pub(super) fn calculate_status(sets: &PlannedReplicaSets<'_>, now: Timestamp) ->
         collision_count: old.collision_count,
         conditions: old.conditions,
     };
+
     let (state, reason, message) = if available >= sets.bounds.min_available() {
         ("True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
     } else {
@@ -73,6 +75,7 @@ fn update_progressing_condition(
     if finished && status.replicas == status.updated_replicas {
         return;
     }
+
     let subject = match sets.newest() {
         Some(set) => format!("ReplicaSet {:?}", set.metadata.name.as_deref().unwrap_or_default()),
         None => format!("Deployment {:?}", sets.deployment.metadata.name.as_deref().unwrap_or_default()),
@@ -80,6 +83,7 @@ fn update_progressing_condition(
     let progressing = |state, reason, rest: &str| {
         conditions::new(PROGRESSING, state, reason, format!("{subject} {rest}"), now)
     };
+
     if is_complete(sets.deployment, status) {
         conditions::set(
             status,

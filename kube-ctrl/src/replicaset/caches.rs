@@ -64,6 +64,7 @@ impl<S: ReplicaSetLike> ReplicaSetInformers<S> {
                 siblings.iter().filter_map(|sibling| sibling.meta().uid.clone()).collect()
             }
         };
+
         let mut pods_per_node = HashMap::new();
         for pod in related_uids.iter().flat_map(|uid| self.pods.by_index(BY_CONTROLLER, uid)) {
             if pods::is_active(&pod) {

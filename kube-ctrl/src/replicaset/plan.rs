@@ -26,6 +26,7 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: T
     else {
         return Plan::of(actions);
     };
+
     let active = super::status::active_pods(view);
     if active.len() < desired {
         // Replace at most `replicas` undecodable pods. Otherwise a template that yields undecodable pods
@@ -35,6 +36,7 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: T
         if missing == 0 {
             return Plan::of(actions).again_after(UNDECODABLE_RECHECK_INTERVAL);
         }
+
         let pod = pod_from_template(set, template);
         let create = Action::Create(pod.into(), Some(Box::new(pod_create_events(set))));
         actions.push(Action::SlowStart(vec![create; missing]));
@@ -43,6 +45,7 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: T
         let to_delete = rank::select_pods_to_delete(active, &view.pods_per_node, surplus, now);
         actions.push(Action::Together(to_delete.iter().map(|pod| delete_pod(set, pod)).collect()));
     }
+
     Plan::of(actions)
 }
 

@@ -28,10 +28,12 @@ pub(crate) fn report<S: ReplicaSetLike>(
     let Some(spec) = set.replica_spec() else { return Plan::nothing() };
     let active = active_pods(view);
     let updated = set.with_status(calculate_status(view, spec, &active, outcome, now));
+
     let mut report = Plan::nothing();
     if updated != *set {
         report.actions.push(Action::UpdateStatus(updated.into()));
     }
+
     let waiting: &[_] = if spec.min_ready_seconds > 0 { &active } else { &[] };
     report.again_at(pods::next_available(waiting, spec.min_ready_seconds, now), now)
 }
@@ -53,6 +55,7 @@ fn calculate_status<S: ReplicaSetLike>(
     };
     let min_ready = spec.min_ready_seconds;
     let non_zero = |count: i32| Some(count).filter(|count| *count > 0);
+
     // Count the total, fully labelled, ready and available pods in a single pass, because thousands of pods
     // do not fit in the CPU cache.
     let [replicas, labelled, ready, available] = active.iter().fold([0; 4], |counts, pod| {
@@ -60,6 +63,7 @@ fn calculate_status<S: ReplicaSetLike>(
         std::array::from_fn(|at| counts[at] + i32::from(is[at]))
     });
     let terminating = view.claim.owned.iter().filter(|pod| pods::is_terminating(pod)).count();
+
     ReplicaSetStatus {
         replicas,
         fully_labeled_replicas: non_zero(labelled),
@@ -82,6 +86,7 @@ fn conditions<S: ReplicaSetLike>(
     let failing = existing.iter().find(|condition| condition.type_.is("ReplicaFailure")).cloned();
     let mut conditions: Vec<_> =
         existing.into_iter().filter(|condition| !condition.type_.is("ReplicaFailure")).collect();
+
     match outcome {
         Err(Error::Conflict(_)) | Ok(()) => {}
         Err(error) => conditions.push(failing.unwrap_or_else(|| ReplicaSetCondition {

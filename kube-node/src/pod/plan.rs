@@ -136,12 +136,14 @@ pub(crate) fn desired_state(
     let deletion_grace = meta.deletion_grace_period_seconds;
     let pod_grace = termination_grace_seconds(input.pod);
     let override_grace = input.memory.termination.as_ref().and_then(|override_grace| override_grace.grace);
+
     if let Some(since) = deleted_at {
         let grace = deletion_grace
             .unwrap_or(MIN_GRACE_SECONDS)
             .clamp(MIN_GRACE_SECONDS, pod_grace.max(MIN_GRACE_SECONDS));
         return DesiredPodState::Gone { deadline: since + grace_duration(grace) };
     }
+
     if let Some(at) = &meta.deletion_timestamp {
         // The `deletionTimestamp` is the time of the delete request plus the grace period.
         let latest = input.now + grace_duration(deletion_grace.unwrap_or(pod_grace));
@@ -150,6 +152,7 @@ pub(crate) fn desired_state(
         let sooner = terminated_at.zip(override_grace).map(|(at, grace)| at + grace_duration(grace));
         return DesiredPodState::Stop { deadline: sooner.map_or(deadline, |sooner| sooner.min(deadline)) };
     }
+
     let Some(at) = terminated_at else { return DesiredPodState::Run };
     DesiredPodState::Stop { deadline: at + grace_duration(override_grace.unwrap_or(pod_grace)) }
 }
@@ -196,6 +199,7 @@ fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     if !restart_all::kill_superseded(input, plan) {
         return;
     }
+
     // A user namespace's ID mappings are allocated together with the pod's directory, so wait for the volumes.
     if has_user_namespace(input.pod) && input.memory.volumes != VolumeMountState::Mounted {
         return;
@@ -206,9 +210,11 @@ fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     if input.memory.volumes != VolumeMountState::Mounted {
         return;
     }
+
     let sandbox = sandbox.id.clone();
     let held = input.observed.containers().iter().filter_map(|exited| status_held_until(input, exited));
     held.for_each(|until| plan.wake_at(until));
+
     restart_unhealthy(input, plan);
     if plan_resize(input, plan) && start_init(input, plan, &sandbox) {
         start_apps(input, plan, &sandbox);
@@ -225,6 +231,7 @@ fn remove_old_instances(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
             plan.actions.push(PodAction::RemoveContainer(old.id.clone()));
         }
     }
+
     if input.memory.is_sandbox_busy() || input.memory.has_container_operation() {
         return;
     }
@@ -259,6 +266,7 @@ fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
         let deadline = input.now + grace_duration(termination_grace_seconds(input.pod));
         stop_container(input, plan, status, ContainerStopRequest::for_termination(status, deadline));
     }
+
     let removing = plan.actions.iter().any(|action| matches!(action, PodAction::RemoveSandbox(_)));
     if alive || removing {
         return;
@@ -266,6 +274,7 @@ fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     if let Some(at) = state.sandbox_retry.filter(|at| *at > input.now) {
         return plan.wake_at(at);
     }
+
     let attempt = observed.sandbox().map_or(0, |s| s.attempt + 1);
     plan.actions.push(PodAction::RunSandbox { attempt });
 }
@@ -279,6 +288,7 @@ fn restart_unhealthy(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
         if input.memory.has_operation_on(status) {
             continue;
         }
+
         let health = input.memory.health.get(&status.id);
         let name = container.name();
         let (message, grace, replaced) = match health.and_then(|h| h.restart.as_ref()) {
@@ -297,6 +307,7 @@ fn restart_unhealthy(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
             }
             None => continue,
         };
+
         let deadline = input.now + grace_duration(grace);
         stop_container(input, plan, status, ContainerStopRequest { deadline, message, replaced });
     }
@@ -345,12 +356,14 @@ fn start_init(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, sandbox: &Sandbo
     let in_sandbox = |c: &&ContainerStatus| c.sandbox == *sandbox;
     let apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
     let initialised = apps.clone().any(|c| input.current_instance(c.name()).filter(in_sandbox).is_some());
+
     for container in
         input.containers.iter().filter(|c| matches!(c.kind, ContainerKind::Init | ContainerKind::Sidecar))
     {
         if container.kind == ContainerKind::Init && initialised {
             continue;
         }
+
         let latest = input.current_instance(container.name()).filter(in_sandbox);
         let done = match (container.kind, latest) {
             (ContainerKind::Init, Some(c)) => c.state == ContainerState::Exited && c.exit_code == 0,
@@ -403,6 +416,7 @@ fn start_container(
     if input.observed.instances(name).any(|c| state.has_operation_on(c)) {
         return;
     }
+
     let latest = input.observed.latest(name);
     if let Some(exited) = latest.filter(|c| c.state == ContainerState::Exited) {
         let moved = exited.sandbox != *sandbox && pod_restart_policy(input.pod) != RestartPolicy::Never;
@@ -417,18 +431,21 @@ fn start_container(
             return plan.wake_at(until);
         }
     }
+
     if let Some(problem) = state.start_failures.get(name).filter(|p| p.retry_at > input.now) {
         if let Some(backoff) = problem.backoff_reason.as_ref().filter(|backoff| backoff.from > input.now) {
             plan.wake_at(backoff.from);
         }
         return plan.wake_at(problem.retry_at);
     }
+
     if let Some(created) = latest.filter(|c| c.state == ContainerState::Created) {
         // Remove a container that a previous kubelet created but did not start before it exited.
         return plan.actions.push(PodAction::RemoveContainer(created.id.clone()));
     }
-    plan.actions
-        .push(PodAction::Start { name: name.to_owned(), attempt: state.next_attempt(input.observed, name) });
+
+    let attempt = state.next_attempt(input.observed, name);
+    plan.actions.push(PodAction::Start { name: name.to_owned(), attempt });
 }
 
 /// Returns whether an exited container should be restarted.

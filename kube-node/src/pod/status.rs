@@ -52,6 +52,7 @@ pub(crate) fn compute(
     let phase = phase_to_report(input, target);
     let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
     let is_final = is_terminal_phase(phase) || (stopped && is_deleted);
+
     let statuses_of = |kinds: &[ContainerKind]| -> Vec<ApiContainerStatus> {
         let chosen = input.containers.iter().filter(|c| kinds.contains(&c.kind));
         chosen.map(|c| container_status(input, c, is_final, node)).collect()
@@ -61,11 +62,13 @@ pub(crate) fn compute(
         statuses.sort_by(|a, b| a.name.cmp(&b.name));
         statuses
     };
+
     // A pod rejected at admission gets no container statuses, so that clients show the rejection reason.
     let untouched = phase == PodPhase::Failed && input.observed.containers().is_empty();
     let was_rejected = !is_deleted || input.memory.termination.is_some() || has_terminal_phase(&old);
     let rejected = untouched && old.container_statuses.is_none() && was_rejected;
     let unless_rejected = |list: Vec<ApiContainerStatus>| (!rejected && !list.is_empty()).then_some(list);
+
     let init = statuses_of(&[ContainerKind::Init, ContainerKind::Sidecar]);
     let apps = by_name(ContainerKind::App);
     let ips = pod_ips(input, node);
@@ -73,6 +76,7 @@ pub(crate) fn compute(
     let conditions =
         conditions::compute(input, phase, &init, &apps, old.conditions.as_deref().unwrap_or_default());
     let (resources, allocated_resources) = totals::compute(input);
+
     PodStatus {
         resources,
         allocated_resources,
@@ -134,6 +138,7 @@ fn container_status(
     if let Some(previous) = held_status(input, name).or_else(|| last_known_status(input, name)) {
         return previous;
     }
+
     let (latest, mut last) = reported_instances(input, name);
     let (mut state, is_waiting) = container_state(input, container, latest, node);
     if is_waiting {
@@ -145,6 +150,7 @@ fn container_status(
     if is_final && state.waiting.is_some() && could_have_started(input, container) {
         state = unknown_terminated_state();
     }
+
     let restarts =
         latest.map(|c| c.attempt).or(input.memory.reported_restarts.get(name).copied()).unwrap_or(0);
     let running = latest.filter(|c| c.state == ContainerState::Running);
@@ -154,6 +160,7 @@ fn container_status(
             .current_instance(name)
             .is_some_and(|c| c.state == ContainerState::Exited && c.exit_code == 0);
     let instance = latest.filter(|c| c.state != ContainerState::Created || !is_waiting);
+
     ApiContainerStatus {
         name: name.to_owned(),
         image: instance
@@ -241,10 +248,12 @@ fn held_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatu
     if is_terminating || input.memory.start_failures.contains_key(name) {
         return None;
     }
+
     let ended = input.observed.instances(name).find(|c| status_held_until(input, c).is_some())?;
     let latest = input.observed.latest(name)?;
     let has_successor = latest.id != ended.id && !input.is_pending(latest);
     let status = input.pod.status.as_ref().filter(|_| !has_successor)?;
+
     let mut reported_status =
         status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     let of_ended = |reported_status: &&ApiContainerStatus| {
@@ -309,10 +318,12 @@ fn waiting_to_restart(
     if stopping || is_abandoned || !should_restart(input, container, ended) {
         return None;
     }
+
     if is_in_crash_loop(input, container, ended) {
         let delay = input.memory.crash_backoffs.get(&ended.name).map(|b| b.delay).unwrap_or_default();
         return Some(waiting("CrashLoopBackOff", Some(crash_backoff_message(input, &ended.name, delay))));
     }
+
     let problem = input.memory.start_failures.get(&ended.name).map(|problem| problem.reason_at(input.now));
     match problem.or(input.is_superseded(ended).then_some(restart_all::RESTARTING_REASON)) {
         Some((reason, message)) => Some(waiting(reason, Some(message.to_owned()))),

@@ -150,6 +150,7 @@ impl PodWorker {
             sync_span: trace::SyncSpan::default(),
             context,
         };
+
         worker.memory.pod_level_resources = crate::pod::resize::initial_pod_level_resources(&worker.pod);
         match admission {
             PodAdmissionState::Admitted => {}
@@ -210,6 +211,7 @@ impl PodWorker {
             self.terminating_since = Some(now);
             return;
         };
+
         if let Some(grace) = ending.grace {
             let before = existing.grace.unwrap_or_else(|| termination_grace_seconds(&self.pod));
             existing.grace = Some(before.min(now.duration_since(since).as_secs().saturating_add(grace)));
@@ -221,10 +223,12 @@ impl PodWorker {
         Box::pin(self.finish_admission()).await;
         // The first update may already be the pod's deletion.
         self.apply_latest_update(&mut updates);
+
         let mut next = WakeupAction::ObserveAndSync;
         let mut wake = Instant::now();
         let is_new = self.pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
         let mut first_seen = is_new.then_some(wake);
+
         loop {
             let start = Instant::now();
             let has_changed = next != WakeupAction::Sync && Box::pin(self.observe_with_retry()).await;
@@ -233,6 +237,7 @@ impl PodWorker {
                 self.close_sync_span_if_idle();
                 self.record_sync_metrics(start, &mut first_seen);
             }
+
             if self.done {
                 return;
             }
@@ -279,26 +284,32 @@ impl PodWorker {
         self.handle_clock_step();
         self.handle_version_change();
         self.check_deadline(now);
+
         let subject = self.subject();
         self.probes.sync(&subject, &self.observed, &mut self.memory);
+
         let desired = desired_state(&self.input(now), self.deleted_at, self.terminating_since);
         self.memory.is_stopping |=
             desired != DesiredPodState::Run || is_terminal_phase(target_phase(&self.input(now)));
         self.open_sync_span(desired);
         self.track_resize(now);
+
         let input = self.input(now);
         let planned = plan(&input, desired);
+
         let stopped = desired != DesiredPodState::Run && self.is_stopped();
         let defer_until = self.status_deferred_until(desired, &planned.actions, now);
         let new_status =
             defer_until.is_none().then(|| status::compute(&input, desired, stopped, &self.context.facts));
         let is_reported = new_status.is_some_and(|new_status| self.report_status(&subject, new_status, now));
+
         if !stopped {
             self.remount(&subject, now);
         }
         if desired != DesiredPodState::Run {
             self.starts.values().for_each(tokio::task::AbortHandle::abort);
         }
+
         self.retry_after.retain(|_, until| *until > now);
         for action in planned.actions {
             if operation_key(&action).is_some_and(|busy| self.retry_after.contains_key(&busy)) {
@@ -309,8 +320,10 @@ impl PodWorker {
                 self.start_action(&subject, action, now);
             }
         }
+
         self.publish_stage(desired, is_reported, now);
         self.emit_backoff_events(now);
+
         let clock = self.context.clock;
         let retry = self.memory.mount_retry;
         let wakes = [
@@ -323,8 +336,9 @@ impl PodWorker {
         ];
         let retries = self.retry_after.values().copied();
         let next = wakes.into_iter().flatten().chain(retries).filter(|at| *at > now).min();
-        let resync_at = Instant::now()
-            + if self.absent_images.is_empty() { RESYNC_INTERVAL } else { IMAGE_RESYNC_INTERVAL };
+        let resync_interval =
+            if self.absent_images.is_empty() { RESYNC_INTERVAL } else { IMAGE_RESYNC_INTERVAL };
+        let resync_at = Instant::now() + resync_interval;
         next.map_or(resync_at, |at| clock.instant(at).min(resync_at))
     }
 
@@ -408,6 +422,7 @@ impl PodWorker {
             self.done = true;
             return;
         };
+
         self.memory.in_flight.insert(busy.clone());
         // Clear `volumes_outdated` before mounting, so that any later change of a volume's source triggers
         // another mount.
@@ -438,6 +453,7 @@ impl PodWorker {
             }
             _ => {}
         }
+
         let name = match &action {
             PodAction::Start { name, .. } => Some(name.clone()),
             _ => None,

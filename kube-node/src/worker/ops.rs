@@ -76,10 +76,12 @@ impl PodSnapshot {
     pub(super) async fn sandbox_config(&self, attempt: u32) -> Result<SandboxConfig> {
         let context = &self.context;
         let runtime_handler = self.runtime_handler(attempt).await?;
+
         let mut dns = crate::dns::pod_dns(&self.pod, &context.config, &context.host_dns(&self.pod));
         for warning in crate::dns::apply_limits(&mut dns).into_iter().filter(|_| self.sandbox.is_none()) {
             self.warn("DNSConfigForming", warning);
         }
+
         let mut config =
             sandbox_config(&self.pod, attempt, context.log_dir(), dns, &context.config.cluster_domain);
         if !runtime_handler.is_empty() {
@@ -87,6 +89,7 @@ impl PodSnapshot {
         }
         config.linux.cgroup_parent = context.config.cgroup_path(&config.linux.cgroup_parent);
         config.linux.resources = context.pod_resources(&self.pod);
+
         config.linux.user_namespace = self.mounted.users;
         if has_user_namespace(&self.pod) && self.mounted.users.is_none() {
             return Err(Error::Unavailable {
@@ -94,6 +97,7 @@ impl PodSnapshot {
                 reason: "the pod has no UID/GID range yet".to_owned(),
             });
         }
+
         let root = context.config.root_dir.to_string_lossy().into_owned();
         config.annotations.insert(names::KUBELET_ROOT_DIR.to_owned(), root);
         Ok(SandboxConfig { runtime_handler, ..config })
@@ -223,12 +227,14 @@ async fn unmount(snapshot: &PodSnapshot) -> Result<()> {
 async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
     wait_for_network(snapshot).await;
     claims::prepare(snapshot).await?;
+
     if attempt > 0 {
         let text = "Pod sandbox changed, it will be killed and re-created.".to_owned();
         snapshot.context.events.pod(&snapshot.pod, None, Level::Normal, "SandboxChanged", text);
     }
     count_user_namespaced(snapshot, KubeletMetric::UserNamespaced);
     warn_missing_cluster_dns(snapshot);
+
     let created = create_sandbox(snapshot, attempt).await;
     if let Err(error) = &created {
         count_user_namespaced(snapshot, KubeletMetric::UserNamespacedErrors);
@@ -315,6 +321,7 @@ async fn stop(
     if run_hooks {
         pre_stop(snapshot, id, name, grace, message).await;
     }
+
     // The container gets a minimum grace period even if its preStop hook used up the pod's grace period.
     let min_grace = if grace.is_zero() { grace } else { Duration::from_secs(2).min(grace) };
     let remaining = grace.saturating_sub(start.elapsed()).max(min_grace);

@@ -21,20 +21,24 @@ pub(super) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<V
     };
     let current = object(current);
     let mut desired = object(desired);
+
     let mut patch = Map::new();
     if let Some(changed) = changed_conditions(current.get("conditions"), desired.remove("conditions")) {
         patch.insert("conditions".to_owned(), changed);
     }
+
     for key in ["reason", "message"] {
         if current.contains_key(key) && !desired.contains_key(key) {
             patch.insert(key.to_owned(), Value::Null);
         }
     }
+
     for (key, value) in desired {
         let before = current.get(&key);
         if before == Some(&value) {
             continue;
         }
+
         let merged_by_ip = matches!(key.as_str(), "podIPs" | "hostIPs") && before.is_some();
         let value = match value {
             // A strategic merge patch merges `podIPs` and `hostIPs` by IP, so these lists must be replaced to
@@ -47,6 +51,7 @@ pub(super) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<V
         };
         patch.insert(key, value);
     }
+
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
@@ -58,6 +63,7 @@ fn changed_conditions(current: Option<&Value>, desired: Option<Value>) -> Option
     let kinds: Vec<String> =
         desired.iter().filter_map(|c| c.get("type")?.as_str()).map(str::to_owned).collect();
     let mut changed: Vec<Value> = desired.into_iter().filter(|c| !current.contains(c)).collect();
+
     let is_finished_resize = |current: &&Value| {
         let kind = current.get("type").and_then(Value::as_str).unwrap_or_default();
         RESIZE_CONDITIONS.contains(&kind) && !kinds.contains(&kind.to_owned())
@@ -66,6 +72,7 @@ fn changed_conditions(current: Option<&Value>, desired: Option<Value>) -> Option
         .iter()
         .filter(is_finished_resize)
         .map(|current| json!({"type": current.get("type"), "$patch": "delete"}));
+
     for condition in &mut changed {
         let before =
             current.iter().find(|k| k.get("type") == condition.get("type")).and_then(Value::as_object);
@@ -73,6 +80,7 @@ fn changed_conditions(current: Option<&Value>, desired: Option<Value>) -> Option
             null_removed_fields(before, condition);
         }
     }
+
     changed.extend(deletions);
     (!changed.is_empty()).then_some(Value::Array(changed))
 }

@@ -54,6 +54,7 @@ pub(super) async fn start(
         ContainerStartError::new("CreateContainerError", format!("container {name} is not in the pod's spec"))
     };
     let container = snapshot.container(name).ok_or_else(not_in_spec)?;
+
     let emit = |level, reason, message| {
         snapshot.context.events.pod(&snapshot.pod, Some(name), level, reason, message)
     };
@@ -61,6 +62,7 @@ pub(super) async fn start(
         emit(Level::Warning, "Failed", format!("Error: {error}"));
         ContainerStartError::new(reason, error.to_string())
     };
+
     let pulled = async {
         Ok::<_, ContainerStartError>((
             pull::ensure_image(snapshot, container).await?,
@@ -74,16 +76,19 @@ pub(super) async fn start(
             return Err(error);
         }
     };
+
     let config = build_config(snapshot, container, attempt, image).await;
     let config = config.map_err(|e| failed("CreateContainerConfigError", e))?;
     let id =
         create(snapshot, container, config, &images).await.map_err(|e| failed("CreateContainerError", e))?;
     emit(Level::Normal, "Created", "Container created".to_owned());
+
     let runtime = &snapshot.context.runtime;
     let started =
         snapshot.context.metrics.instrument_operation("start_container", runtime.start_container(&id));
     started.await.map_err(|e| failed("RunContainerError", e))?;
     emit(Level::Normal, "Started", "Container started".to_owned());
+
     if let Err(error) = hooks::post_start(snapshot, &id, container).await {
         let grace = snapshot.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
         let grace = std::time::Duration::from_secs(u64::try_from(grace).unwrap_or_default());
@@ -92,6 +97,7 @@ pub(super) async fn start(
         let _ = runtime.stop_container(&id, grace, None).await;
         return Err(ContainerStartError::new("PostStartHookError", error.to_string()));
     }
+
     Ok((id, container.spec.resources.clone().unwrap_or_default()))
 }
 
@@ -104,6 +110,7 @@ async fn create(
     let sandbox = snapshot.sandbox.as_ref();
     let sandbox = sandbox.ok_or(Error::Unavailable { what: "sandbox", reason: "it is gone".to_owned() })?;
     let sandbox_config = snapshot.sandbox_config(sandbox.attempt).await?;
+
     let runtime = &snapshot.context.runtime;
     let capabilities = runtime.isolation(&sandbox_config.runtime_handler).await?;
     check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
@@ -113,6 +120,7 @@ async fn create(
     if capabilities.cgroups.is_some() {
         warn_of_unenforced_limits(snapshot, &config).await?;
     }
+
     if config.attempt > 0 {
         resize::before_restart(snapshot).await;
     }
@@ -140,6 +148,7 @@ async fn build_config(
         Box::pin(snapshot.context.devices.prepare_container_start(&snapshot.pod, container.name())).await?;
     let envs = devices.environment(own_envs);
     let mounts = mounts(snapshot, container, attempt, &envs).await?;
+
     let target = container
         .target
         .as_ref()
@@ -150,6 +159,7 @@ async fn build_config(
         SeccompSettings { profile_dir: root_dir.join("seccomp"), use_runtime_default: *seccomp_default };
     let inputs = ContainerConfigInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
     let mut config = container_config(&snapshot.pod, container, inputs)?;
+
     if snapshot.round > 0 {
         config.annotations.insert(names::RESTART_ALL_ROUND.to_owned(), snapshot.round.to_string());
     }
@@ -171,12 +181,14 @@ async fn environment(
     let context = &snapshot.context;
     let namespace = pod_ref(&snapshot.pod).namespace;
     let mut env = EnvVarSources { fields: context.fields(snapshot.ips()), ..EnvVarSources::default() };
+
     let services = context.objects.services(&namespace);
     env.services = match is_static(&snapshot.pod) {
         // A static pod must not wait for Services, because the API server may depend on that pod.
         true => services.now_or_never().unwrap_or_default(),
         false => services.await,
     };
+
     for reference in env::references(&container.spec) {
         match reference {
             ObjectDependency::ConfigMap(name) => {
@@ -190,11 +202,13 @@ async fn environment(
             ObjectDependency::TrustBundles => {}
         }
     }
+
     if context.config.files == PodFilesMode::Write {
         let mounted = snapshot.mounted.clone();
         let spec = container.spec.clone();
         env.files = Some(blocking(move || env::file::read_all(&spec, &mounted)).await?);
     }
+
     env::resolve(&snapshot.pod, &container.spec, &env)
 }
 
@@ -207,6 +221,7 @@ async fn mounts(
     if snapshot.context.config.files == PodFilesMode::Skip {
         return Ok(Vec::new());
     }
+
     let dirs = PodDirs::new(&snapshot.context.config.root_dir, &pod_ref(&snapshot.pod).uid);
     let pod = snapshot.pod.clone();
     let mounted = snapshot.mounted.clone();
@@ -218,6 +233,7 @@ async fn mounts(
         let mounts = container_mounts(&pod, &container, attempt, &mounted, &dirs, (&ips, &domain), &envs)?;
         Ok((Vec::from_iter(mounts.iter().filter_map(propagation_warning)), mounts))
     };
+
     let (warnings, mounts) = blocking(resolve).await?;
     warnings.into_iter().for_each(|text| snapshot.warn("MountPropagationUnavailable", text));
     Ok(mounts)

@@ -131,6 +131,7 @@ impl BindingCycleRunner<'_> {
             if config.bind_verb.is_empty() || !config.is_interested_in(binding.pod) {
                 continue;
             }
+
             match extender.bind(binding).await {
                 Ok(()) => return Ok(true),
                 Err(error) if config.ignorable => {
@@ -147,6 +148,7 @@ impl BindingCycleRunner<'_> {
         if self.bind_with_extender(binding).await? {
             return Ok(());
         }
+
         for plugin in self.profile.plugins.iter().map(|enabled| &enabled.plugin) {
             let Some(bind) = plugin.as_bind() else { continue };
             let start = Instant::now();
@@ -155,10 +157,12 @@ impl BindingCycleRunner<'_> {
             if plugin.name() == DefaultBinder::NAME {
                 self.metrics.record_api_call(ApiCallType::Binding, bound.is_ok(), start.elapsed());
             }
+
             if bound.map_err(|error| BindFailure::plugin_error("Bind", plugin.name(), error))? {
                 return Ok(());
             }
         }
+
         let message =
             format!("no plugin of profile {} binds {}", self.profile.scheduler_name, binding.pod.key);
         Err(Error::Config(message).into())

@@ -352,6 +352,7 @@ impl SchedulerCore {
             self.recycle(&pod, decision);
             return Some(DriverCommand::HandleFailure(failure));
         };
+
         let binding = Binding { pod: &queued.pod, node: &node, volumes: None, devices: None };
         let waits = match self.reserve(&profile, &binding) {
             Ok(waits) => waits,
@@ -408,6 +409,7 @@ impl SchedulerCore {
         let verdict = status(reserved.as_ref().err().map(code));
         self.metrics.record_extension_point("Reserve", verdict, &profile.scheduler_name, start.elapsed());
         reserved.map_err(|(plugin, status)| (FailedAt::Reserve, plugin, status))?;
+
         let start = Instant::now();
         let permitted = run_permit_plugins(&self.snapshot, &self.waiting, profile, binding);
         let verdict = match &permitted {

@@ -100,8 +100,10 @@ impl Scheduler {
             metrics: self.config.metrics.clone(),
         };
         let mut reporting = tokio::spawn(reporter.run(receiver, abort.clone()));
+
         let mut run = SchedulingLoop::new(&self, reports, outbox);
         shutdown.run_until_cancelled(run.run()).await;
+
         if timeout(SHUTDOWN_TIMEOUT, run.finish()).await.is_err()
             || timeout(SHUTDOWN_TIMEOUT, &mut reporting).await.is_err()
         {
@@ -173,11 +175,13 @@ impl<'a> SchedulingLoop<'a> {
     async fn run(&mut self) {
         loop {
             self.apply_pending_changes();
+
             self.core.update_metrics();
             self.metrics.set_active_bindings(self.bindings.len());
             self.metrics.set_pending_api_calls(ApiCallType::StatusPatch, self.outbox.pending_conditions());
             // Binding requests are sent immediately, so their count of pending API calls is always zero.
             self.metrics.set_pending_api_calls(ApiCallType::Binding, 0);
+
             if self.can_schedule() {
                 self.schedule().await;
                 tokio::task::yield_now().await;
@@ -321,6 +325,7 @@ impl<'a> SchedulingLoop<'a> {
         let waits =
             waiter.is_some() || devices.is_some() || volumes.as_ref().is_some_and(|plan| !plan.is_empty());
         let is_nominated = self.nominates_waiting_pods && waits;
+
         self.outbox.cancel_condition(&queued.pod.key);
         let client = self.client.clone();
         let outbox = Arc::clone(&self.outbox);
@@ -385,6 +390,7 @@ impl<'a> SchedulingLoop<'a> {
             // A join error is not expected: the binding task catches plugin panics and is never aborted.
             Err(error) => return tracing::error!(%error, "pod binding task failed"),
         };
+
         let pod = Arc::clone(&queued.pod);
         let error = result.as_ref().err().map(|failure| &failure.error);
         let attempt = match &result {
@@ -396,6 +402,7 @@ impl<'a> SchedulingLoop<'a> {
         if error.is_none() {
             self.metrics.record_pod_scheduled(queued.attempts, queued.added_at.elapsed());
         }
+
         self.core.finish_binding(queued, &node, &profile, error, Instant::now());
         match result {
             Ok(()) => self.report(SchedulingEvent::Scheduled { pod, node }),

@@ -71,6 +71,7 @@ pub(crate) fn find_feasible_nodes<O: Observer + ?Sized>(
     if decision.total_nodes == 0 {
         return decision;
     }
+
     match run_pre_filter(cycle, profile, &mut decision, observer) {
         Err((plugin, status)) => decision.record_pre_filter_failure(plugin, status),
         Ok((candidates, filters)) => {
@@ -88,6 +89,7 @@ pub(crate) fn find_feasible_nodes<O: Observer + ?Sized>(
             }
         }
     }
+
     decision
 }
 
@@ -156,11 +158,13 @@ fn run_pre_filter_plugins<O: Observer + ?Sized>(
             || pre_filter.pre_filter(cycle),
             status_code,
         );
+
         // If a PreFilter plugin accepts the pod and also implements Filter, its PreFilter evaluation is
         // counted later, when its filter is compiled.
         if result.is_err() || (plugin.as_filter().is_none() && result != Ok(FeasibleNodes::All)) {
             observer.evaluated(CycleExtensionPoint::PreFilter, index, 1);
         }
+
         let feasible = result.map_err(|status| (plugin.name(), status))?;
         if let FeasibleNodes::Only(nodes) = feasible {
             decision.narrowed_by.push(plugin.name());
@@ -221,6 +225,7 @@ fn run_post_filter_plugins<O: Observer + ?Sized>(
             decision.post_filter = vec!["not found".into()];
             return false;
         }
+
         let refused = &decision.refused;
         let run_plugin = || match reuse.as_deref_mut().and_then(|reuse| reuse.memo(index)) {
             Some(memo) => post_filter.post_filter_again(cycle, profile, refused, memo),

@@ -29,8 +29,10 @@ pub(super) fn score_nodes<O: Observer + ?Sized>(
     if nodes.len() < 2 {
         return;
     }
+
     let prepare = |observer: &mut ObserverHandle<'_, O>| compile(cycle, profile, nodes, observer);
     let compiled = observer.run_point(CycleExtensionPoint::PreScore, prepare, |_| None);
+
     let score = |observer: &mut ObserverHandle<'_, O>| {
         for mut compiled in compiled {
             let plugin_scores = compiled.apply(cycle, nodes, reuse.as_deref_mut(), observer);
@@ -75,6 +77,7 @@ impl CompiledScorePlugin<'_> {
         let (mut raw, mut weighted) =
             reuse.as_deref_mut().map_or_else(Default::default, EquivalenceCache::take_score_buffers);
         raw.resize(nodes.len(), 0);
+
         let reach = score.reach();
         let mut evaluations = 0;
         let mut evaluate = |nodes: &[NodeId], raw: &mut [i64]| {
@@ -89,6 +92,7 @@ impl CompiledScorePlugin<'_> {
         };
         observer.run_plugin(CycleExtensionPoint::Score, plugin, run_score, |()| None);
         observer.evaluated(CycleExtensionPoint::Score, *index, evaluations);
+
         weighted.extend_from_slice(&raw);
         observer.run_plugin(
             CycleExtensionPoint::NormalizeScore,
@@ -97,6 +101,7 @@ impl CompiledScorePlugin<'_> {
             |()| None,
         );
         weighted.iter_mut().for_each(|score| *score *= weight);
+
         PluginScores { plugin, weight, raw, weighted }
     }
 }

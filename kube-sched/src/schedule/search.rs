@@ -70,17 +70,20 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
         if !snapshot.has_nominated(node.id()) {
             return Ok(());
         }
+
         let stamp = (!snapshot.is_nominated(pod, node.id())).then(|| node.stamp());
         let cached = self.reuse.as_ref().and_then(|reuse| reuse.nominated_verdict(node.id(), stamp?));
         if let Some(verdict) = cached {
             return verdict.clone();
         }
+
         let Some(fork) = snapshot.with_nominated(pod, node) else { return Ok(()) };
         let mut no_observer = ();
         let cycle = Cycle { snapshot: &fork, pod };
         let observer = &mut ObserverHandle::new(&mut no_observer);
         let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
         let verdict = filters.check(fork.view(node.id()), observer);
+
         if let (Some(reuse), Some(stamp), false) = (&mut self.reuse, stamp, filters.has_cluster_wide()) {
             reuse.cache_nominated_verdict(node.id(), stamp, verdict.clone());
         }
@@ -113,12 +116,14 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
             decision.feasible.push(node.id());
             return Ok(());
         }
+
         let nodes = candidates.map_or(decision.total_nodes, <[_]>::len);
         let nodes_to_find = feasible_nodes_to_find(self.profile.percentage_of_nodes_to_score, nodes);
         decision.feasible.reserve(nodes_to_find);
         if let Some(reuse) = &self.reuse {
             decision.refused.reserve(reuse.last_rejected_count);
         }
+
         let start = if nodes > nodes_to_find { rng.usize(..nodes) } else { 0 };
         for position in (start..nodes).chain(0..start) {
             let node = match candidates {
@@ -136,6 +141,7 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
                 break;
             }
         }
+
         if let Some(reuse) = &mut self.reuse {
             reuse.last_rejected_count = decision.refused.len();
         }

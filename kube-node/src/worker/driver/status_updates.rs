@@ -48,6 +48,7 @@ impl PodWorker {
         if self.input(now).is_evicted() {
             return None;
         }
+
         let is_busy =
             planned.iter().any(|action| *action != PodAction::DeletePod) || !self.memory.in_flight.is_empty();
         let has_ended = self.observed.containers().iter().any(|c| c.state == ContainerState::Exited);
@@ -74,6 +75,7 @@ impl PodWorker {
         if let Some(registry) = &self.context.pod_registry {
             registry.publish(&self.pod);
         }
+
         // A static pod without a mirror pod has no object to patch, and its name may belong to another pod.
         let lacks_mirror = is_static(&self.pod) && self.pod.metadata.resource_version.is_none();
         if self.status_in_flight
@@ -83,6 +85,7 @@ impl PodWorker {
         {
             return !self.status_in_flight;
         }
+
         let none = PodStatus::default();
         let [api_status, new_status] =
             [&self.api_pod, &self.pod].map(|pod| pod.status.as_ref().unwrap_or(&none));
@@ -90,6 +93,7 @@ impl PodWorker {
         if self.report_after.is_some_and(|at| at > now) {
             return false;
         }
+
         let is_terminal = has_terminal_phase(new_status);
         self.status_in_flight = true;
         self.reported_newer_fields = NewerStatusFields::of(new_status);
