@@ -44,9 +44,6 @@ mod exec;
 mod network;
 mod result;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CachedAttachment`")]
-pub use self::CachedAttachment as Cached;
 pub use attachment::Attachment;
 pub use cache::CachedAttachment;
 pub use client::Client;
@@ -57,6 +54,10 @@ pub use result::{AddResult, Address, Dns, Interface, Route};
 
 // Dependencies whose types appear in the API.
 pub use {ipnet, serde_json};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CachedAttachment`")]
+pub type Cached = CachedAttachment;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -10,8 +10,9 @@ mod frame;
 mod session;
 pub mod spdy;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PortForwardStream`")]
-pub use self::PortForwardStream as Forwarded;
 pub use forward::{PortForwardStream, forward, forward_over};
 pub use session::{Exit, Session, TerminalSize, open, open_over};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PortForwardStream`")]
+pub type Forwarded = PortForwardStream;

@@ -164,9 +164,6 @@ mod volumes;
 mod worker;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `Kubelet`")]
-pub use self::Kubelet as Agent;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `PodFilesMode`")]
 pub use self::PodFilesMode as Files;
 pub use agent::{Kubelet, ShutdownGrace, ShutdownSwitch};
@@ -193,6 +190,10 @@ pub use volumes::{LocalVolumes, VolumeFolders};
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;
 pub use {bytes, futures, ipnet, jiff, k8s_openapi, kube, rustls, serde_json, tokio_util};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Kubelet`")]
+pub type Agent = Kubelet;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

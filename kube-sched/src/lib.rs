@@ -139,12 +139,6 @@ pub mod terms;
 pub mod testing;
 mod workload;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EquivalenceCache`")]
-pub use self::EquivalenceCache as Reuse;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FieldError`")]
-pub use self::FieldError as Complaint;
 pub use admission::PodAdmission;
 pub use config::{ClientConnection, Config, LeaderElection, Settings};
 #[cfg(feature = "driver")]
@@ -169,6 +163,14 @@ pub use snapshot::{NodeId, Snapshot};
 #[cfg(feature = "driver")]
 pub use {async_trait::async_trait, futures, kube, prometheus_client, tokio_util};
 pub use {fastrand, jiff, k8s_openapi, serde_json};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EquivalenceCache`")]
+pub type Reuse = EquivalenceCache;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FieldError`")]
+pub type Complaint = FieldError;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

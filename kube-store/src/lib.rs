@@ -76,12 +76,6 @@ pub mod testing;
 mod txn;
 mod watch;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CompressedValue`")]
-pub use self::CompressedValue as Packed;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ValueCompressor`")]
-pub use self::ValueCompressor as Packer;
 pub use config::{AutoCompaction, Config};
 pub use embedded::EmbeddedStore;
 pub use error::{Error, InvalidRequest, Precondition, Result};
@@ -111,6 +105,14 @@ pub use async_trait::async_trait;
 pub use {bytes, futures, tokio_util};
 #[cfg(feature = "server")]
 pub use {rustls, tonic};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CompressedValue`")]
+pub type Packed = CompressedValue;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ValueCompressor`")]
+pub type Packer = ValueCompressor;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

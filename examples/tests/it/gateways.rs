@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use examples::{machine, rights};
+use examples::{machine, rbac};
 use http::{Request, Response, StatusCode, request};
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::Incoming;
@@ -49,9 +49,9 @@ impl GatewayFixture {
         let builder = ApiServer::builder(Arc::new(MemoryStore::new()));
         let api = builder.authorization([AuthorizationMode::Rbac]).build().await.unwrap();
         let admin = Client::new(api.as_user(User::admin()), "default");
-        rights::grant_ingress(&admin).await.unwrap();
+        rbac::grant_ingress(&admin).await.unwrap();
         let groups = ["system:serviceaccounts", "system:serviceaccounts:kube-system"];
-        let account = User::new(format!("system:serviceaccount:kube-system:{}", rights::INGRESS), groups);
+        let account = User::new(format!("system:serviceaccount:kube-system:{}", rbac::INGRESS), groups);
         let config = Config {
             gateways: true,
             classless: true,

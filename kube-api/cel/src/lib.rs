@@ -80,20 +80,8 @@ mod value;
 mod tests;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizerCheck`")]
-pub use self::AuthorizerCheck as Question;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizerDecision`")]
-pub use self::AuthorizerDecision as Ruling;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizerDecisions`")]
-pub use self::AuthorizerDecisions as Rulings;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `ForeignObject`")]
 pub use self::ForeignObject as Foreign;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ForeignPosition`")]
-pub use self::ForeignPosition as Place;
 pub use authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
 pub use environment::{Environment, Program};
 pub use error::{CompileError, Failure};
@@ -102,6 +90,22 @@ pub use scope::Scope;
 pub use text::Text;
 pub use types::Type;
 pub use value::{ForeignObject, ForeignPosition, Value};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizerCheck`")]
+pub type Question = AuthorizerCheck;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizerDecision`")]
+pub type Ruling = AuthorizerDecision;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizerDecisions`")]
+pub type Rulings = AuthorizerDecisions;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ForeignPosition`")]
+pub type Place = ForeignPosition;
 
 /// The cost limit for evaluating one expression (upstream's `PerCallLimit`).
 pub const MAX_COST: u64 = 1_000_000;

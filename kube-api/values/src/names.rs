@@ -70,7 +70,9 @@ pub fn regex_error(message: &str, pattern: &str, examples: &[&str]) -> String {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `regex_error`")]
-pub use self::regex_error as pattern_complaint;
+pub fn pattern_complaint(message: &str, pattern: &str, examples: &[&str]) -> String {
+    regex_error(message, pattern, examples)
+}
 
 fn check_max_length(name: &str, max: usize, unit: &str, errors: &mut Vec<String>) {
     if name.len() > max {

@@ -90,18 +90,6 @@ mod wire;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `JsonProjection`")]
 pub use self::JsonProjection as Sieve;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ObjectIdentity`")]
-pub use self::ObjectIdentity as Head;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RawObject`")]
-pub use self::RawObject as Text;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `UndecodableObject`")]
-pub use self::UndecodableObject as Unreadable;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `WatchedMap`")]
-pub use self::WatchedMap as Known;
 pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
 pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
@@ -119,6 +107,22 @@ pub use wire::RawObject;
 
 // Dependencies whose types appear in the API.
 pub use {futures, k8s_openapi, kube, serde_json, tokio_util};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ObjectIdentity`")]
+pub type Head<'a> = ObjectIdentity<'a>;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RawObject`")]
+pub type Text = RawObject;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `UndecodableObject`")]
+pub type Unreadable = UndecodableObject;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `WatchedMap`")]
+pub type Known<K, V> = WatchedMap<K, V>;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -76,7 +76,7 @@ pub struct AttachDetachReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AttachDetachReconcileInput`")]
-pub use self::AttachDetachReconcileInput as View;
+pub type View = AttachDetachReconcileInput;
 
 /// A volume that pods on the node need attached.
 #[derive(Debug)]

@@ -61,7 +61,7 @@ pub struct CsrUpdate {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `CsrUpdate`")]
-pub use self::CsrUpdate as Answer;
+pub type Answer = CsrUpdate;
 
 /// Whether a CSR has a condition of this type with status `True`.
 fn has_condition(request: &Csr, type_: &str) -> bool {

@@ -34,7 +34,7 @@ pub struct CronJobReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `CronJobReconcileInput`")]
-pub use self::CronJobReconcileInput as View;
+pub type View = CronJobReconcileInput;
 
 impl CronJobController {
     /// Creates the controller from shared informers.

@@ -51,7 +51,7 @@ pub struct DaemonSetReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `DaemonSetReconcileInput`")]
-pub use self::DaemonSetReconcileInput as View;
+pub type View = DaemonSetReconcileInput;
 
 impl DaemonSetController {
     /// Creates the controller from shared informers.

@@ -46,7 +46,7 @@ pub struct DeploymentReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `DeploymentReconcileInput`")]
-pub use self::DeploymentReconcileInput as View;
+pub type View = DeploymentReconcileInput;
 
 impl DeploymentController {
     /// Creates the controller from shared informers.

@@ -32,7 +32,7 @@ pub struct DisruptionBudgetReconcileInput(PdbOrDisruptedPod);
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `DisruptionBudgetReconcileInput`")]
-pub use self::DisruptionBudgetReconcileInput as View;
+pub type View = DisruptionBudgetReconcileInput;
 
 #[derive(Debug)]
 enum PdbOrDisruptedPod {

@@ -55,7 +55,7 @@ pub struct EndpointSliceReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `EndpointSliceReconcileInput`")]
-pub use self::EndpointSliceReconcileInput as View;
+pub type View = EndpointSliceReconcileInput;
 
 impl EndpointSliceController {
     /// Creates the controller from shared informers.

@@ -39,7 +39,7 @@ pub struct MirroringReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `MirroringReconcileInput`")]
-pub use self::MirroringReconcileInput as View;
+pub type View = MirroringReconcileInput;
 
 impl EndpointSliceMirroringController {
     /// Creates the controller from shared informers.

@@ -34,7 +34,7 @@ pub struct EphemeralVolumeReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `EphemeralVolumeReconcileInput`")]
-pub use self::EphemeralVolumeReconcileInput as View;
+pub type View = EphemeralVolumeReconcileInput;
 
 impl EphemeralVolumeController {
     /// Creates the controller from shared informers.

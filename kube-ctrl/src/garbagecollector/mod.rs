@@ -9,9 +9,6 @@ mod node;
 mod plan;
 mod view;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `GarbageCollectorReconcileInput`")]
-pub use self::GarbageCollectorReconcileInput as View;
 use crate::Result;
 use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{Informers, Key, Plan, Queue, Reconcile, Wiring};
@@ -23,6 +20,10 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 pub use view::GarbageCollectorReconcileInput;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `GarbageCollectorReconcileInput`")]
+pub type View = GarbageCollectorReconcileInput;
 
 /// The interval between API discovery runs.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);

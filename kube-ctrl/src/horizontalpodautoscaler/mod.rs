@@ -73,7 +73,7 @@ pub struct AutoscalerReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AutoscalerReconcileInput`")]
-pub use self::AutoscalerReconcileInput as View;
+pub type View = AutoscalerReconcileInput;
 
 /// An HPA's scale target, as read from its `scale` subresource.
 #[derive(Clone, Debug)]

@@ -59,7 +59,7 @@ pub struct JobReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `JobReconcileInput`")]
-pub use self::JobReconcileInput as View;
+pub type View = JobReconcileInput;
 
 fn is_tracked(pod: &Pod) -> bool {
     pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == TRACKING_FINALIZER)

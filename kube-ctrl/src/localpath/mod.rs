@@ -26,9 +26,6 @@ mod plan;
 mod tests;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `ProvisionRequest`")]
-pub use self::ProvisionRequest as Provision;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `VolumeDirectories`")]
 pub use self::VolumeDirectories as Folders;
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
@@ -42,6 +39,10 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::Api;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ProvisionRequest`")]
+pub type Provision = ProvisionRequest;
 
 /// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";

@@ -47,9 +47,6 @@ mod samples;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MetricSample`")]
-pub use self::MetricSample as Tally;
 use crate::runner::{Informers, Queue};
 pub(crate) use gauges::GaugeSource;
 use gauges::GaugeSources;
@@ -68,6 +65,10 @@ use samples::ControllerMetrics;
 pub use samples::MetricSample;
 use std::fmt;
 use std::sync::{Arc, Weak};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MetricSample`")]
+pub type Tally = MetricSample;
 
 /// The Prometheus metrics of a [`ControllerManager`](crate::ControllerManager). Clones share the values;
 /// [`register`](Metrics::register) exposes them.

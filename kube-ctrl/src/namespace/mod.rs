@@ -43,7 +43,7 @@ pub struct NamespaceReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `NamespaceReconcileInput`")]
-pub use self::NamespaceReconcileInput as View;
+pub type View = NamespaceReconcileInput;
 
 /// The remaining objects of one resource in a terminating namespace.
 #[derive(Debug)]

@@ -51,7 +51,7 @@ pub struct NodeIpamReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `NodeIpamReconcileInput`")]
-pub use self::NodeIpamReconcileInput as View;
+pub type View = NodeIpamReconcileInput;
 
 impl NodeIpamController {
     /// Creates a controller that allocates pod CIDRs from a pool.

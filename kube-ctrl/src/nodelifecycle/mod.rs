@@ -62,7 +62,7 @@ pub struct NodeLifecycleReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `NodeLifecycleReconcileInput`")]
-pub use self::NodeLifecycleReconcileInput as View;
+pub type View = NodeLifecycleReconcileInput;
 
 impl NodeLifecycleController {
     /// Creates the controller from shared informers.

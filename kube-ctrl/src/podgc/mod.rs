@@ -43,7 +43,7 @@ pub struct PodGcReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `PodGcReconcileInput`")]
-pub use self::PodGcReconcileInput as View;
+pub type View = PodGcReconcileInput;
 
 impl PodGcController {
     /// Creates the controller from shared informers.

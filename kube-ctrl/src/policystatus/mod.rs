@@ -40,7 +40,7 @@ pub struct PolicyStatusReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `PolicyStatusReconcileInput`")]
-pub use self::PolicyStatusReconcileInput as View;
+pub type View = PolicyStatusReconcileInput;
 
 /// A kind that a policy matches, with its CEL type.
 #[derive(Debug)]

@@ -41,7 +41,7 @@ pub struct ReplicaSetReconcileInput<S = ReplicaSet> {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ReplicaSetReconcileInput`")]
-pub use self::ReplicaSetReconcileInput as View;
+pub type View<S = ReplicaSet> = ReplicaSetReconcileInput<S>;
 
 impl ReplicaSetController {
     /// Creates the controller from shared informers.

@@ -62,7 +62,7 @@ pub struct ResourceQuotaReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ResourceQuotaReconcileInput`")]
-pub use self::ResourceQuotaReconcileInput as View;
+pub type View = ResourceQuotaReconcileInput;
 
 impl ResourceQuotaController {
     /// Creates the controller from shared informers. Other kinds that a quota counts are watched on demand,

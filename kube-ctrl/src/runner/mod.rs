@@ -36,21 +36,6 @@ mod tests;
 
 pub(crate) use metadata_cache::{DynObjectMetadata, MetadataCache};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ActionCounts`")]
-pub use self::ActionCounts as Steps;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EventToRecord`")]
-pub use self::EventToRecord as Note;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `OtherKindObject`")]
-pub use self::OtherKindObject as Other;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ReconcileSummary`")]
-pub use self::ReconcileSummary as Look;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SuccessFailureEvents`")]
-pub use self::SuccessFailureEvents as Announce;
 pub use action::{Action, Delete, EventToRecord, Patch, Plan, SuccessFailureEvents};
 pub use executor::Executor;
 pub use informers::Informers;
@@ -68,3 +53,23 @@ pub(crate) use erased::{DynController, DynControllerAdapter};
 pub(crate) use object::scoped;
 pub(crate) use unknown_fields::preserve_in_template;
 pub(crate) use worker::DynWorker;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ActionCounts`")]
+pub type Steps = ActionCounts;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EventToRecord`")]
+pub type Note = EventToRecord;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `OtherKindObject`")]
+pub type Other = OtherKindObject;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ReconcileSummary`")]
+pub type Look<'a> = ReconcileSummary<'a>;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SuccessFailureEvents`")]
+pub type Announce = SuccessFailureEvents;

@@ -40,7 +40,7 @@ pub struct ServiceCidrReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ServiceCidrReconcileInput`")]
-pub use self::ServiceCidrReconcileInput as View;
+pub type View = ServiceCidrReconcileInput;
 
 impl ServiceCidrController {
     /// Creates the controller from shared informers.

@@ -51,7 +51,7 @@ pub struct StatefulSetReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `StatefulSetReconcileInput`")]
-pub use self::StatefulSetReconcileInput as View;
+pub type View = StatefulSetReconcileInput;
 
 impl StatefulSetController {
     /// Creates the controller from shared informers.

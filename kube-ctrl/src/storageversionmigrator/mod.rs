@@ -46,7 +46,7 @@ pub struct MigrationReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `MigrationReconcileInput`")]
-pub use self::MigrationReconcileInput as View;
+pub type View = MigrationReconcileInput;
 
 #[derive(Debug)]
 enum MigratedResourceState {

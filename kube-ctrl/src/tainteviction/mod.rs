@@ -38,7 +38,7 @@ pub struct TaintEvictionReconcileInput {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `TaintEvictionReconcileInput`")]
-pub use self::TaintEvictionReconcileInput as View;
+pub type View = TaintEvictionReconcileInput;
 
 impl TaintEvictionController {
     /// Creates the controller from shared informers.

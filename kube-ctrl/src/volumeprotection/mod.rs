@@ -61,7 +61,7 @@ pub struct ProtectedObject<K> {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ProtectedObject`")]
-pub use self::ProtectedObject as Protected;
+pub type Protected<K> = ProtectedObject<K>;
 
 impl ClaimProtectionController {
     /// Creates the controller from shared informers.

@@ -139,9 +139,6 @@ mod upstream_request;
 mod watches;
 mod writer;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ServiceWithSlices`")]
-pub use self::ServiceWithSlices as Found;
 pub use backend::Backend;
 pub use certificates::Identity;
 pub use config::{Config, Error};
@@ -155,6 +152,10 @@ pub use routes::{Routes, ServiceWithSlices};
 
 // Dependencies whose types appear in the API.
 pub use {ipnet, k8s_openapi, kube, prometheus_client, rustls, tokio_util};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServiceWithSlices`")]
+pub type Found = ServiceWithSlices;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

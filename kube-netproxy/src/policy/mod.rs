@@ -54,14 +54,16 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AllowRule`")]
-pub use self::AllowRule as Allowance;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodStartGate`")]
-pub use self::PodStartGate as Gate;
 pub use enforcer::{Enforcer, EnforcerConfig};
 pub use flow::{Decision, Flow, Verdict};
 pub use gate::{NewPod, PodStartGate};
 pub use policies::Policies;
 pub use rules::{AllowRule, Peers, PolicyRules, PortRange};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AllowRule`")]
+pub type Allowance = AllowRule;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodStartGate`")]
+pub type Gate = PodStartGate;

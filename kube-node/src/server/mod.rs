@@ -125,7 +125,7 @@ pub struct AllowedClients {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AllowedClients`")]
-pub use self::AllowedClients as Allowed;
+pub type Allowed = AllowedClients;
 
 impl Default for AllowedClients {
     fn default() -> Self {

@@ -38,9 +38,6 @@ pub use self::CycleExtensionPoint as Point;
 #[deprecated(note = "renamed to `FeasibleNodes`")]
 pub use self::FeasibleNodes as Feasible;
 #[doc(hidden)]
-#[deprecated(note = "renamed to `PluginCache`")]
-pub use self::PluginCache as Memo;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `ResultDependencies`")]
 pub use self::ResultDependencies as Reach;
 #[cfg(not(feature = "driver"))]
@@ -64,3 +61,7 @@ pub use queueing::{Hint, PreEnqueue, QueueSort, QueueingHints};
 pub use registry::{PluginArgs, Registry};
 pub use score::{MAX_NODE_SCORE, NodeScore, Score, normalize};
 pub use status::{Code, Reason, Reasons, Status};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PluginCache`")]
+pub type Memo = PluginCache;

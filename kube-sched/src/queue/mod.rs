@@ -11,11 +11,12 @@ mod scheduling_queue;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueueArrival`")]
-pub use self::QueueArrival as Arrival;
 pub use arrivals::QueueArrival;
 pub use config::QueueConfig;
 pub use queued_pod::QueuedPod;
 pub use rejections::Rejection;
 pub use scheduling_queue::{QueueSizes, SchedulingQueue};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `QueueArrival`")]
+pub type Arrival = QueueArrival;

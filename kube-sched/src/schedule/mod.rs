@@ -10,9 +10,6 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EquivalenceCache`")]
-pub use self::EquivalenceCache as Reuse;
 pub use cycle::{check_node, schedule};
 pub use decision::{Decision, FailedAt, Outcome, PluginScores};
 pub use result_cache::EquivalenceCache;
@@ -21,3 +18,7 @@ pub use search::feasible_nodes_to_find;
 pub(crate) use cycle::{find_feasible_nodes, run_post_filter, score_and_select};
 pub(crate) use decision::count_reasons;
 pub(crate) use filters::CompiledFilters;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EquivalenceCache`")]
+pub type Reuse = EquivalenceCache;

@@ -49,20 +49,11 @@ use map::CowMap;
 use tallies::TopologyDomainPodCounts;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `DeviceAttributeMap`")]
-pub use self::DeviceAttributeMap as Facts;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `DeviceAttributeValue`")]
 pub use self::DeviceAttributeValue as Fact;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `DeviceNodeAccess`")]
 pub use self::DeviceNodeAccess as Reachable;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DisruptionBudget`")]
-pub use self::DisruptionBudget as Budget;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodVolumeBindings`")]
-pub use self::PodVolumeBindings as VolumePlan;
 pub use budgets::DisruptionBudget;
 pub use default_selectors::SelectingKind;
 pub(crate) use devices::{
@@ -80,6 +71,18 @@ pub(crate) use storage::SELECTED_NODE;
 pub use storage::{Claim, PodVolumeBindings, Storage, Volume};
 pub(crate) use tallies::{TopologyPodCounts, WeightedDomainSums};
 pub use view::{LabelKey, LabelValue, NodeView};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DeviceAttributeMap`")]
+pub type Facts = DeviceAttributeMap;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DisruptionBudget`")]
+pub type Budget = DisruptionBudget;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodVolumeBindings`")]
+pub type VolumePlan = PodVolumeBindings;
 
 /// A node's index in a snapshot; valid until the node is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -6,12 +6,6 @@ mod pod_query;
 mod pod_terms;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `AffinityTerm`")]
-pub use self::AffinityTerm as Term;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NamespacedPodSelector`")]
-pub use self::NamespacedPodSelector as PodTerm;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `NodeInclusionPolicy`")]
 pub use self::NodeInclusionPolicy as Inclusion;
 #[doc(hidden)]
@@ -24,6 +18,14 @@ pub(crate) use pod_terms::spread_query;
 pub use pod_terms::{
     AffinityTerm, NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind, WeightedTerm,
 };
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AffinityTerm`")]
+pub type Term = AffinityTerm;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NamespacedPodSelector`")]
+pub type PodTerm = NamespacedPodSelector;
 
 /// The topology key for which each node is its own domain; no label can have this key.
 pub const PER_NODE: &str = "";

@@ -87,10 +87,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InstrumentedEngine`")]
-#[cfg(feature = "server")]
-pub use self::InstrumentedEngine as Measured;
 pub use self::format::Format;
 pub use self::log::LogEngine;
 #[cfg(feature = "server")]
@@ -100,19 +96,24 @@ pub use self::memory::{Fault, MemoryEngine};
 #[cfg(feature = "rocksdb")]
 pub use self::rocksdb::RocksDbEngine;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InstrumentedEngine`")]
+#[cfg(feature = "server")]
+pub type Measured<E> = InstrumentedEngine<E>;
+
 /// The callback of [`Engine::scan`], called with each key and value.
 pub type ScanCallback<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ScanCallback`")]
-pub use self::ScanCallback as Visit;
+pub type Visit<'a> = ScanCallback<'a>;
 
 /// The callback of [`Engine::load`], called with each key and owned value.
 pub type LoadCallback<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `LoadCallback`")]
-pub use self::LoadCallback as Keep;
+pub type Keep<'a> = LoadCallback<'a>;
 
 /// A storage engine: an ordered map of byte strings with atomic, durable batches. One thread owns it.
 ///

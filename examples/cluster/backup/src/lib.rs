@@ -38,9 +38,6 @@ mod tests;
 mod write;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `BackupFileName`")]
-pub use self::BackupFileName as Name;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `BackupReason`")]
 pub use self::BackupReason as Reason;
 #[doc(hidden)]
@@ -57,3 +54,7 @@ pub use schedule::{BackupFileName, BackupReason, Schedule};
 #[doc(hidden)]
 pub use staging_dir::PartialFile;
 pub use write::Backup;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BackupFileName`")]
+pub type Name = BackupFileName;

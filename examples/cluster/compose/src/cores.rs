@@ -15,7 +15,7 @@ pub struct PerCoreRuntimes {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `PerCoreRuntimes`")]
-pub use self::PerCoreRuntimes as Cores;
+pub type Cores = PerCoreRuntimes;
 
 impl PerCoreRuntimes {
     /// Starts the threads, named `NAME-0`, `NAME-1` and so on.

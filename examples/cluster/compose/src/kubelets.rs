@@ -40,7 +40,7 @@ pub struct KubeletConnector<C> {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `KubeletConnector`")]
-pub use self::KubeletConnector as Agents;
+pub type Agents<C> = KubeletConnector<C>;
 
 impl<C: NodeConnector> KubeletConnector<C> {
     /// Creates a connector with no in-process kubelets, and `fallback` for all other connections.

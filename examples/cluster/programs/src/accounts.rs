@@ -30,7 +30,7 @@ pub struct ServiceAccountClients {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ServiceAccountClients`")]
-pub use self::ServiceAccountClients as Accounts;
+pub type Accounts = ServiceAccountClients;
 
 impl std::fmt::Debug for ServiceAccountClients {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

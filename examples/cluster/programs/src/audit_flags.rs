@@ -17,7 +17,7 @@ pub type AuditPolicyAndSink = (Policy, Arc<dyn AuditSink>);
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AuditPolicyAndSink`")]
-pub use self::AuditPolicyAndSink as Told;
+pub type Told = AuditPolicyAndSink;
 
 /// Flags for the audit policy and the audit log and webhook backends.
 #[derive(Debug, Args)]

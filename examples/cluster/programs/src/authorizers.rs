@@ -41,7 +41,7 @@ pub struct AuthorizationFlags {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AuthorizationFlags`")]
-pub use self::AuthorizationFlags as DeciderFlags;
+pub type DeciderFlags = AuthorizationFlags;
 
 impl AuthorizationFlags {
     /// Configures the authorizers on `builder`, and returns it with the authorizer chain.

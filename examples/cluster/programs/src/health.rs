@@ -23,10 +23,11 @@ use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+pub use delegated_auth::DelegatedAuth;
+
 #[doc(hidden)]
 #[deprecated(note = "renamed to `DelegatedAuth`")]
-pub use self::DelegatedAuth as Gate;
-pub use delegated_auth::DelegatedAuth;
+pub type Gate = DelegatedAuth;
 
 /// Registers the `leader_election_master_status` gauge for the lease `name`. The metric exists only with
 /// leader election.

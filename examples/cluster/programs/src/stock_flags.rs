@@ -14,7 +14,7 @@ pub type IgnoredFlag = (&'static str, &'static str);
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `IgnoredFlag`")]
-pub use self::IgnoredFlag as Ignored;
+pub type Ignored = IgnoredFlag;
 
 /// The logging flags common to all upstream binaries.
 const LOGGING_FLAGS: [&str; 7] = [

@@ -5,12 +5,22 @@
 
 pub mod cluster;
 
-pub use kube_cluster_compose::{Failure, cores, gated_network, kubelets as agents, rbac as rights, volumes};
+pub use kube_cluster_compose::{Failure, cores, gated_network, kubelets, rbac, volumes};
 #[doc(hidden)]
 pub use kube_cluster_programs::install_tls_provider;
 pub use kube_cluster_programs::{
-    Allocator, accounts, audit_flags, authorizers as deciders, binaries as programs, client, demo,
-    demo_image, encryption, etcd, etcd_member, etcdctl, health, host as machine, kubeconfig, logging,
-    node_identity, node_role, pod_validation, progress, reach, role_logs, roles, scheduler, served,
-    serving_flags, state_dir, stock_flags, tls_flags, users,
+    Allocator, accounts, audit_flags, authorizers, binaries as programs, client, demo, demo_image,
+    encryption, etcd, etcd_member, etcdctl, health, host as machine, kubeconfig, logging, node_identity,
+    node_role, pod_validation, progress, reach, role_logs, roles, scheduler, served, serving_flags,
+    state_dir, stock_flags, tls_flags, users,
 };
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `authorizers`")]
+pub use self::authorizers as deciders;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `kubelets`")]
+pub use self::kubelets as agents;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `rbac`")]
+pub use self::rbac as rights;

@@ -18,17 +18,19 @@ use kube_store_jwt::SigningKey;
 use serde::Serialize;
 use serde_json::json;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BoundObjectRef`")]
-pub use self::BoundObjectRef as Bound;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `KubernetesClaim`")]
-pub use self::KubernetesClaim as Kubernetes;
 pub use claims::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
 #[doc(hidden)]
 pub use key::PublicKey;
 #[doc(hidden)]
 pub use signed::UnverifiedToken;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BoundObjectRef`")]
+pub type Bound = BoundObjectRef;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `KubernetesClaim`")]
+pub type Kubernetes = KubernetesClaim;
 
 /// An error from verifying or signing a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

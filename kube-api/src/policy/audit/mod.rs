@@ -53,9 +53,6 @@ mod webhook;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuditDeliveryConfig`")]
-pub use self::AuditDeliveryConfig as Delivery;
 pub use delivery::{AuditDeliveryConfig, DeliveryMode, Throttle, Truncation, UnknownDelivery};
 pub use event::{Event, Level, ObjectReference, ResponseStatus, Stage};
 #[doc(hidden)]
@@ -68,3 +65,7 @@ pub use webhook::{WebhookConfig, webhook};
 
 pub(crate) use latency::{LatencyTracker, Layer};
 pub(crate) use trail::{AuditContext, Auditor, SubmittedIdentity};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuditDeliveryConfig`")]
+pub type Delivery = AuditDeliveryConfig;

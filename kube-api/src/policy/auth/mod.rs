@@ -64,9 +64,6 @@ mod step;
 mod webhook;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizationRequest`")]
-pub use self::AuthorizationRequest as Question;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `AuthorizationResult`")]
 pub use self::AuthorizationResult as Verdict;
 pub use abac::AbacAuthorizer;
@@ -95,3 +92,7 @@ pub(crate) use node::{VertexType, node_identity, visit_pod_references};
 pub(crate) use oidc::JwtMetricsCollector;
 pub(crate) use start::start;
 pub(crate) use step::has_mode;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizationRequest`")]
+pub type Question = AuthorizationRequest;

@@ -51,7 +51,7 @@ pub struct EventRecord {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `EventRecord`")]
-pub use self::EventRecord as Happening;
+pub type Happening = EventRecord;
 
 /// The type of a Kubernetes Event.
 #[doc(alias = "EventType")]

@@ -50,7 +50,7 @@ pub struct ElectionConfig {
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ElectionConfig`")]
-pub use self::ElectionConfig as Candidate;
+pub type Candidate = ElectionConfig;
 
 /// The error for an invalid leader election configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -57,12 +57,6 @@ mod sys;
 mod task;
 mod users;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ShimContainerStatus`")]
-pub use self::ShimContainerStatus as ContainerReport;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ShimStatus`")]
-pub use self::ShimStatus as Report;
 pub use client::{ShimClient, ShimStream, ShimWriter};
 #[doc(hidden)]
 pub use entry::maybe_run_with;
@@ -74,3 +68,11 @@ pub use protocol::{
     Event, Exit, Frame, Overlay, Reply, Request, ShimConfig, ShimContainerStatus, ShimStatus, StartContainer,
     StartExec, Streams,
 };
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ShimContainerStatus`")]
+pub type ContainerReport = ShimContainerStatus;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ShimStatus`")]
+pub type Report = ShimStatus;

@@ -39,26 +39,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `FaultyStore`")]
-pub use self::FaultyStore as Liar;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `Invariant`")]
 pub use self::Invariant as Rule;
 #[doc(hidden)]
-#[deprecated(note = "renamed to `InvariantResult`")]
-pub use self::InvariantResult as Checked;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InvariantViolation`")]
-pub use self::InvariantViolation as Broken;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `ModelTestEnvironment`")]
 pub use self::ModelTestEnvironment as Stage;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ModelTestReport`")]
-pub use self::ModelTestReport as Exercised;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RecordedWatch`")]
-pub use self::RecordedWatch as Watched;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `RecordedWatchResponse`")]
 pub use self::RecordedWatchResponse as Told;
@@ -74,6 +59,26 @@ pub use self::model_test::{ModelTestEnvironment, ModelTestReport, SingleStoreEnv
 pub use self::rule::{Invariant, InvariantResult, InvariantViolation};
 pub use self::scenario::Scenario;
 pub use self::watch_check::{History, RecordedWatch, RecordedWatchResponse};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FaultyStore`")]
+pub type Liar = FaultyStore;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InvariantResult`")]
+pub type Checked<T = ()> = InvariantResult<T>;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InvariantViolation`")]
+pub type Broken = InvariantViolation;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ModelTestReport`")]
+pub type Exercised = ModelTestReport;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RecordedWatch`")]
+pub type Watched = RecordedWatch;
 
 /// The parameters of a simulation run.
 #[derive(Debug, Clone)]

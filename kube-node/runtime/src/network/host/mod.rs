@@ -13,10 +13,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
+pub use fallbacks::LoopbackFallbacks;
+
 #[doc(hidden)]
 #[deprecated(note = "renamed to `LoopbackFallbacks`")]
-pub use self::LoopbackFallbacks as Fallbacks;
-pub use fallbacks::LoopbackFallbacks;
+pub type Fallbacks = LoopbackFallbacks;
 
 /// The name prefixes of pod network interfaces, whether built-in or from a CNI plugin.
 const POD_INTERFACE_PREFIXES: [&str; 8] = ["kube", "cni", "veth", "flannel", "cali", "cilium", "lxc", "tunl"];

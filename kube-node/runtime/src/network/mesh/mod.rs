@@ -86,16 +86,18 @@ mod rules;
 mod tests;
 mod wireguard;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MeshNode`")]
-pub use self::MeshNode as Machine;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RouteSyncResult`")]
-pub use self::RouteSyncResult as Applied;
 pub use config::{MeshConfig, Mode};
 pub use driver::Mesh;
 pub use machine::MeshNode;
 pub use router::{RouteSyncResult, Router};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MeshNode`")]
+pub type Machine = MeshNode;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RouteSyncResult`")]
+pub type Applied = RouteSyncResult;
 
 /// The type of the Node condition that is `True` while the node cannot reach the pods of another Ready node.
 /// `NetworkUnavailable` is not used because it taints the node, so one unreachable node would stop all scheduling.
