@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! Wall-clock time that follows tokio's clock, so that a test that pauses time controls every timestamp in a
 //! cluster.
 //!

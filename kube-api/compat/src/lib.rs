@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! Parses regular expressions, YAML, JSON, base64, durations and URL escapes the way Kubernetes' Go libraries do.
 //!
 //! Manifests, CRDs and configuration files are written against Go's behaviour, and Rust's usual crates differ from it in

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! Outbound connections that behave like those of Go's clients: they honour `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`,
 //! and accept the certificates that Go accepts, such as a self-signed one that is explicitly trusted.
 //!

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! The types that all layers of an API server share: its settings, parsed requests, users and response bodies.
 //!
 //! A layer of `kube-api`, which re-exports it. It opens no socket and touches no store.

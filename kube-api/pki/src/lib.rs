@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! A cluster's CA, certificates and kubeconfigs ([`pki`]), and its service account tokens ([`token`]).
 //!
 //! This crate is a layer of `kube-api`, which re-exports it. It does no networking and no authorization.

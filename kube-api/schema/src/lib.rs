@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! Schemas and encodings of Kubernetes objects: JSON, YAML, CBOR and protobuf, plus patches, selectors and
 //! field errors.
 //!

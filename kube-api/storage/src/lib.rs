@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! The API server's storage layer: storage keys, the watch cache, response encodings and encryption at rest.
 //!
 //! This crate is a layer of `kube-api`, which re-exports it. It does no authorization, admission or validation.

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-api` instead.
 //! Distributed tracing as in kube-apiserver and the kubelet: W3C trace context, parent-based sampling, and export to an
 //! OpenTelemetry collector over OTLP/gRPC.
 //!

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-ctrl` instead.
 //! The JSON encoders and decoders of common Kubernetes kinds, compiled once for all clients in a program. The
 //! crate adds no behaviour to `serde_json`.
 //!

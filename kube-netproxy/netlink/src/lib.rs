@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-netproxy` instead.
 //! A netlink socket, and the encoding of netlink messages and nftables expressions.
 //!
 //! It is shared by `kube-netproxy` and `kube-node-runtime`, is released together with them, and is not a public

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-node` instead.
 //! Linux host utilities shared by the kubelet and the embedded runtime: cgroups, durable files, kernel
 //! feature detection and `resolv.conf`.
 //!

@@ -1,3 +1,5 @@
+//! Internal crate: use the `testing` module of `kube-store` or of another component instead.
+//!
 #![doc = include_str!("../README.md")]
 
 use std::fmt;

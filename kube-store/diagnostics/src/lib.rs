@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-store` instead.
 //! Formats errors and logs outages for operators. It installs no subscriber.
 //!
 //! | item | purpose |

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-store` instead.
 //! Asymmetric keys that sign and verify JSON Web Tokens. Algorithms have their `alg` names from RFC 7518 and
 //! RFC 8037.
 //!

@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-cluster` instead.
 //! Backup and restore of a cluster's data directory.
 //!
 //! A backup is one gzipped tar file, optionally encrypted with [age](https://age-encryption.org). It contains

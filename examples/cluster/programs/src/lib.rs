@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-cluster` instead.
 //! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and
 //! `etcdctl` as functions that accept upstream's flags. Linux only.
 //!
