@@ -18,8 +18,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::continue_token::ContinueToken;
+use super::present::ItemTypeMeta;
 use super::{Registry, ResourceRequestContext};
-use crate::server::present::ItemTypeMeta;
 
 /// The number of keys read from the store per batch while filling a filtered page.
 const SCAN_BATCH_SIZE: usize = 500;

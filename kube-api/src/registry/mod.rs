@@ -18,6 +18,7 @@ mod managed_fields;
 mod objects;
 mod owner_references;
 mod patch;
+mod present;
 mod quota_write;
 mod read;
 mod readable;
@@ -61,6 +62,7 @@ pub(crate) use body_type::ExpectedBodyKind;
 pub(crate) use list::ListPage;
 pub(crate) use objects::server_write_options;
 pub(crate) use patch::{PatchType, apply as apply_patch};
+pub(crate) use present::ResponseRenderer;
 pub(crate) use submitted_object::{SubmittedObject, ensure_name_matches_url};
 pub(crate) use write_result::WriteResult;
 

@@ -15,8 +15,8 @@ use kube_api_storage::cache::{
 use kube_api_storage::encode::WatchFrameCache;
 use tokio::time::Sleep;
 
+use super::present::ResponseRenderer;
 use super::{Registry, ResourceRequestContext};
-use crate::server::present::ResponseRenderer;
 
 /// The state of one open watch request.
 #[derive(Debug)]

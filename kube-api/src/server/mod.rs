@@ -17,7 +17,6 @@ mod metrics;
 mod node;
 mod non_resource;
 mod pipe;
-pub(crate) mod present;
 mod read;
 mod resource;
 mod respond;

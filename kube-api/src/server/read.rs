@@ -11,8 +11,7 @@ use kube_api_schema::nesting;
 
 use super::call::ApiRequest;
 use super::{ApiServerState, respond};
-use crate::registry::{ListPage, ResourceRequestContext};
-use crate::server::present::ResponseRenderer;
+use crate::registry::{ListPage, ResourceRequestContext, ResponseRenderer};
 
 /// The media types that a watch supports.
 const WATCH_MEDIA_TYPES: &str =

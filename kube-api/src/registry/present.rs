@@ -17,7 +17,7 @@ use kube_api_storage::encode::{ListEnvelope, ProtobufWatchEncoder, WatchFrameCac
 use kube_store::Revision;
 use serde_json::{Value, json};
 
-use crate::registry::ListPage;
+use super::ListPage;
 
 /// Whether the items of a list have `kind` and `apiVersion`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
