@@ -42,6 +42,7 @@ impl Registry {
         } else {
             object::encode_with_managed_fields(&new, managed_fields)?
         };
+
         let finalized = stored.filter(|_| is_ready_for_removal(kind, &new));
         if finalized.is_none() {
             check_encoded(&bytes, stored)?;
@@ -49,12 +50,12 @@ impl Registry {
                 check_encoded(&response, stored)?;
             }
         }
+
         let is_needed = old.is_some() || stored.is_none();
         let [old, new] = self.retain_if_needed(subject, [old, Some(new).filter(|_| is_needed)]);
-        if dry_run
-            || (stored.is_some_and(|stored| stored.bytes == bytes)
-                && !self.needs_reencryption(subject).await?)
-        {
+
+        let is_unchanged = stored.is_some_and(|stored| stored.bytes == bytes);
+        if dry_run || (is_unchanged && !self.needs_reencryption(subject).await?) {
             let revision = Box::pin(self.dry_run_write(subject, stored, [old, new])).await?;
             let response = if stored.is_none() {
                 self.as_read_back(kind, bytes, 0).await.unwrap_or(response)
@@ -63,6 +64,7 @@ impl Registry {
             };
             return Ok(revision.map(|revision| WriteResult::new(response, revision)));
         }
+
         if let Some(stored) = finalized {
             let revision = Box::pin(self.remove(subject, stored, old)).await?;
             // The object was deleted instead of updated, so also release the ClusterIPs and NodePorts that
@@ -72,18 +74,18 @@ impl Registry {
             }
             return Ok(revision.map(|revision| WriteResult::new(response, revision)));
         }
+
         let Some((bytes, revision)) = self.put(subject, stored, bytes, [old, new]).await? else {
             return Ok(None);
         };
+
         // An update started from a defaulted object, so its stored bytes can be returned unchanged. A new
         // object's status still needs defaulting.
         if kind.is_storage_version() && stored.is_some() {
             return Ok(Some(WriteResult::new(bytes, revision)));
         }
-        Ok(Some(WriteResult::new(
-            self.as_read_back(kind, bytes, revision).await.unwrap_or(response),
-            revision,
-        )))
+        let response = self.as_read_back(kind, bytes, revision).await.unwrap_or(response);
+        Ok(Some(WriteResult::new(response, revision)))
     }
 
     /// Keeps the decoded objects only if quotas or Service allocations need them, and otherwise drops them
@@ -142,24 +144,21 @@ impl Registry {
             None if subject.kind.strategy.lifecycle().expires => (0, self.event_lease().await?),
             None => (0, 0),
         };
+
         let old = old.as_ref();
         let new = new.as_ref();
         let revision = loop {
             let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
             let put = PutRequest::new(key, bytes.clone()).with_lease(lease);
-            match self
-                .write_conditional(
-                    subject,
-                    ConditionalWrite { old, new, ..ConditionalWrite::put(put, expected) },
-                )
-                .await
-            {
+            let write = ConditionalWrite { old, new, ..ConditionalWrite::put(put, expected) };
+            match self.write_conditional(subject, write).await {
                 Ok(Swap::Done(revision)) => break revision,
                 Ok(Swap::Conflict(_)) => return Ok(None),
                 Err(error @ Error::Unstorable(_)) => bytes = without_managed_fields(&bytes).ok_or(error)?,
                 Err(error) => return Err(error),
             }
         };
+
         if let Some(old) = old {
             self.release(subject, old, new).await;
         }

@@ -48,6 +48,7 @@ impl Registry {
         clear_meta(&mut object, "managedFields");
         ensure_name_matches_url(subject, &mut object)?;
         admission_context::set_name_in_url(!subject.name.is_empty());
+
         if needs_generated_name(&object) {
             for _ in 1..NAME_ATTEMPTS {
                 match self.create_once(subject, object.clone(), managed_fields.clone(), options).await {
@@ -56,6 +57,7 @@ impl Registry {
                 }
             }
         }
+
         self.create_once(subject, object, managed_fields, options).await.map(|w| w.with_warnings(warnings))
     }
 
@@ -77,38 +79,45 @@ impl Registry {
         if is_name_generated {
             self.generate_name(object);
         }
+
         let subject = subject_with_name(url_subject, object);
         let prefix = meta(object, "generateName").to_owned();
         self.init_new_object(&subject, object)?;
         deduplicate(object, AS_SUBMITTED);
+
         let managers =
             managed_fields.unwrap_or_else(|| self.initial_managed_fields(&subject, object, options));
         check_proposed(object, &managers, None)?;
+
         let mut context =
             WebhookVisibleMetadata { managed_fields: managers, old_managed_fields: "", is_name_generated };
         let review = subject.review(Operation::Create, options.dry_run);
         let system_fields = SYSTEM_FIELDS.map(|key| object["metadata"].get(key).cloned());
         self.admission.admit(&*self.reader, &review, object, None, &mut context).await?;
         deduplicate(object, AFTER_MUTATION);
+
         for (key, value) in SYSTEM_FIELDS.into_iter().zip(system_fields) {
             match value {
                 Some(value) => set_meta(object, key, value),
                 None => clear_meta(object, key),
             }
         }
-        if context.is_name_generated
+
+        let is_generated_name_stale = context.is_name_generated
             && meta(object, "name") == subject.name
-            && meta(object, "generateName") != prefix
-        {
+            && meta(object, "generateName") != prefix;
+        if is_generated_name_stale {
             clear_meta(object, "name");
         }
         ensure_name_matches_url(url_subject, object)?;
         if needs_generated_name(object) {
             self.generate_name(object);
         }
+
         if meta(object, "name") != subject.name {
             budget::with_default_budget(|| subject.kind.default(object))?;
         }
+
         Ok(context)
     }
 
@@ -118,8 +127,10 @@ impl Registry {
             let detail = "create not allowed while custom resource definition is terminating";
             return Err(Error::forbidden(subject.target(), detail));
         }
+
         // Apply defaults after the name is set, because some defaults depend on it.
         budget::with_default_budget(|| kind.default(object))?;
+
         for key in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
             clear_meta(object, key);
         }
@@ -139,9 +150,11 @@ impl Registry {
         let subject = &subject_with_name(url_subject, &object);
         let kind = &subject.kind;
         let review = subject.review(Operation::Create, options.dry_run);
+
         let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
+
         // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
         let written = async {
@@ -154,15 +167,16 @@ impl Registry {
                     &context
                 )))
                 .await?;
+
             // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
-            if !options.dry_run
-                && meta(&object, "resourceVersion").parse::<u64>().is_ok_and(|version| version > 0)
-            {
+            if !options.dry_run && has_resource_version(&object) {
                 return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
             }
             clear_meta(&mut object, "resourceVersion");
+
             warnings.extend(kind.warnings(&object));
             warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
+
             let admitted = AdmittedWrite {
                 stored: None,
                 old: None,
@@ -173,6 +187,7 @@ impl Registry {
             self.commit(subject, admitted).await
         }
         .await;
+
         match allocations.rollback_unless_written(written).await? {
             Some(written) => Ok(WriteResult { created: true, ..written }.with_warnings(warnings)),
             None => Err(Error::AlreadyExists(subject.target())),
@@ -182,6 +197,10 @@ impl Registry {
 
 fn needs_generated_name(object: &Value) -> bool {
     meta(object, "name").is_empty() && !meta(object, "generateName").is_empty()
+}
+
+fn has_resource_version(object: &Value) -> bool {
+    meta(object, "resourceVersion").parse::<u64>().is_ok_and(|version| version > 0)
 }
 
 fn subject_with_name(url_subject: &ResourceRequestContext, object: &Value) -> ResourceRequestContext {

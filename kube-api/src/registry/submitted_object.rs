@@ -142,6 +142,7 @@ pub(crate) fn ensure_name_matches_url(subject: &ResourceRequestContext, object: 
     } else if let Some(metadata) = meta_mut(object) {
         metadata.remove("namespace");
     }
+
     let url = &subject.name;
     let name = meta(object, "name");
     if name.is_empty() && !url.is_empty() {

@@ -68,6 +68,7 @@ fn decode_body(call: &ApiRequest, offer: SupportedEncodings, body: &Bytes) -> Re
             offer.media_types()
         ))
     })?;
+
     decode::decode(body, media).map_err(|error| Error::from_decode_error("", &error))
 }
 

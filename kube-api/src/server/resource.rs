@@ -21,6 +21,7 @@ fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
     let has_namespace = !info.object_namespace().is_empty();
     let has_name = !info.name.is_empty();
     let is_all_namespaces = kind.is_namespaced() && !has_namespace && !kind.is_virtual;
+
     match info.verb {
         _ if !info.rest.is_empty() || (has_namespace && !kind.is_namespaced()) => Err(Error::UnknownResource),
         Verb::List | Verb::Watch => Ok(()),
@@ -39,11 +40,13 @@ impl ApiServerState {
         let info = &call.info;
         let kind = &self.registry.kind(&info.group, &info.version, &info.resource)?;
         check_path_and_verb(info, kind)?;
+
         let mut subject =
             ResourceRequestContext::new(kind, info.object_namespace(), &info.name, call.user.clone());
         subject.subresource.clone_from(&info.subresource);
-        let mut response = match (kind.is_virtual, ResourceOrSubresource::from_subresource(&info.subresource))
-        {
+
+        let part = ResourceOrSubresource::from_subresource(&info.subresource);
+        let mut response = match (kind.is_virtual, part) {
             (true, _) if kind.has_verb("list") => Box::pin(self.component_statuses(call, &subject)).await,
             (true, _) if kind.group.is_empty() => {
                 Box::pin(self.handle_legacy_binding(call, subject, body)).await
@@ -52,6 +55,7 @@ impl ApiServerState {
             (false, None) => Box::pin(self.handle_subresource(call, &subject, body)).await,
             (false, Some(part)) => self.handle_verb(call, &subject, part, body).await,
         }?;
+
         if let Some(warning) = kind.strategy.deprecation() {
             respond::add_warnings(&mut response, &[warning.to_owned()]);
         }
@@ -110,6 +114,7 @@ impl ApiServerState {
             "" => &subject.kind.verbs,
             name => &subject.kind.subresource(name).ok_or(Error::UnknownResource)?.verbs,
         };
+
         let written = match &call.info.verb {
             verb if !verbs.iter().any(|supported| supported == verb.as_str()) => Err(Error::MethodNotAllowed),
             Verb::Get => return self.get(call, subject).await,
@@ -123,6 +128,7 @@ impl ApiServerState {
             _ => Err(Error::MethodNotAllowed),
         }?;
         self.registry.wait_for_crd(&subject.kind, written.revision).await;
+
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
         let mut response = self.object_response(call, subject, code, written.bytes)?;
         respond::add_warnings(&mut response, &written.warnings);

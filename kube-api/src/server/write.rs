@@ -36,15 +36,18 @@ pub(super) fn write_options(call: &ApiRequest) -> Result<WriteOptions> {
     admission_context::set_options(
         ["fieldManager", "fieldValidation"].map(|key| (key, query.get(key).map(Into::into))),
     );
+
     if MediaType::from_content_type(call.content_type()) == Some(MediaType::Protobuf) {
         // Ignore unknown fields in protobuf, since a newer client always sends the fields of its own version.
         options.validation = FieldValidation::Ignore;
     }
+
     if options.manager.is_empty() {
         let user_agent =
             call.parts.headers.get(http::header::USER_AGENT).and_then(|user_agent| user_agent.to_str().ok());
         options.manager = manager_from_user_agent(user_agent.unwrap_or_default());
     }
+
     Ok(options)
 }
 
@@ -98,16 +101,20 @@ impl ApiServerState {
         subject: &ResourceRequestContext,
         body: &Bytes,
     ) -> Result<WriteResult> {
-        let result = self.registry.create(subject, parse(call, body)?, &write_options(call)?).await;
+        let object = parse(call, body)?;
+        let options = write_options(call)?;
+        let result = self.registry.create(subject, object, &options).await;
         let Err(error @ Error::AlreadyExists(target)) = &result else { return result };
+
         let existing =
             self.registry.get_cached(&target.group, &target.resource, &subject.namespace, &target.name);
-        if !Box::pin(existing)
+        let is_being_deleted = Box::pin(existing)
             .await
-            .is_ok_and(|existing| existing.is_some_and(|existing| is_deleting(&existing)))
-        {
+            .is_ok_and(|existing| existing.is_some_and(|existing| is_deleting(&existing)));
+        if !is_being_deleted {
             return result;
         }
+
         let mut status = error.status();
         status["message"] = format!("object is being deleted: {error}").into();
         Err(Error::Refused(Box::new(status)))

@@ -108,6 +108,7 @@ impl AdmissionChain {
         for (index, plugin) in self.plugins(review) {
             timer.record_plugin(index, plugin.connect(review, options, lookup).await)?;
         }
+
         timer.finish();
         Ok(())
     }
@@ -125,6 +126,7 @@ impl AdmissionChain {
             *round = admission_context::ReinvocationContext::default()
         });
         self.run_mutating_pass(lookup, review, object, old, shown).await?;
+
         let should_reinvoke = admission_context::with_reinvocation(|round| {
             round.is_reinvocation = true;
             round.should_reinvoke
@@ -152,6 +154,7 @@ impl AdmissionChain {
             };
             timer.record_plugin(index, outcome)?;
         }
+
         timer.finish();
         Ok(())
     }
@@ -171,6 +174,7 @@ impl AdmissionChain {
                 *round = admission_context::ReinvocationContext::default()
             });
         }
+
         let mut timer = self.timings.start_phase(AdmissionPhase::Validate, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
             let outcome = match self.dynamic_plugins.contains(&index) {
@@ -179,6 +183,7 @@ impl AdmissionChain {
             };
             timer.record_plugin(index, outcome)?;
         }
+
         timer.finish();
         Ok(())
     }

@@ -7,9 +7,12 @@ use crate::net::serve::CertificateInfo;
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     if let Some(CertificateInfo { not_after: end, .. }) = incoming.parts.extensions.get() {
-        server.metrics.observe_certificate_lifetime(end - server.registry.config.clock.now().as_second());
+        let remaining_seconds = end - server.registry.config.clock.now().as_second();
+        server.metrics.observe_certificate_lifetime(remaining_seconds);
     }
+
     incoming.user = server.authenticator.authenticate(&mut incoming.parts, &*server.registry).await;
+
     // Strip the front proxy's identity headers once they are read, so that no backend trusts them.
     server.authenticator.headers.strip(&mut incoming.parts.headers);
     Ok(())

@@ -12,9 +12,11 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
         fields: std::mem::take(&mut incoming.fields),
         ..AuthorizationRequest::new(attributes)
     };
+
     let verdict = server.authorizer.judge(&request).await;
     incoming.record.trail.record_authorization(&verdict);
     ensure_allowed(&request, &verdict)?;
+
     incoming.user = Ok(request.attributes.user);
     incoming.info = Ok(request.attributes.info);
     Ok(())

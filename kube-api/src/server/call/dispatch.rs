@@ -36,19 +36,18 @@ impl ApiServerState {
         if !call.info.is_resource {
             return Box::pin(self.serve_non_resource(call)).await;
         }
+
         call.offer = self.offered_formats(&call.info);
         call.accept = NegotiatedEncoding::parse(&call.parts.headers, call.offer)?;
+
         let initial = call.parts.extensions.remove::<AuditAnnotations>();
         let call = &*call;
         let handler = async {
             self.handle_resource(call, body).await.map(|response| self.encode_response(call.accept, response))
         };
-        self.with_admission_notes(
-            call.parts.headers.get(http::header::ACCEPT),
-            initial,
-            std::pin::pin!(handler),
-        )
-        .await
+
+        let accept = call.parts.headers.get(http::header::ACCEPT);
+        self.with_admission_notes(accept, initial, std::pin::pin!(handler)).await
     }
 
     /// Runs a handler and attaches the warnings and audit annotations from admission to its response,
@@ -65,11 +64,13 @@ impl ApiServerState {
             handler.await
         };
         let (result, notes) = admission_context::collect_during(handler).await;
+
         let mut response = match result {
             Err(error) if notes.is_empty() => return Err(error),
             Err(error) => self.error_response(&error, accept),
             Ok(response) => response,
         };
+
         respond::add_warnings(&mut response, &notes.warnings);
         response.extensions_mut().insert(notes.annotations);
         Ok(response)

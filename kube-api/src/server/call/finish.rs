@@ -27,41 +27,35 @@ impl ApiServerState {
     ) -> Response<Body> {
         let is_terminated = result.as_ref().is_err_and(is_terminated_by_server);
         let response = result.unwrap_or_else(|error| self.error_response(&error, record.accept.as_ref()));
+
         let is_long_running = record.request_info.as_ref().is_some_and(inflight::is_long_running);
         Layer::QueueWait.record(record.queue_wait);
         let mut response = std::mem::take(&mut record.trail).record_response(response, is_long_running).await;
+
         if record.method == http::Method::HEAD {
             *response.body_mut() = Body::empty();
         }
         add_common_headers(response.headers_mut(), &record);
+
         if record.span.is_recording() {
             record.span.record_http_status(response.status());
             response = response.map(|body| body.with_guard(Some(std::mem::take(&mut record.span))));
         }
-        let RequestAuditMetricsInfo {
-            request_info: label,
-            method,
+
+        let RequestAuditMetricsInfo { request_info, method, is_dry_run, started, queue_wait, .. } = record;
+        let labels = metrics::RequestLabels::new(
+            &self.registry.catalog().kinds,
+            request_info.as_ref(),
+            &method,
             is_dry_run,
-            started,
-            queue_wait: waited,
-            ..
-        } = record;
-        let target =
-            metrics::RequestLabels::new(&self.registry.catalog().kinds, label.as_ref(), &method, is_dry_run);
-        let code = response.status();
-        let took = started.elapsed();
-        let is_long_running = is_long_running && code.is_success();
-        let sent = self.metrics.observe(
-            target,
-            metrics::RequestOutcome {
-                code,
-                duration: took,
-                queue_wait: waited,
-                is_terminated,
-                is_long_running,
-            },
         );
-        response.map(|body| body.with_observer(sent))
+        let code = response.status();
+        let duration = started.elapsed();
+        let is_long_running = is_long_running && code.is_success();
+        let outcome = metrics::RequestOutcome { code, duration, queue_wait, is_terminated, is_long_running };
+        let observer = self.metrics.observe(labels, outcome);
+
+        response.map(|body| body.with_observer(observer))
     }
 
     /// Encodes an error in a format that the client accepts.
@@ -81,8 +75,8 @@ fn is_terminated_by_server(error: &Error) -> bool {
 }
 
 fn add_common_headers(headers: &mut HeaderMap, record: &RequestAuditMetricsInfo) {
-    for (name, uid) in APF_HEADERS.into_iter().zip(record.flow_schema.iter().flat_map(|schema| &schema.uids))
-    {
+    let apf_uids = record.flow_schema.iter().flat_map(|schema| &schema.uids);
+    for (name, uid) in APF_HEADERS.into_iter().zip(apf_uids) {
         headers.insert(name, uid.clone());
     }
     if let Ok(id) = HeaderValue::from_str(&record.audit_id) {

@@ -63,8 +63,10 @@ impl ApiServerState {
             let (parts, body) = request.into_parts();
             let (body, unread) = UnreadBody::track(&parts, body);
             let mut record = RequestAuditMetricsInfo::new(&self, &parts);
+
             let result = self.run_filters(IncomingRequest::new(parts, &mut record), body).await;
             let mut response = self.finish(record, result).await;
+
             if let Some(unread) = unread {
                 unread.drain_or_close(&mut response).await;
             }
@@ -80,14 +82,17 @@ impl ApiServerState {
         let timer = Layer::Authentication.start();
         authenticate::step(self, &mut incoming).await?;
         drop(timer);
+
         let span = trace::start(self, &mut incoming);
         let authenticated = std::pin::pin!(async move {
             Span::child("audit").instrument(audit::step(self, &mut incoming)).await?;
             Span::child("impersonation").instrument(impersonate::step(self, &mut incoming)).await?;
             Span::child("priorityandfairness").instrument(queue::step(self, &mut incoming)).await?;
+
             let timer = Layer::Authorization.start();
             Span::child("authorization").instrument(authorize::step(self, &mut incoming)).await?;
             drop(timer);
+
             self.route(incoming, body).await
         });
         span.instrument(authenticated).await

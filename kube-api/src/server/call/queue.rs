@@ -14,6 +14,7 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
     let user = user.as_ref().map_err(Clone::clone)?;
     let info = info.as_ref().map_err(Clone::clone)?;
     record.request_info = Some(info.clone());
+
     match &server.flow {
         _ if parts.extensions.get::<InProcessUser>().is_some() => {}
         None => permits.0 = server.in_flight.admit(user, info)?,
@@ -21,6 +22,7 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
         Some(flow) => {
             record.flow_schema = flow.matching_schema(user, info);
             let Some(schema) = &record.flow_schema else { return Ok(()) };
+
             let arrived = Instant::now();
             let query = parts.uri.query().unwrap_or_default();
             *permits = flow.acquire(schema, &server.registry, (user, info), query).await?;

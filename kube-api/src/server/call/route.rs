@@ -30,13 +30,16 @@ impl ApiServerState {
             offer: SupportedEncodings::default(),
             parts,
         };
+
         if node::is_for_node(&call.info) {
             return Box::pin(self.node_request(call, body)).await;
         }
+
         if let Some(api) = self.registry.catalog().apis.for_request(&call.info).cloned() {
             forward_correlation_ids(&mut call, &record.audit_id);
             return Box::pin(self.proxy_to_aggregated(&api, call, body, (permit, seat))).await;
         }
+
         if let Some(peers) = &self.peers
             && let Some(peer) = peers.peer_for(&self.registry, &call.info, &call.parts.headers)
         {
@@ -47,12 +50,15 @@ impl ApiServerState {
             peers.record_request(&info, response.status());
             return Ok(response);
         }
+
         let bytes = self.read_body(&call, body).await?;
         record.trail.record_request_body(&mut call.parts, &bytes).await;
+
         if call.info.verb == Verb::Watch {
             // A watch holds its APF seats only until it has started.
             return Box::pin(self.begin_watch(call)).await;
         }
+
         let span = trace::handler_span(&call, &record.audit_id);
         let response = if heavy::is_heavy(&self.registry, &call, bytes.len()) {
             let this = Arc::clone(self);
@@ -65,6 +71,7 @@ impl ApiServerState {
         } else {
             span.instrument(std::pin::pin!(self.dispatch_with_timeout(&mut call, bytes))).await?
         };
+
         Ok(response.map(|body| body.with_permit(permit).with_guard(seat)))
     }
 
@@ -91,6 +98,7 @@ impl ApiServerState {
     async fn dispatch_with_timeout(&self, call: &mut ApiRequest, body: Bytes) -> Result<Response<Body>> {
         let max = self.registry.config.request_timeout;
         let limit = call.query().timeout()?.map_or(max, |requested| requested.min(max));
+
         let work = std::pin::pin!(self.dispatch(call, body));
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
     }
@@ -101,15 +109,18 @@ impl ApiServerState {
         if matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Http(_)) {
             return Ok(Bytes::new());
         }
+
         let limit = self.registry.config.max_body_bytes;
-        let length = call.parts.headers.get(http::header::CONTENT_LENGTH);
-        let length = length.and_then(|l| l.to_str().ok()).and_then(|l| l.parse::<usize>().ok());
+        let header = call.parts.headers.get(http::header::CONTENT_LENGTH);
+        let length = header.and_then(|l| l.to_str().ok()).and_then(|l| l.parse::<usize>().ok());
         if length.is_some_and(|l| l > limit) {
             return Err(Error::TooLarge(limit));
         }
+
         let collecting = Limited::new(body, limit).collect();
         let collected = tokio::time::timeout(self.registry.config.request_timeout, collecting).await;
         let collected = collected.map_err(|_| timed_out())?;
+
         collected.map(http_body_util::Collected::to_bytes).map_err(|error| {
             let too_large = error.is::<http_body_util::LengthLimitError>();
             if too_large { Error::TooLarge(limit) } else { Error::bad_request(error) }
