@@ -69,9 +69,11 @@ impl Authenticator {
         if let Some(InProcessUser(user)) = parts.extensions.get() {
             return Ok(user.clone());
         }
+
         if let Some(FrontProxyCertificate(proxy)) = parts.extensions.get() {
             return self.headers.user(&proxy.common_name, &parts.headers).ok_or(Error::Unauthorized);
         }
+
         if let Some(certificate) = parts.extensions.get::<ClientCertificate>() {
             let mut user =
                 User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
@@ -82,11 +84,13 @@ impl Authenticator {
             }
             return Ok(user);
         }
+
         let Some(token) = bearer_token(&parts.headers) else { return self.anonymous(parts) };
         let accepted = Box::pin(self.authenticate_token(&token, &[], objects)).await?.map_err(|reason| {
             tracing::debug!(%reason, "bearer token authentication failed");
             Error::Unauthorized
         })?;
+
         parts.headers.remove(AUTHORIZATION);
         if !accepted.audit_annotations.is_empty() {
             parts.extensions.insert(AuditAnnotations(accepted.audit_annotations));
