@@ -497,17 +497,21 @@ impl Builder {
         }
     }
 
-    async fn start(mut self) -> Result<ApiServer> {
+    fn validate_config(&self) -> Result<()> {
         self.config.validate()?;
         self.admission.config.validate()?;
+        Ok(())
+    }
+
+    async fn start(mut self) -> Result<ApiServer> {
+        self.validate_config()?;
         let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
         let has_rbac = self.has_rbac();
         let bootstrap_options = self.bootstrap_options();
         let (plain, calls) = InstrumentedStore::wrap(self.store);
-        let encrypted =
-            self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
+        let encrypted = self.encryption.map(|keys| Arc::new(EncryptedStore::new(Arc::clone(&plain), keys)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
         let level = self.config.feature_gates.level();
         let store = if is_stock { UpstreamValueTranslation::new(level).over(store) } else { store };
@@ -516,14 +520,12 @@ impl Builder {
         let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
         registry.encrypted = encrypted;
         registry.pool.has_bitmap = is_stock;
-        let in_flight = InFlightLimiter::new(&registry.config);
         let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, bootstrap_options)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
         let chain = &mut registry.admission;
         let reader = &registry.reader;
-        let steps = &self.authorization_steps;
         let config_file = self.authorization_config_file;
-        let authorizer = auth::start(chain, reader, steps, self.authorizer, config_file);
+        let authorizer = auth::start(chain, reader, &self.authorization_steps, self.authorizer, config_file);
         let authorizer = timed_phase("authorization", authorizer).await?;
         timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;
         let aggregator = has_rbac.then(|| ClusterRoleAggregator::new(&registry));
@@ -545,11 +547,11 @@ impl Builder {
             tracer: self.identity.tracer(&registry)?,
             identity_lease: self.identity.start_lease(&registry),
             zpages: zpages::describe(&registry.config, self.flags),
+            in_flight: InFlightLimiter::new(&registry.config),
             registry,
             authenticator,
             authorizer,
             node_connector: self.nodes,
-            in_flight,
             heavy_pool: CpuHeavyRequestPool::new(),
             metrics,
             audit,

@@ -53,7 +53,7 @@ impl ClusterAuthenticationInfo {
             let delay = match outcome {
                 Ok(()) => {
                     written = local;
-                    round = round + 1;
+                    round += 1;
                     POLL_INTERVAL
                 }
                 Err(error) => {

@@ -81,7 +81,7 @@ impl AuditBackend for WebhookBackend {
                 return Err(reason);
             }
             tokio::time::sleep(backoff).await;
-            attempt = attempt + 1;
+            attempt += 1;
             backoff = backoff.mul_f64(BACKOFF_FACTOR);
         }
     }

@@ -194,8 +194,8 @@ impl<T> QueueSet<T> {
     }
 
     fn serve(&mut self, at: Option<usize>, seats: u32) -> ExecutingRequest {
-        self.running = self.running + 1;
-        self.seats = self.seats + seats;
+        self.running += 1;
+        self.seats += seats;
         if let Some(queue) = at.and_then(|at| self.queues.get_mut(at)) {
             if !queue.is_active() {
                 queue.virtual_start = self.virtual_time;
@@ -243,8 +243,8 @@ impl<T> QueueSet<T> {
     /// Releases the seats of a finished request. Call [`QueueSet::dispatch_next`] afterwards.
     pub(super) fn finish(&mut self, ticket: ExecutingRequest, now: Instant) {
         self.advance(now);
-        self.running = self.running - 1;
-        self.seats = self.seats - ticket.seats;
+        self.running -= 1;
+        self.seats -= ticket.seats;
         if let Some(queue) = ticket.queue.and_then(|at| self.queues.get_mut(at)) {
             queue.running -= 1;
             let took = now.saturating_duration_since(ticket.started_at).as_secs_f64();
@@ -283,8 +283,8 @@ impl<T> QueueSet<T> {
         queue.running += 1;
         queue.virtual_start += f64::from(seats) * ESTIMATED_SERVICE_SECS;
         queue.clamp_virtual_start();
-        self.running = self.running + 1;
-        self.seats = self.seats + seats;
+        self.running += 1;
+        self.seats += seats;
         self.demand.set(self.seats + self.waiting_seats, self.now);
         Some((waiter.wake, ExecutingRequest { queue: Some(at), seats, started_at: self.now }))
     }
