@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use futures::future::BoxFuture;
 use kube::Client;
 use kube_api::{Clock, User};
+use tokio::sync::watch;
 
 use crate::clients::{self, ClientFactory};
-use crate::{TaskSupervisor, rbac};
+use crate::{Failure, TaskSupervisor, rbac};
 
 /// Starts nodes, cluster DNS and the ingress controller against an in-process or remote API server. Cheap to clone.
 ///
@@ -92,4 +94,14 @@ impl fmt::Debug for ComponentAssembler {
             .field("is_control_plane", &self.is_control_plane())
             .finish_non_exhaustive()
     }
+}
+
+/// A caller's change to a component, applied before the component runs.
+pub(crate) type CustomizeFn<T> = Box<dyn FnOnce(T) -> T + Send>;
+
+/// A network component of a node that has been constructed but not started.
+pub(crate) struct NetworkComponent {
+    pub(crate) name: &'static str,
+    pub(crate) ready: watch::Receiver<bool>,
+    pub(crate) run: BoxFuture<'static, Result<(), Failure>>,
 }

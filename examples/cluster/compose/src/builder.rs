@@ -16,12 +16,12 @@ use kube_ctrl::runner::{Informers, Reconcile};
 use kube_sched::framework::Plugin;
 use kube_store::Store;
 
+use crate::assembly::CustomizeFn;
 use crate::clients::{ADMIN_ACCOUNT, InProcessTransport};
 use crate::{Cluster, ClusterDnsServer, Failure, Node, Result, TaskSupervisor};
 
 pub use startup::StartingCluster;
 
-pub(crate) type CustomizeFn<T> = Box<dyn FnOnce(T) -> T + Send>;
 type ApiServerCustomizer =
     Box<dyn FnOnce(kube_api::Builder) -> BoxFuture<'static, Result<kube_api::Builder, Failure>> + Send>;
 
@@ -59,6 +59,13 @@ pub struct Builder {
 }
 
 /// API server options.
+impl Cluster {
+    /// Returns a cluster builder with the default configuration.
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+}
+
 impl Builder {
     /// Sets the storage backend, which the cluster [compacts](Self::compaction_interval). Default: in memory.
     pub fn store(self, store: Arc<dyn Store>) -> Self {

@@ -20,9 +20,7 @@ use crate::clients::InProcessTransport;
 use crate::component_status::ComponentStatuses;
 use crate::kubelets::{self, KubeletConnector, RemoteKubeletConnector};
 use crate::node::registration;
-use crate::{
-    Builder, ComponentAssembler, Error, NetworkPolicyEnforcer, Node, Result, RunningNode, clients, rbac,
-};
+use crate::{ComponentAssembler, Error, NetworkPolicyEnforcer, Node, Result, RunningNode, clients, rbac};
 
 /// An in-process Kubernetes cluster. Cheap to clone. The cluster stops when the last clone is dropped,
 /// and its clients then get 503.
@@ -52,11 +50,6 @@ pub(crate) struct NodeDefaults {
 }
 
 impl Cluster {
-    /// Returns a cluster builder with the default configuration.
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
     /// Returns the `ComponentAssembler` for starting additional components in this cluster.
     pub fn assembly(&self) -> &ComponentAssembler {
         &self.assembly

@@ -1,7 +1,7 @@
-//! Composes the Kubernetes components in one process, with pluggable backends. `kube-cluster` re-exports this
-//! crate and documents its use.
+//! An internal crate: use `kube-cluster`, which re-exports it and documents its use.
 //!
-//! This crate parses no command line, and installs no log subscriber or signal handler.
+//! This crate composes the Kubernetes components in one process, with pluggable backends. It parses no command
+//! line, and installs no log subscriber or signal handler.
 //!
 //! | Item | Purpose |
 //! |---|---|
@@ -23,6 +23,7 @@ mod compaction;
 mod component_status;
 pub mod cores;
 mod dns;
+mod endpoint_address;
 mod error;
 pub mod gated_network;
 #[cfg(feature = "ingress")]

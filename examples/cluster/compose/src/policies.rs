@@ -10,8 +10,8 @@ use kube_node::seam::NetworkPlugin;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::assembly::NetworkComponent;
 use crate::gated_network::GatedNetwork;
-use crate::node::NetworkComponent;
 use crate::{ComponentAssembler, rbac};
 
 /// A node's NetworkPolicy enforcer. Pass it to [`Node::network_policies`](crate::Node::network_policies).

@@ -13,7 +13,7 @@ use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use serde_json::{Value, json};
 
-use crate::node::is_valid_endpoint_address;
+use crate::endpoint_address::is_valid_endpoint_address;
 use crate::{Failure, objects};
 
 /// The label on nodes that serve cluster DNS. Its value is the server's port.

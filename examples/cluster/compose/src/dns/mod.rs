@@ -16,8 +16,8 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::builder::CustomizeFn;
-use crate::node::{NetworkComponent, is_valid_endpoint_address};
+use crate::assembly::{CustomizeFn, NetworkComponent};
+use crate::endpoint_address::is_valid_endpoint_address;
 use crate::{ComponentAssembler, Error, Failure, Result, objects};
 use endpoints::DnsEndpointsReconciler;
 

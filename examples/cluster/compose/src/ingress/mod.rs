@@ -14,7 +14,7 @@ use kube_netproxy_ingress::Peers;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::builder::CustomizeFn;
+use crate::assembly::CustomizeFn;
 use crate::cores::PerCoreRuntimes;
 use crate::{ComponentAssembler, Error, Result};
 use peers::IngressNodeTracker;

@@ -15,7 +15,8 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::{CONTROL_PLANE_LABEL, is_valid_endpoint_address};
+use crate::endpoint_address::is_valid_endpoint_address;
+use crate::node::CONTROL_PLANE_LABEL;
 
 /// The node label that is `true` on nodes that serve Ingresses, and `false` on the others.
 const INGRESS_LABEL: &str = "cluster.local/ingress";

@@ -16,11 +16,10 @@ use kube_node::seam::{Runtime, StoragePlugin};
 use kube_node::{Capacity, Clock, Config, Kubelet, PodFilesMode};
 use tokio::net::TcpListener;
 
-use crate::builder::CustomizeFn;
+use crate::assembly::CustomizeFn;
 use crate::volumes::FOLDERS;
 use crate::{ClusterDnsServer, Failure, NetworkPolicyEnforcer};
 
-pub(crate) use start::NetworkComponent;
 pub use start::{READY_TIMEOUT, RunningNode};
 
 /// The label that marks control plane nodes.
@@ -201,16 +200,6 @@ impl Node {
         self.hooks.get_mut().api_server_ready = Some(Box::pin(ready));
         self
     }
-}
-
-/// Returns whether a node's address is valid as an endpoint. A forged Node status must not redirect other
-/// nodes to their own loopback or invalidate the whole EndpointSlice.
-pub(crate) fn is_valid_endpoint_address(address: IpAddr) -> bool {
-    let is_special = match address {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),
-    };
-    !(address.is_loopback() || address.is_unspecified() || is_special || address.is_multicast())
 }
 
 pub(crate) fn numbered_name(n: usize) -> String {

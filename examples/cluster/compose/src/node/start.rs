@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use kube_netproxy::Proxy;
 use kube_node::server::AllowedClients;
 use kube_node::{Kubelet, KubeletServer};
@@ -11,18 +11,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
+use crate::assembly::NetworkComponent;
 use crate::{ComponentAssembler, Error, Failure, Result, kubelets};
 
 /// The time that startup waits for a component to become ready before it continues, because static pods must
 /// run without an API server.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// A network component of a node that has been constructed but not started.
-pub(crate) struct NetworkComponent {
-    pub(crate) name: &'static str,
-    pub(crate) ready: watch::Receiver<bool>,
-    pub(crate) run: BoxFuture<'static, Result<(), Failure>>,
-}
 
 /// A node whose components are starting or running.
 #[derive(Debug)]
