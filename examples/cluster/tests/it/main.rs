@@ -8,10 +8,12 @@ mod explore;
 mod explore_controllers;
 mod faults;
 mod history;
+mod layers;
 mod lifecycle;
 mod nodes;
 mod operator;
 mod pods;
+mod scheduler;
 mod scripts;
 mod webhooks;
 
