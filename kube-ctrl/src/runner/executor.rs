@@ -102,7 +102,7 @@ impl Executor {
             let rest = actions.split_off(batch.min(actions.len()));
             self.run_concurrently(actions).await?;
             actions = rest;
-            batch = batch * 2;
+            batch *= 2;
         }
         Ok(())
     }

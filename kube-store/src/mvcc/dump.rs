@@ -75,7 +75,7 @@ impl StateDump {
             let entry = state.log.get(*revision)?;
             let sub = u32::try_from(*number).unwrap_or(u32::MAX);
             let Some(key) = entry.key(*number) else {
-                *revision = *revision + 1;
+                *revision += 1;
                 *number = 0;
                 continue;
             };

@@ -93,7 +93,7 @@ impl EventLog {
 
     pub(super) fn pop(&mut self) -> Option<EventLogEntry> {
         let entry = self.entries.pop_front()?;
-        self.first = self.first + 1;
+        self.first += 1;
         self.reduced = self.reduced.saturating_sub(1);
         Some(entry)
     }

@@ -52,8 +52,8 @@ fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
                 '+'
             };
             lines.push((sign, if sign == '+' { *b } else { *a }));
-            i = i + usize::from(sign != '+');
-            j = j + usize::from(sign != '-');
+            i += usize::from(sign != '+');
+            j += usize::from(sign != '-');
         }
     }
     lines.extend(old[i..].iter().map(|line| ('-', *line)));

@@ -96,9 +96,9 @@ impl BroadcastQueue {
         let mut next = cursor;
         let mut bytes = 0;
         for (message, readers) in self.unread.range_mut(skipped..) {
-            next = next + 1;
-            bytes = bytes + message.size();
-            *readers = *readers - 1;
+            next += 1;
+            bytes += message.size();
+            *readers -= 1;
             into.push_back(message.clone());
             if bytes >= MAX_READ_BYTES {
                 break;
@@ -137,8 +137,8 @@ impl BroadcastQueue {
 
     fn trim(&mut self) {
         while let Some((message, 0)) = self.unread.front() {
-            self.first = self.first + 1;
-            self.bytes = self.bytes - message.size();
+            self.first += 1;
+            self.bytes -= message.size();
             self.unread.pop_front();
         }
         if self.unread.is_empty() {

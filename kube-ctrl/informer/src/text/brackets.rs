@@ -50,7 +50,7 @@ impl BracketScanState {
         let mut backslashes = bitmask(block, |byte| byte == b'\\') & !escaped;
         while backslashes != 0 {
             let first = 1 << backslashes.trailing_zeros();
-            escaped = escaped | (first << 1);
+            escaped |= first << 1;
             self.escaped = first >> 63;
             backslashes &= !(first | (first << 1));
         }

@@ -44,8 +44,8 @@ impl StorageCapacityScorer<'_> {
         let mut classes = BTreeMap::<&str, (i128, i128)>::new();
         for (claim, volume) in &plan.bindings {
             let (requested, capacity) = classes.entry(&claim.class).or_default();
-            *requested = *requested + i128::from(claim.size);
-            *capacity = *capacity + i128::from(volume.capacity);
+            *requested += i128::from(claim.size);
+            *capacity += i128::from(volume.capacity);
         }
         for claim in plan.provisions.iter().filter(|_| plan.bindings.is_empty()) {
             let free = || (0, self.available_capacity(&claim.class, node).into());

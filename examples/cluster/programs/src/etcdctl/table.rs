@@ -33,8 +33,8 @@ pub(super) fn size(bytes: u64) -> String {
     let mut value = bytes as f64;
     let mut unit = 0;
     while value >= 999.5 && unit + 1 < UNITS.len() {
-        value = value / 1000.0;
-        unit = unit + 1;
+        value /= 1000.0;
+        unit += 1;
     }
     match value < 9.95 && unit > 0 {
         true => format!("{value:.1} {}", UNITS[unit]),

@@ -125,7 +125,7 @@ impl TarEntryWriter {
                 file.write_all_at(chunk, offset)?;
             }
             offset = offset.saturating_add(chunk.len() as u64);
-            remaining = remaining - chunk.len() as u64;
+            remaining -= chunk.len() as u64;
         }
         Ok(())
     }

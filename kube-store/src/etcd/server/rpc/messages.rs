@@ -129,7 +129,7 @@ impl GrpcFramingScanner {
                     return Err(too_large(length, self.max_bytes));
                 }
                 self.remaining = length;
-                started = started + 1;
+                started += 1;
             }
         }
     }
