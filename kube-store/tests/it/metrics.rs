@@ -188,10 +188,8 @@ async fn metric_values_track_client_activity() {
     assert!(change("etcd_network_client_grpc_received_bytes_total") > 10_000.0);
     assert!(change("etcd_network_client_grpc_sent_bytes_total") > 20_000.0, "what watchers got");
     assert!(sample_value(&after, "process_resident_memory_bytes") > 1e6);
-    let whole = "etcd_mvcc_db_total_size_in_bytes";
-    let used = "etcd_mvcc_db_total_size_in_use_in_bytes";
-    let whole = sample_value(&after, whole);
-    let used = sample_value(&after, used);
+    let whole = sample_value(&after, "etcd_mvcc_db_total_size_in_bytes");
+    let used = sample_value(&after, "etcd_mvcc_db_total_size_in_use_in_bytes");
     assert!(whole >= used && used > 9_000.0);
     assert!(whole < 1e6, "preallocated space does not count");
     drop(watches);
