@@ -28,9 +28,19 @@ pub(super) struct SegmentDir {
     pub(super) faults: super::faults::FaultInjector,
 }
 
+/// The lock on a [`SegmentDir`]. Closing its file would not release it while a forked child has not yet called `exec`.
+#[derive(Debug)]
+pub(super) struct DirLock(pub(super) File);
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        let _closed_anyway = self.0.unlock();
+    }
+}
+
 impl SegmentDir {
-    /// Locks `dir`. The lock is held until the returned file is dropped.
-    pub(super) fn lock(dir: &Path) -> io::Result<(Self, File)> {
+    /// Locks `dir` until the returned lock is dropped.
+    pub(super) fn lock(dir: &Path) -> io::Result<(Self, DirLock)> {
         let lock = File::options().create(true).truncate(false).write(true).open(dir.join("lock"))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -40,7 +50,7 @@ impl SegmentDir {
             }
             Err(std::fs::TryLockError::Error(error)) => return Err(error),
         }
-        Ok((Self::unlocked(dir), lock))
+        Ok((Self::unlocked(dir), DirLock(lock)))
     }
 
     /// Opens `dir` without its lock, which is enough for reading.

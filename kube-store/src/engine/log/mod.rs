@@ -50,7 +50,7 @@ use parking_lot::Mutex;
 use self::append::SegmentPreallocation;
 use self::clean::SegmentCleaner;
 pub(super) use self::disk::MAGIC;
-use self::disk::SegmentDir;
+use self::disk::{DirLock, SegmentDir};
 use self::frame::FrameMeta;
 use self::head::LogHead;
 use self::index::KeyIndex;
@@ -65,7 +65,7 @@ const MAX_RETAINED_BUFFER: usize = 1 << 20;
 /// A log-structured storage engine in a directory, which it locks against other processes.
 pub struct LogEngine {
     disk: SegmentDir,
-    _lock: File,
+    _lock: DirLock,
     sizes: SegmentSizeLimits,
     index: KeyIndex,
     /// The values read during recovery that the store has not loaded yet.
@@ -134,7 +134,7 @@ impl LogEngine {
         recover::recover(&SegmentDir::unlocked(dir), RecoveryMode::Verify).map(drop)
     }
 
-    fn open_locked(disk: SegmentDir, lock: File, sizes: SegmentSizeLimits) -> io::Result<Self> {
+    fn open_locked(disk: SegmentDir, lock: DirLock, sizes: SegmentSizeLimits) -> io::Result<Self> {
         let RecoveredLog { index, value_cache, extents, mark } =
             match recover::recover(&disk, RecoveryMode::Open)? {
                 Some(recovered) => recovered,

@@ -145,6 +145,16 @@ fn three_batches() -> Vec<Vec<PutOrDelete>> {
 }
 
 #[test]
+fn directory_lock_is_released_although_child_inherited_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, lock) = SegmentDir::lock(dir.path()).unwrap();
+    let _inherited = lock.0.try_clone().unwrap();
+
+    drop(lock);
+    assert!(SegmentDir::lock(dir.path()).is_ok());
+}
+
+#[test]
 fn log_never_serves_corrupted_byte() {
     let batches = three_batches();
     let dir = crash_image_after(&batches);
