@@ -37,7 +37,7 @@ impl Activity {
     /// Starts to show `name`, in place of any enclosing activity.
     pub fn start(name: impl Into<String>) -> Self {
         if !std::io::stderr().is_terminal() || std::env::var_os("TERM").is_some_and(|term| term == "dumb") {
-            return Self(None);
+            return Self::hidden();
         }
         let task = Arc::new(Task { name: name.into(), detail: Mutex::default(), started: Instant::now() });
         let mut screen = SCREEN.lock();
@@ -45,6 +45,10 @@ impl Activity {
         // A thread keeps drawing while the command blocks, which a task might not.
         screen.has_thread = screen.has_thread || std::thread::Builder::new().spawn(redraw).is_ok();
         Self(Some(task))
+    }
+
+    pub(crate) fn hidden() -> Self {
+        Self(None)
     }
 
     /// Sets the text after the name, such as a count.

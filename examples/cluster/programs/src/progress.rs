@@ -4,6 +4,7 @@ use std::io::Write;
 
 use tokio::time::Instant;
 
+use crate::activity::Activity;
 use crate::logging::LogFlags;
 use crate::{activity, role_logs};
 
@@ -13,6 +14,8 @@ use crate::{activity, role_logs};
 pub struct Progress {
     start: Instant,
     last: Instant,
+    /// Whether lines go to the log instead of the terminal.
+    is_logged: bool,
 }
 
 impl Progress {
@@ -20,7 +23,19 @@ impl Progress {
     #[expect(clippy::new_without_default, reason = "it reads the clock, which a default should not")]
     pub fn new() -> Self {
         let now = Instant::now();
-        Self { start: now, last: now }
+        Self { start: now, last: now, is_logged: false }
+    }
+
+    /// Like [`new`](Self::new), but logs its lines and leaves the terminal alone.
+    #[doc(hidden)]
+    pub fn logged() -> Self {
+        Self { is_logged: true, ..Self::new() }
+    }
+
+    /// Shows a long-running task, unless the lines are logged.
+    #[doc(hidden)]
+    pub fn activity(&self, name: impl Into<String>) -> Activity {
+        if self.is_logged { Activity::hidden() } else { Activity::start(name) }
     }
 
     /// Reports that `component` is ready, with a human-readable `detail`.
@@ -39,7 +54,7 @@ impl Progress {
         activity::erase();
         // `println!` panics once a pipe's reader, such as `head`, has exited.
         match LogFlags::active() {
-            Some(flags) if flags.is_json() => {
+            flags if self.is_logged || flags.is_some_and(LogFlags::is_json) => {
                 line.lines()
                     .map(str::trim)
                     .filter(|line| !line.is_empty())

@@ -57,6 +57,12 @@ impl StateDir {
         }
     }
 
+    /// Releases the lock at once, even if a forked child has not yet closed its copy of the file.
+    #[doc(hidden)]
+    pub fn unlock(self) {
+        let _closed_anyway = self.file.unlock();
+    }
+
     /// In a process that exits when its role ends, keeps other processes out until then. A role's last tasks end,
     /// and its store closes, only when the tokio runtime shuts down. This process can open the directory again.
     #[doc(hidden)]
