@@ -37,10 +37,12 @@ impl DeviceManager {
                 let device = state.resources.get(&grant.resource).and_then(|entry| entry.devices.get(id));
                 let label = device
                     .map_or("Unknown", |device| if device.is_healthy { "Healthy" } else { "Unhealthy" });
-                let mut health = ResourceHealth::default();
-                health.resource_id = id.clone();
-                health.health = Some(label.to_owned());
-                health
+                #[allow(clippy::needless_update, reason = "the fields depend on the Kubernetes version")]
+                ResourceHealth {
+                    resource_id: id.clone(),
+                    health: Some(label.to_owned()),
+                    ..Default::default()
+                }
             };
             ResourceStatus {
                 name: grant.resource.clone(),

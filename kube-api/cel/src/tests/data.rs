@@ -129,9 +129,8 @@ fn authorizer_checks_suspend_evaluation_and_are_limited_to_two() {
     let environment = Environment::new()
         .with("authorizer", Type::authorizer())
         .with("authorizer.requestResource", Type::resource_check());
-    let mut resource = AuthorizerCheck::default();
-    resource.resource = "pods".to_owned();
-    resource.namespace = "n".to_owned();
+    let resource =
+        AuthorizerCheck { resource: "pods".to_owned(), namespace: "n".to_owned(), ..Default::default() };
     let values = || vec![Value::authorizer(), Value::resource_check(resource.clone())];
     let mut decisions = AuthorizerDecisions::new();
     let expression = "authorizer.group('apps').resource('deployments').namespace('n').check('create').allowed() \

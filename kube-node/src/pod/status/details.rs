@@ -21,12 +21,14 @@ pub(super) fn mounts(container: &Container, supports_recursive: bool) -> Option<
             Some("IfPossible") if supports_recursive => "Enabled",
             _ => "Disabled",
         };
-        let mut status = VolumeMountStatus::default();
-        status.name = mount.name.clone();
-        status.mount_path = mount.mount_path.clone();
-        status.read_only = read_only;
-        status.recursive_read_only = read_only.map(|_| recursion.to_owned());
-        status
+        #[allow(clippy::needless_update, reason = "the fields depend on the Kubernetes version")]
+        VolumeMountStatus {
+            name: mount.name.clone(),
+            mount_path: mount.mount_path.clone(),
+            read_only,
+            recursive_read_only: read_only.map(|_| recursion.to_owned()),
+            ..Default::default()
+        }
     };
     let mounts = container.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?;
     Some(mounts.iter().map(status).collect())
