@@ -1,3 +1,4 @@
+//! Internal crate: use `kube-cluster` instead.
 //! Backup and restore of a cluster's data directory.
 //!
 //! A backup is one gzipped tar file, optionally encrypted with [age](https://age-encryption.org). It contains
@@ -38,9 +39,6 @@ mod tests;
 mod write;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `BackupFileName`")]
-pub use self::BackupFileName as Name;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `BackupReason`")]
 pub use self::BackupReason as Reason;
 #[doc(hidden)]
@@ -57,3 +55,7 @@ pub use schedule::{BackupFileName, BackupReason, Schedule};
 #[doc(hidden)]
 pub use staging_dir::PartialFile;
 pub use write::Backup;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BackupFileName`")]
+pub type Name = BackupFileName;
