@@ -17,7 +17,7 @@ fn region(configured: Option<&str>, variable: impl Fn(&str) -> Option<String>) -
 mod absent {
     use std::path::Path;
 
-    use kube_cluster_backup::Name;
+    use kube_cluster_backup::BackupFileName;
     use kube_cluster_compose::Failure;
 
     use crate::config::{MaintenanceConfig, maintenance};
@@ -27,19 +27,26 @@ mod absent {
         config.target.backup_s3_url.as_ref().map_or(Ok(()), |_| Err(maintenance::S3_DISABLED_MESSAGE.into()))
     }
 
-    pub(crate) async fn upload(config: &MaintenanceConfig, _: &Name, _: &Path) -> Result<bool, Failure> {
+    pub(crate) async fn upload(
+        config: &MaintenanceConfig,
+        _: &BackupFileName,
+        _: &Path,
+    ) -> Result<bool, Failure> {
         check(config).map(|()| false)
     }
 
-    pub(crate) async fn delete_expired(config: &MaintenanceConfig, _: &Name) -> Result<(), Failure> {
+    pub(crate) async fn delete_expired(
+        config: &MaintenanceConfig,
+        _: &BackupFileName,
+    ) -> Result<(), Failure> {
         check(config)
     }
 
-    pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<Name>, Failure> {
+    pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<BackupFileName>, Failure> {
         check(config).map(|()| Vec::new())
     }
 
-    pub(crate) async fn download(_: &MaintenanceConfig, _: &Name, _: &Path) -> Result<(), Failure> {
+    pub(crate) async fn download(_: &MaintenanceConfig, _: &BackupFileName, _: &Path) -> Result<(), Failure> {
         Err(maintenance::S3_DISABLED_MESSAGE.into())
     }
 }
