@@ -1,19 +1,28 @@
 //! Runs one machine of a Kubernetes cluster from a typed [`MachineConfig`]. This is the library behind the
 //! `cluster` binary, without its command line.
 //!
-//! [`run`] creates or resumes a cluster, and [`join`] joins the machine to an existing cluster as a node.
-//! Both modify the host (routes, packet filter, mounts), print their progress, and re-execute the process
-//! when its address, its CAs or the cluster's settings change. Linux only.
+//! [`Machine::start`] creates or resumes a cluster, and [`Machine::join`] joins an existing one as a node. Both
+//! modify the host (routes, packet filter, mounts). Linux only.
 //!
 //! ```no_run
-//! use kube_cluster_machine::{self as machine, MachineConfig, BuiltinComponent};
+//! use kube_cluster_machine::{self as machine, BuiltinComponent, Machine, MachineConfig};
 //!
 //! fn main() -> std::process::ExitCode {
-//!     let mut config = MachineConfig::new("/var/lib/platform");
-//!     config.cluster.disable = vec![BuiltinComponent::Ingress];
-//!     machine::main(|shutdown| machine::run(config, shutdown))
+//!     machine::main(|shutdown| async move {
+//!         let mut config = MachineConfig::new("/var/lib/platform");
+//!         config.cluster.disable = vec![BuiltinComponent::Ingress];
+//!
+//!         let machine = Machine::start(config).await?;
+//!         println!("{}", machine.client().apiserver_version().await?.git_version);
+//!
+//!         shutdown.run_until_cancelled(machine.stopped()).await;
+//!         Ok(machine.stop().await?)
+//!     })
 //! }
 //! ```
+//!
+//! [`run`] and [`join`] are for a program that is nothing but the machine: they print its progress, and restart it by
+//! re-executing the process.
 //!
 //! | item | purpose |
 //! |---|---|
@@ -55,9 +64,9 @@ pub use config::{
 };
 #[doc(hidden)]
 pub use host::neighbors::refuse_copy_of_running;
-pub use machine::join::join;
-pub use machine::lifecycle::{main, main_with};
-pub use machine::start::{run, write_certificates};
+pub use machine::handle::Machine;
+pub use machine::program::{join, main, main_with, run, run_helper};
+pub use machine::start::write_certificates;
 pub use procedures::admin;
 pub use procedures::clean::clean;
 pub use procedures::doctor::{DoctorOptions, doctor, doctor_with};

@@ -19,7 +19,7 @@ pub(super) type StoreFactory =
 /// Store and cluster customizations need an in-process control plane, so they exclude static pods and
 /// additional control plane nodes. Worker nodes can still join.
 ///
-/// A machine applies changed settings by re-executing its binary, so a custom store must persist its data on disk.
+/// A machine applies changed settings by restarting, and opens a custom store again then, so the store must keep its data.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct CustomBackends {

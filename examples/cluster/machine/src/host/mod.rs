@@ -5,6 +5,7 @@ pub(crate) mod cni_plugin;
 mod defaults;
 pub(crate) mod dns_standby;
 pub(crate) mod firewall;
+pub(crate) mod helper_hook;
 pub(crate) mod local_node;
 pub(crate) mod mounts;
 pub(crate) mod neighbors;

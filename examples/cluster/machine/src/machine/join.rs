@@ -3,9 +3,8 @@
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
-use tokio_util::sync::CancellationToken;
 
-use super::lifecycle::{self, RunningMachine};
+use super::lifecycle::{Lifecycle, RunningMachine};
 use super::{start, worker};
 use crate::components::health::HealthBoard;
 use crate::components::restart::RestartRequest;
@@ -19,21 +18,10 @@ use crate::state::joined::{JoinRecord, has_joined};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{last_runtime, pki};
 
-/// Joins this machine to a cluster as a node, or resumes an earlier join, and runs until `shutdown`.
-/// Containers keep running after shutdown.
-///
-/// The machine persists its [`node`](MachineConfig::node), [`roles`](MachineConfig::roles) and
-/// [`maintenance`](MachineConfig::maintenance) settings. Only a control plane node may change
-/// [cluster-wide](MachineConfig::cluster) settings. The machine inherits its
-/// [`ranges`](MachineConfig::ranges) and [`control_plane`](MachineConfig::control_plane) settings from the
-/// cluster.
-///
-/// # Errors
-/// Fails if the cluster cannot be reached or verified, or if a component fails to start or fails later.
-pub async fn join(
+pub(super) async fn run(
     machine: MachineConfig,
-    request: JoinRequest,
-    shutdown: CancellationToken,
+    request: &JoinRequest,
+    lifecycle: &Lifecycle,
 ) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
     let inspected = DataDir::inspect(&dir)?;
@@ -46,18 +34,20 @@ pub async fn join(
     let machine = machine.normalized()?;
     let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
 
-    let next = shutdown.run_until_cancelled(Box::pin(join::run(&machine, &request))).await;
+    let next = lifecycle.shutdown.run_until_cancelled(Box::pin(join::run(&machine, request))).await;
     match next.ok_or("interrupted while starting")?? {
         JoinOutcome::Nothing => Ok(()),
-        JoinOutcome::StartOwnCluster => start::run(machine, shutdown).await,
+        JoinOutcome::StartOwnCluster => start::run(machine, lifecycle).await,
         JoinOutcome::StartNode { joined, lock } => {
-            let _lock = lock.hold_until_exit();
-            lifecycle::run(shutdown, async |health, supervisor, progress| {
-                let started = start(machine, *joined, &request, health, supervisor, progress).await;
-                inspected.record_created();
-                started
-            })
-            .await
+            lifecycle.keep_lock(lock);
+            lifecycle
+                .run(async |supervisor, progress| {
+                    let started =
+                        start(machine, *joined, request, &lifecycle.health, supervisor, progress).await;
+                    inspected.record_created();
+                    started
+                })
+                .await
         }
     }
 }

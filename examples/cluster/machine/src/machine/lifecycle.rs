@@ -1,52 +1,35 @@
-//! The lifecycle of a machine's process: starts and runs its components, then shuts down or restarts.
+//! One run of a machine's components, from their start until a shutdown, a failure or a restart.
 
-use std::os::unix::process::CommandExt;
-use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use kube::Client;
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
-use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
+use kube_cluster_programs::state_dir::StateDir;
+use kube_cluster_programs::systemd;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::rootless_entry;
 use crate::components::control_plane::version;
-use crate::components::dns::standby;
-use crate::components::health::HealthBoard;
+use crate::components::health::{HealthBoard, Reason};
 use crate::components::restart::RestartRequest;
-use crate::components::{ha, health, host_setup, maintenance, settings};
-use crate::host::cni_plugin;
+use crate::components::store::StoreRelease;
+use crate::components::{ha, health, host_setup, maintenance, settings, static_pods};
 use crate::resolve::ResolvedMachine;
 
-/// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
-/// that SIGINT and SIGTERM cancel.
-///
-/// Call this function first in `main`. The same executable also serves as each pod's shim, the CNI plugin,
-/// the holder of a rootless node's namespaces, the demo image's binaries and the static pods' binaries; in those
-/// cases `run` is not called.
-pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
-    main_with(|| (LogSetup::server(LogFlags::default()), run))
+pub(super) enum Owner {
+    /// The machine is the whole program, with its terminal and its systemd unit.
+    Program,
+    /// A [`Machine`](crate::Machine), which receives a client while the components are ready.
+    Handle(watch::Sender<Option<Client>>),
 }
 
-/// Like [`main`], but `prepare` first chooses how to log, for example from the command line.
-#[doc(hidden)]
-pub fn main_with<R, F>(prepare: impl FnOnce() -> (LogSetup<'static>, R)) -> ExitCode
-where
-    R: FnOnce(CancellationToken) -> F,
-    F: Future<Output = Result<(), Failure>>,
-{
-    binaries::maybe_run_shim();
-    demo::maybe_run();
-    if let Some(exit) = cni_plugin::maybe_run().or_else(|| binaries::started_as().map(|program| program())) {
-        return exit;
-    }
-    if let Some(exit) = standby::maybe_run().or_else(rootless_entry::maybe_run) {
-        return exit;
-    }
-    role_logs::keep();
-    let (log, run) = prepare();
-    roles::main_with(log, run)
+pub(super) struct Lifecycle {
+    owner: Owner,
+    pub(super) shutdown: CancellationToken,
+    pub(super) health: HealthBoard,
+    store: OnceLock<StoreRelease>,
+    lock: OnceLock<StateDir>,
 }
 
 /// A machine whose components have started.
@@ -56,61 +39,94 @@ pub(crate) struct RunningMachine {
     pub(crate) stop_message: String,
 }
 
-impl RestartRequest {
-    /// Re-executes the process. Returns only on failure.
-    fn exec(&self) -> std::io::Error {
-        let name = std::env::args_os().next().unwrap_or_default();
-        // Fall back to `argv[0]`, because the executable may have been replaced since the process started.
-        let program = std::env::current_exe().ok().filter(|program| program.exists());
-        std::process::Command::new(program.unwrap_or_else(|| (&name).into()))
-            .arg0(name)
-            .args(&self.arguments)
-            .exec()
+impl Lifecycle {
+    pub(super) fn new(owner: Owner, shutdown: CancellationToken, health: HealthBoard) -> Self {
+        Self { owner, shutdown, health, store: OnceLock::new(), lock: OnceLock::new() }
     }
-}
 
-/// Starts the components and runs them until `shutdown`.
-pub(crate) async fn run(
-    shutdown: CancellationToken,
-    start: impl AsyncFnOnce(&HealthBoard, &TaskSupervisor, &mut Progress) -> Result<RunningMachine, Failure>,
-) -> Result<(), Failure> {
-    let supervisor = TaskSupervisor::new(&shutdown);
-    let health = HealthBoard::default();
-    let mut progress = Progress::new();
-    let mut stop_message = None;
-    let ended = supervisor
-        .shutdown()
-        .run_until_cancelled_owned(async {
-            match Box::pin(start(&health, &supervisor, &mut progress)).await {
-                Ok(running) => {
-                    systemd::notify("READY=1");
-                    stop_message = Some(running.stop_message.clone());
-                    Box::pin(wait_for_restart(&running, &health)).await
-                }
-                Err(error) => error,
-            }
-        })
-        .await;
-    if shutdown.is_cancelled() {
-        stop_message.iter().for_each(|message| progress.say(message));
-        // Ignore errors from components that the shutdown interrupts.
-        drop(supervisor.stop().await);
-        return stop_message.map(drop).ok_or_else(|| "interrupted while starting".into());
+    pub(super) fn progress(&self) -> Progress {
+        match self.owner {
+            Owner::Program => Progress::new(),
+            Owner::Handle(_) => Progress::logged(),
+        }
     }
-    let has_failed = supervisor.shutdown().is_cancelled();
-    let stopped = supervisor.stop().await;
-    let error = match (stopped, ended) {
-        (Err(failure), _) if has_failed => return Err(failure.into()),
-        (_, ended) => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
-    };
-    let restart = error.downcast::<RestartRequest>()?;
-    if shutdown.is_cancelled() {
-        return Ok(());
+
+    /// Keeps the data directory locked until the components' last task has ended.
+    pub(super) fn keep_lock(&self, lock: StateDir) {
+        self.lock.get_or_init(|| match self.owner {
+            Owner::Program => lock.hold_until_exit(),
+            Owner::Handle(_) => lock,
+        });
     }
-    restart.reason.iter().for_each(|_| progress.say(&restart.to_string()));
-    // A rootless process could not return to the host's network namespace from any other thread.
-    let error = kube_api_dial::host_network::run(async move { Ok(restart.exec()) }).await?;
-    Err(format!("{error}: start it again by hand").into())
+
+    pub(super) fn keep_store(&self, store: StoreRelease) {
+        self.store.get_or_init(|| store);
+    }
+
+    /// Closes the store, and then unlocks the data directory.
+    pub(super) async fn release(self) {
+        if let Some(store) = self.store.into_inner() {
+            store.close().await;
+        }
+        if let Some(lock) = self.lock.into_inner() {
+            lock.unlock();
+        }
+    }
+
+    /// Starts the components and runs them until the shutdown. The error may be a [`RestartRequest`].
+    pub(super) async fn run(
+        &self,
+        start: impl AsyncFnOnce(&TaskSupervisor, &mut Progress) -> Result<RunningMachine, Failure>,
+    ) -> Result<(), Failure> {
+        let supervisor = TaskSupervisor::new(&self.shutdown);
+        let mut progress = self.progress();
+        let mut stop_message = None;
+
+        let components = async {
+            let running = match Box::pin(start(&supervisor, &mut progress)).await {
+                Ok(running) => running,
+                Err(error) => return error,
+            };
+            stop_message = Some(running.stop_message.clone());
+            self.report_ready(&running);
+            Box::pin(wait_for_restart(&running, &self.health)).await
+        };
+        let ended = supervisor.shutdown().run_until_cancelled_owned(components).await;
+        self.report_stopping();
+
+        if self.shutdown.is_cancelled() {
+            stop_message.iter().for_each(|message| progress.say(message));
+            // Ignore errors from components that the shutdown interrupts.
+            drop(supervisor.stop().await);
+            return stop_message.map(drop).ok_or_else(|| "interrupted while starting".into());
+        }
+
+        let has_failed = supervisor.shutdown().is_cancelled();
+        match (supervisor.stop().await, ended) {
+            (Err(failure), _) if has_failed => Err(failure.into()),
+            (_, Some(error)) if error.is::<RestartRequest>() && self.shutdown.is_cancelled() => Ok(()),
+            (_, ended) => Err(ended.unwrap_or_else(|| "a component has stopped the cluster".into())),
+        }
+    }
+
+    fn report_ready(&self, RunningMachine { machine, assembly, .. }: &RunningMachine) {
+        let Owner::Handle(current) = &self.owner else { return systemd::notify("READY=1") };
+
+        // With the in-process client, a watch that the caller keeps would hold the store open.
+        let client = match assembly.is_control_plane() {
+            true => static_pods::admin_client(&machine.control_plane.certificates),
+            false => assembly.admin_without_retries(),
+        };
+        self.health.announce(Vec::new());
+        current.send_replace(Some(client));
+    }
+
+    fn report_stopping(&self) {
+        if let Owner::Handle(current) = &self.owner {
+            current.send_replace(None);
+            self.health.reset(vec![Reason::ProcessNotReady.because("the machine is stopping or restarting")]);
+        }
+    }
 }
 
 /// Waits for a failure or for a change that requires a [`RestartRequest`].

@@ -1,8 +1,11 @@
 //! Starts a machine's components in order, and restarts or stops them.
 
 mod demo_app;
-pub(crate) mod join;
-pub(crate) mod lifecycle;
+mod driver;
+pub(crate) mod handle;
+mod join;
+mod lifecycle;
+pub(crate) mod program;
 mod rootless_entry;
 mod self_check;
 pub(crate) mod start;

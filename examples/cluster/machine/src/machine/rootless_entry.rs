@@ -8,7 +8,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::roles;
 
 use crate::config::MachineConfig;
-use crate::host::rootless::entry::{HAS_ENTRY_POINT, HOLDER_VARIABLE, enter};
+use crate::host::rootless::entry::{HOLDER_VARIABLE, enter};
 use crate::host::rootless::{self, hold};
 use crate::procedures::clean;
 
@@ -19,7 +19,6 @@ pub(super) async fn remove_pods(data_dir: PathBuf) -> Result<(), Failure> {
 /// Enters the namespaces if the process was started for that. Returns an exit code if it was started for
 /// something else than running a machine, or has failed.
 pub(crate) fn maybe_run() -> Option<ExitCode> {
-    HAS_ENTRY_POINT.store(true, Ordering::Relaxed);
     let argument = |index| std::env::args_os().nth(index).unwrap_or_default();
     let role = argument(1);
     let data_dir = PathBuf::from(argument(2));

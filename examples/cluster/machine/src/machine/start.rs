@@ -5,9 +5,8 @@ use std::sync::Arc;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
-use tokio_util::sync::CancellationToken;
 
-use super::lifecycle::{self, RunningMachine};
+use super::lifecycle::{Lifecycle, RunningMachine};
 use super::{self_check, summary};
 use crate::components::bootstrap::rbac;
 use crate::components::control_plane::{self, ControlPlaneHandle, api_server_names, metrics_api, version};
@@ -26,12 +25,8 @@ use crate::resolve::{AwaitingCidrs, AwaitingSettings, ResolvedMachine, StartupFa
 use crate::state::history::DataDirState;
 use crate::state::{former_join, last_runtime, node_name, role, store_kind};
 
-/// Creates a cluster in the data directory, or resumes the existing one, and runs it until `shutdown`.
-/// Containers keep running after shutdown.
-///
-/// # Errors
-/// Fails if the configuration is invalid, or if a component fails to start or fails later.
-pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
+/// Checks the configuration and the data directory without writing, and adds the settings that it remembers.
+pub(super) fn inspect(machine: MachineConfig) -> Result<(MachineConfig, DataDir), Failure> {
     // Reject a joined machine before taking the data directory's lock, which the joined node's process may hold.
     role::refuse_joined(&machine.data_dir)?;
     let machine = machine.normalized()?;
@@ -43,20 +38,27 @@ pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<
     // A newer format is refused before the record is written.
     dir.check()?;
     DataDirState::read(&machine.data_dir)?;
-    let _lock = dir.open()?.hold_until_exit();
+    Ok((machine, dir))
+}
 
-    let fallback_runtime = rootless::select_runtime(&machine).await?;
+/// Runs the machine that creates the cluster.
+pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result<(), Failure> {
+    let (machine, dir) = inspect(machine)?;
+    lifecycle.keep_lock(dir.open()?);
+
+    let fallback_runtime = rootless::select_runtime(&machine, &lifecycle.progress()).await?;
     let custom_store = store_kind::check_custom(&StoreSpec::new(&machine)).await?;
     let node_name = node_name::resolve_and_save(&machine)?;
     let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime, custom_store })?;
     maintenance::prepare(&pending.data_dir()).await?;
 
-    lifecycle::run(shutdown, async |health, supervisor, progress| {
-        let started = start(pending, health, supervisor, progress).await;
-        dir.record_created();
-        started
-    })
-    .await
+    lifecycle
+        .run(async |supervisor, progress| {
+            let started = start(pending, lifecycle, supervisor, progress).await;
+            dir.record_created();
+            started
+        })
+        .await
 }
 
 /// Writes the certificates and kubeconfigs that the components need to run as separate processes.
@@ -80,7 +82,7 @@ pub fn write_certificates(machine: MachineConfig) -> Result<(), Failure> {
 
 async fn start(
     pending: AwaitingCidrs,
-    health: &HealthBoard,
+    lifecycle: &Lifecycle,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
@@ -95,12 +97,15 @@ async fn start(
         None => None,
         Some(spec) => {
             static_pods::stop(&node, &static_pods::generated_roles(&node.manifests())).await?;
-            Some(store::open(spec, progress).await?)
+            let store = store::open(spec, progress).await?;
+            lifecycle.keep_store(store.release.clone());
+            Some(store)
         }
     };
     let (pending, is_first_start) =
         pending.resolve_cidrs(store.as_ref().map(|store| &*store.wrapped), progress).await?;
-    let (machine, control_plane) = start_control_plane(pending, store, health, supervisor, progress).await?;
+    let (machine, control_plane) =
+        start_control_plane(pending, store, &lifecycle.health, supervisor, progress).await?;
 
     let admin = control_plane.assembly.admin();
     if is_first_start && machine.has_demo {

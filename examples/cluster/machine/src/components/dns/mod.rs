@@ -14,6 +14,7 @@ use kube_netproxy::dns::{Config, Upstreams};
 use tokio::sync::watch;
 
 use crate::config::Runtime;
+use crate::host::helper_hook;
 use crate::resolve::cluster_dns::{address, unavailable_reason};
 use crate::resolve::specs::DnsSpec;
 use handover::Handover;
@@ -67,7 +68,7 @@ async fn bind(spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failur
     }
 
     let address = SocketAddr::new(spec.node.ip, PORT);
-    let handover = match spec.node.runs_pods() && standby::is_available() {
+    let handover = match spec.node.runs_pods() && helper_hook::is_installed() {
         true => Handover::open(address)
             .await
             .inspect_err(|error| tracing::warn!(%error, "cluster DNS has no standby"))

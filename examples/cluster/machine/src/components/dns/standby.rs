@@ -35,22 +35,14 @@ const DRAIN_PERIOD: Duration = Duration::from_secs(1);
 const RESTART_PERIOD: Duration = Duration::from_secs(60);
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-static IS_AVAILABLE: AtomicBool = AtomicBool::new(false);
-
 /// Runs the standby, if this process was started as one.
 pub(crate) fn maybe_run() -> Option<ExitCode> {
-    IS_AVAILABLE.store(true, Ordering::Relaxed);
     let mut arguments = std::env::args_os();
     arguments.next().filter(|name| name == PROGRAM)?;
     let stage = arguments.next()?;
     let data_dir = arguments.next()?;
     let result = if stage == DETACH { detach(&data_dir) } else { run(data_dir.as_ref()) };
     Some(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Whether this executable can be started as a standby, because its `main` calls [`maybe_run`].
-pub(super) fn is_available() -> bool {
-    IS_AVAILABLE.load(Ordering::Relaxed)
 }
 
 pub(super) fn command(stage: &str, data_dir: &OsStr) -> Command {

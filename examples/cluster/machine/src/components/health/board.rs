@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::condition::build;
 use super::{Condition, MachineHealth, Reason};
@@ -17,7 +17,7 @@ pub(crate) struct HealthBoard(Arc<BoardState>);
 #[derive(Default)]
 struct BoardState {
     reported: Mutex<BTreeMap<Reason, Condition>>,
-    announced: Mutex<Vec<Condition>>,
+    announced: watch::Sender<MachineHealth>,
     changed: Notify,
 }
 
@@ -43,11 +43,25 @@ impl HealthBoard {
 
     /// Returns the machine's health as the cluster sees it.
     pub(crate) fn announced(&self) -> MachineHealth {
-        MachineHealth { build: build().to_owned(), conditions: self.0.announced.lock().clone() }
+        MachineHealth { build: build().to_owned(), conditions: self.0.announced.borrow().conditions.clone() }
     }
 
-    pub(super) fn announce(&self, conditions: Vec<Condition>) {
-        *self.0.announced.lock() = conditions;
+    pub(crate) fn announce(&self, conditions: Vec<Condition>) {
+        let health = MachineHealth { build: build().to_owned(), conditions };
+        if *self.0.announced.borrow() != health {
+            self.0.announced.send_replace(health);
+        }
+    }
+
+    /// Forgets the reports of parts that have stopped, and announces `conditions` instead.
+    pub(crate) fn reset(&self, conditions: Vec<Condition>) {
+        self.0.reported.lock().clear();
+        self.announce(conditions);
+    }
+
+    /// Watches the announced health.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<MachineHealth> {
+        self.0.announced.subscribe()
     }
 
     /// Waits until a reported condition begins or ends.

@@ -14,6 +14,7 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
 use crate::components::store::server;
+use crate::host::helper_hook;
 
 /// The only arguments allowed for a component's binary, because the component is already running.
 const INFO_FLAGS: [&str; 3] = ["-h", "--help", "--version"];
@@ -55,6 +56,10 @@ fn resolve_tool(command: &[String]) -> Result<&str> {
 /// Runs a tool as a child process, which is killed when the exec session is dropped.
 pub(super) fn run(request: &ExecRequest, environment: &[(String, String)]) -> Result<ExecSession> {
     let name = resolve_tool(&request.command)?;
+    if !helper_hook::is_installed() {
+        return Err(Error::Failed(helper_hook::MISSING.to_owned()));
+    }
+
     let failed = || Error::io(format!("run {name}"));
     let piped_if = |piped_if: bool| if piped_if { Stdio::piped() } else { Stdio::null() };
     let mut command = Command::new("/proc/self/exe");

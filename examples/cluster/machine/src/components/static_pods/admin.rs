@@ -14,7 +14,7 @@ use crate::state::pki;
 
 /// Returns a client that reloads the admin certificate on renewal. It does not read the kubeconfig, because
 /// the user may change its current context.
-pub(super) fn client(spec: &CertificatesSpec) -> Client {
+pub(crate) fn client(spec: &CertificatesSpec) -> Client {
     let spec = Arc::new(spec.clone());
     let cached = Arc::new(Mutex::new(None));
     let send = move |request: Request<Body>| {

@@ -37,6 +37,7 @@ use crate::state::membership::ControlPlaneMembership;
 use crate::state::{pki, store};
 use manifests::ManifestParams;
 
+pub(crate) use admin::client as admin_client;
 pub(crate) use manifest_dir::{generated_roles, stop};
 pub(crate) use manifests::{PROGRAM, ROLES};
 pub(crate) use revision::refresh;

@@ -2,6 +2,7 @@
 
 pub(crate) mod local_store;
 pub(crate) mod quota;
+mod release;
 pub(crate) mod server;
 
 use std::path::Path;
@@ -18,12 +19,15 @@ use crate::config::Store;
 use crate::config::store_spec::StoreSpec;
 use crate::state::store::check;
 
+pub(crate) use release::StoreRelease;
+
 /// The machine's open store, with and without the caller's wrappers.
 pub(crate) struct OpenedStore {
     /// The unwrapped store, for backups and etcdctl.
     pub(crate) inner: Arc<dyn Backend>,
     /// The store behind the caller's wrappers, for the API server.
     pub(crate) wrapped: Arc<dyn Backend>,
+    pub(crate) release: StoreRelease,
 }
 
 pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<OpenedStore, Failure> {
@@ -32,7 +36,8 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
         None => open_built_in(spec).await?,
     };
     progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
-    Ok(OpenedStore { wrapped: spec.wrappers.apply(inner.clone()), inner })
+    let release = StoreRelease::new(&inner);
+    Ok(OpenedStore { release, wrapped: spec.wrappers.apply(inner.clone()), inner })
 }
 
 async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), Failure> {

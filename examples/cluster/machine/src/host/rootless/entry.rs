@@ -17,12 +17,12 @@ use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spa
 use super::cgroup;
 use super::holder::{EXITED, Holder};
 use super::process::Process;
+use crate::host::helper_hook;
 
 /// The environment variable with the holder whose namespaces the process enters. It is a [`Process`] in JSON,
 /// because a restart reads it again when the PID may have been reused.
 pub(crate) const HOLDER_VARIABLE: &str = "KUBE_ROOTLESS_HOLDER";
 
-pub(crate) static HAS_ENTRY_POINT: AtomicBool = AtomicBool::new(false);
 static HOST_NETWORKS: OnceLock<Vec<Network>> = OnceLock::new();
 
 pub(crate) fn enter(holder: &str) -> Result<(), Failure> {
@@ -49,7 +49,7 @@ pub(crate) fn host_networks() -> Vec<Network> {
 
 /// Returns this executable, which can serve as the holder and enter its namespaces.
 pub(super) fn program() -> Result<PathBuf, Failure> {
-    match HAS_ENTRY_POINT.load(Ordering::Relaxed) {
+    match helper_hook::is_installed() {
         true => Ok(std::env::current_exe()?),
         false => Err("a rootless node needs a program that starts with `machine::main`".into()),
     }

@@ -33,7 +33,10 @@ pub(crate) fn is_requested(machine: &MachineConfig) -> bool {
 
 /// Re-executes the process in the namespaces of a rootless node, or returns the runtime to fall back to, if the
 /// configuration asks for it. The caller holds the data directory's lock.
-pub(crate) async fn select_runtime(machine: &MachineConfig) -> Result<Option<Runtime>, Failure> {
+pub(crate) async fn select_runtime(
+    machine: &MachineConfig,
+    progress: &Progress,
+) -> Result<Option<Runtime>, Failure> {
     if is_inside() {
         return Ok(None);
     }
@@ -62,7 +65,7 @@ pub(crate) async fn select_runtime(machine: &MachineConfig) -> Result<Option<Run
     if selection(machine) == RuntimeSelection::Rootless || has_holder || was_real {
         return Err(cause);
     }
-    Progress::new().say(&format!("no real containers, because {cause}"));
+    progress.say(&format!("no real containers, because {cause}"));
     Ok(Some(Runtime::Fake))
 }
 

@@ -1,0 +1,178 @@
+//! A machine that runs inside the caller's program.
+
+use std::fmt;
+
+use futures::Stream;
+use http::Request;
+use kube::Client;
+use kube::client::Body;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::progress::Progress;
+use tokio::sync::{oneshot, watch};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::driver::Driver;
+use super::start;
+use crate::Error;
+use crate::components::health::{HealthBoard, MachineHealth};
+use crate::config::{JoinRequest, MachineConfig, Runtime};
+use crate::host::{helper_hook, rootless};
+use crate::state::last_runtime;
+
+const STOPPED: &str = "the machine has stopped";
+
+/// A running machine. It logs through `tracing`, and never prints, exits or replaces the process.
+///
+/// The machine has its own threads and tokio runtime. It restarts its components on a new runtime when its address,
+/// its CAs or the cluster's settings change, and opens a [custom store](crate::CustomBackends::store) again then.
+/// Dropping the handle stops the machine without waiting for it.
+pub struct Machine {
+    /// The client of the running components, or `None` while they restart.
+    current: watch::Receiver<Option<Client>>,
+    health: watch::Receiver<MachineHealth>,
+    outcome: oneshot::Receiver<Result<(), Failure>>,
+    shutdown: DropGuard,
+}
+
+impl Machine {
+    /// Creates a cluster in the data directory, or resumes the existing one, and returns once it is ready.
+    ///
+    /// # Errors
+    /// [`Error::MissingHook`] if containers are real and the program has not called [`run_helper`](crate::run_helper),
+    /// or are rootless and it has not called [`enter_rootless`](Self::enter_rootless). Also fails if the
+    /// configuration is invalid, or if a component fails to start.
+    pub async fn start(config: MachineConfig) -> Result<Self, Error> {
+        Self::launch(config, None).await
+    }
+
+    /// Like [`start`](Self::start), but joins a cluster or resumes an earlier join, as [`join`](crate::join) does.
+    ///
+    /// # Errors
+    /// Also fails if the cluster cannot be reached or verified. Refuses `dry_run` and `restart_arguments`.
+    pub async fn join(config: MachineConfig, request: JoinRequest) -> Result<Self, Error> {
+        if request.dry_run || request.restart_arguments.is_some() {
+            return Err(Error::Refused("`dry_run` and `restart_arguments` need `machine::join`".into()));
+        }
+        Self::launch(config, Some(request)).await
+    }
+
+    /// Re-executes the program in the namespaces of a rootless node, if `config` selects one and the process is not
+    /// there yet. Otherwise returns the configuration to start. Call it before the program does anything else.
+    ///
+    /// # Errors
+    /// Fails if the data directory is in use, or if the host cannot run rootless pods and `config` allows no fallback.
+    pub async fn enter_rootless(mut config: MachineConfig) -> Result<MachineConfig, Error> {
+        if !rootless::is_requested(&last_runtime::apply(config.clone())) {
+            return Ok(config);
+        }
+        require_helper_hook()?;
+
+        let (remembered, dir) = start::inspect(config.clone())?;
+        let lock = dir.open()?;
+        let fallback = rootless::select_runtime(&remembered, &Progress::logged()).await;
+        lock.unlock();
+
+        config.node.runtime = fallback?;
+        Ok(config)
+    }
+
+    /// Returns a client with the administrator's credentials or, on a worker, the node's. Its requests wait while the
+    /// machine restarts, and fail once it has stopped. Requires a tokio runtime.
+    pub fn client(&self) -> Client {
+        let current = self.current.clone();
+        let send = move |request: Request<Body>| {
+            let current = current.clone();
+            async move { Ok::<_, Failure>(ready_client(current).await?.send(request).await?) }
+        };
+        Client::new(tower::service_fn(send), "default")
+    }
+
+    /// Whether the components have started, and are neither restarting nor stopped.
+    pub fn is_ready(&self) -> bool {
+        self.current.borrow().is_some()
+    }
+
+    /// Waits for the end of a restart.
+    ///
+    /// # Errors
+    /// Fails if the machine has stopped. [`stop`](Self::stop) returns the cause.
+    pub async fn ready(&self) -> Result<(), Error> {
+        ready_client(self.current.clone()).await?;
+        Ok(())
+    }
+
+    /// Returns the machine's current faults, each with its cause and remedy.
+    pub fn health(&self) -> MachineHealth {
+        self.health.borrow().clone()
+    }
+
+    /// Yields the current health, and then the latest one after each change. Ends when the machine has stopped.
+    pub fn health_changes(&self) -> impl Stream<Item = MachineHealth> + Send + Unpin + use<> {
+        let mut receiver = self.health.clone();
+        receiver.mark_changed();
+
+        Box::pin(futures::stream::unfold(receiver, |mut receiver| async move {
+            receiver.changed().await.ok()?;
+            let health = receiver.borrow_and_update().clone();
+            Some((health, receiver))
+        }))
+    }
+
+    /// Waits until a failure has stopped the machine. [`stop`](Self::stop) returns the cause.
+    pub async fn stopped(&self) {
+        let mut current = self.current.clone();
+        while current.changed().await.is_ok() {}
+    }
+
+    /// Stops the components and closes the store, so that the data directory can be started again at once.
+    /// Containers keep running.
+    ///
+    /// # Errors
+    /// Returns the failure that had stopped the machine before, if any.
+    pub async fn stop(self) -> Result<(), Error> {
+        drop(self.shutdown);
+        let outcome = self.outcome.await.unwrap_or_else(|_| Err("the machine's thread has panicked".into()));
+        Ok(outcome?)
+    }
+
+    async fn launch(config: MachineConfig, request: Option<JoinRequest>) -> Result<Self, Error> {
+        check_hooks(&config)?;
+
+        let shutdown = CancellationToken::new();
+        let board = HealthBoard::default();
+        let health = board.subscribe();
+        let (client, current) = watch::channel(None);
+        let outcome = Driver { config, request, shutdown: shutdown.clone(), board, client }.spawn()?;
+
+        let machine = Self { current, health, outcome, shutdown: shutdown.drop_guard() };
+        match machine.ready().await {
+            Ok(()) => Ok(machine),
+            Err(stopped) => machine.stop().await.and(Err(stopped)),
+        }
+    }
+}
+
+impl fmt::Debug for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Machine").field("is_ready", &self.is_ready()).finish_non_exhaustive()
+    }
+}
+
+async fn ready_client(mut current: watch::Receiver<Option<Client>>) -> Result<Client, Failure> {
+    let client = current.wait_for(Option::is_some).await.ok().and_then(|client| client.clone());
+    Ok(client.ok_or(STOPPED)?)
+}
+
+fn check_hooks(config: &MachineConfig) -> Result<(), Error> {
+    let config = last_runtime::apply(config.clone());
+    if rootless::is_requested(&config) {
+        return Err(Error::MissingHook(
+            "a rootless node needs `Machine::enter_rootless` before `Machine::start`",
+        ));
+    }
+    if config.runtime() == Runtime::Fake { Ok(()) } else { require_helper_hook() }
+}
+
+fn require_helper_hook() -> Result<(), Error> {
+    if helper_hook::is_installed() { Ok(()) } else { Err(Error::MissingHook(helper_hook::MISSING)) }
+}
