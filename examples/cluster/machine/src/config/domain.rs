@@ -23,7 +23,7 @@ pub fn parse(text: &str) -> Result<String, String> {
 
 /// Rejects a machine that states another domain than the cluster has.
 pub(crate) fn check_unchanged(declared: &DeclaredSettings, stored: &str) -> Result<(), String> {
-    match declared.get(SETTING).and_then(Value::as_str).filter(|declared| *declared != stored) {
+    match declared.get(SETTING).and_then(Value::as_str).filter(|declared| parse(declared) != parse(stored)) {
         None => Ok(()),
         Some(declared) => Err(format!(
             "--{SETTING} {declared}: this cluster's domain is {stored} and cannot change, since running pods, service \

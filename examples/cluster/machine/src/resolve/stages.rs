@@ -45,7 +45,7 @@ impl AwaitingCidrs {
         Ok(Self { config: with_membership(config)? })
     }
 
-    pub(crate) fn data_dir(&self) -> DataDirSpec {
+    pub(crate) fn data_dir_spec(&self) -> DataDirSpec {
         DataDirSpec::new(&self.config)
     }
 
@@ -83,7 +83,7 @@ impl AwaitingSettings {
         Ok(Self { config, inherited: Some(joined.settings.clone()) })
     }
 
-    pub(crate) fn data_dir(&self) -> DataDirSpec {
+    pub(crate) fn data_dir_spec(&self) -> DataDirSpec {
         DataDirSpec::new(&self.config)
     }
 
@@ -114,18 +114,18 @@ impl AwaitingSettings {
 
         let sources = SettingSources::new(&config, inherited);
         let merged = settings::merge_stored(config, &node, &sources, stored)?;
-        Ok(finish(&merged, sources))
+        Ok(pin_ip_and_resolve(&merged, sources))
     }
 }
 
 /// Resolves a worker, whose record has all CIDRs and cluster-wide settings, and pins the node IP.
 pub(crate) fn worker(requested: MachineConfig, joined: &JoinRecord) -> Arc<ResolvedMachine> {
     let sources = SettingSources::new(&requested, Some(joined.settings.clone()));
-    finish(&joined.apply(requested), sources)
+    pin_ip_and_resolve(&joined.apply(requested), sources)
 }
 
 /// Pins the node IP last, because its IP family is that of the final Service CIDR.
-fn finish(config: &MachineConfig, sources: SettingSources) -> Arc<ResolvedMachine> {
+fn pin_ip_and_resolve(config: &MachineConfig, sources: SettingSources) -> Arc<ResolvedMachine> {
     addresses::pin_node_ip(&LocalNode::detect(config));
 
     let pinned = LocalNode::detect(config);

@@ -56,7 +56,7 @@ pub(super) fn record(data_dir: &Path) -> PathBuf {
     state_dir(data_dir).join("holder.json")
 }
 
-/// A holder during the exchange that [`hold`] describes. Dropping it ends the process.
+/// A holder during the exchange that [`super::hold`] describes. Dropping it ends the process.
 pub(super) struct StartingHolder {
     child: Child,
     cgroup: Option<String>,
