@@ -48,6 +48,7 @@ mod state;
 pub use self::BuiltinComponent as Part;
 #[doc(hidden)]
 pub use components::health::set_build;
+pub use components::health::{Condition, MachineHealth};
 pub use config::{
     BackupTarget, BuiltinComponent, CertificateKey, ClusterCidrs, ClusterSettings, ComponentOptions,
     ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig, MaintenanceConfig, NodeConfig, Runtime,
@@ -55,12 +56,14 @@ pub use config::{
 };
 #[doc(hidden)]
 pub use host::neighbors::refuse_copy_of_running;
+pub use host::severity::Severity;
 pub use machine::join::join;
 pub use machine::lifecycle::{main, main_with};
 pub use machine::start::{run, write_certificates};
 pub use procedures::admin;
 pub use procedures::clean::clean;
 pub use procedures::doctor::{DoctorOptions, doctor, doctor_with};
+pub use procedures::error::Error;
 pub use state::joined::{has_joined, saved_log_flags};
 
 /// Procedures that change a machine's cluster membership or replace its data.
@@ -69,9 +72,10 @@ pub use state::joined::{has_joined, saved_log_flags};
 /// the steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call
 /// completes the procedure.
 pub mod procedure {
+    pub use crate::procedures::report::Report;
     pub use crate::procedures::{
-        CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore, UninstallProcedure,
-        VersionUpgradeProcedure,
+        CaRotationPhase, CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore,
+        UninstallProcedure, VersionUpgradeProcedure,
     };
 }
 

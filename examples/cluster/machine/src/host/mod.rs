@@ -11,6 +11,7 @@ pub(crate) mod neighbors;
 pub(crate) mod pod_network;
 pub(crate) mod preflight;
 pub(crate) mod privileges;
+pub(crate) mod refusal;
 pub(crate) mod rootless;
 pub(crate) mod severity;
 pub(crate) mod standard_paths;

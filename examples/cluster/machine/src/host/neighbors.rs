@@ -16,6 +16,7 @@ use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
 use kube_cluster_programs::state_dir::holder;
 use kube_node::shim;
 
+use super::refusal::Refusal;
 use super::{dns_standby, rootless};
 use crate::config::Runtime;
 use crate::state::last_runtime::LastRuntime;
@@ -103,16 +104,15 @@ impl Neighbors {
 pub fn refuse_copy_of_running(dir: &Path) -> Result<(), Failure> {
     let neighbors = Neighbors::find(dir);
     let Some(twin) = neighbors.running_twin().map(|twin| twin.display()) else { return Ok(()) };
-    Err(format!(
+    Err(Refusal::Final(format!(
         "{} is a copy of {twin}, which is in use on this host; nothing was changed: stop that cluster, and run \
          `cluster --clean --data-dir {twin}` first",
         dir.display()
-    )
-    .into())
+    )).into())
 }
 
 /// Fails if `dir` is a copy, and so must not act for the node. With `force`, it may if its original is not in use.
-pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Failure> {
+pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
     let neighbors = Neighbors::find(dir);
     let Some(original) = neighbors.original() else { return Ok(()) };
     let is_in_use = neighbors.others.contains_key(&original) || holder(&original).is_some();
@@ -123,11 +123,11 @@ pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Failure> {
         (false, false) => "move the original away, or use --force".to_owned(),
         (true, _) => format!("stop the original, and run `cluster --clean --data-dir {original}` first"),
     };
-    Err(format!(
+    let text = format!(
         "{} is a copy of {original}; nothing was changed: pass that as --data-dir. To go on with the copy, {remedy}",
         dir.display()
-    )
-    .into())
+    );
+    Err(if is_in_use { Refusal::Final(text) } else { Refusal::NeedsForce(text) })
 }
 
 /// Returns the directory of the last start, if `dir` was copied from there rather than moved.

@@ -2,9 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The severity of a health condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Severity {
+#[non_exhaustive]
+pub enum Severity {
     /// Something needs attention, but everything works.
     Warning,
     /// Something does not work, or will stop working without an operator.

@@ -46,7 +46,7 @@ pub async fn join(
     let machine = machine.normalized()?;
     let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
 
-    let next = shutdown.run_until_cancelled(Box::pin(join::run(&machine, &request))).await;
+    let next = shutdown.run_until_cancelled(Box::pin(join::run(&machine, &request, &Progress::new()))).await;
     match next.ok_or("interrupted while starting")?? {
         JoinOutcome::Nothing => Ok(()),
         JoinOutcome::StartOwnCluster => start::run(machine, shutdown).await,
@@ -78,7 +78,7 @@ async fn start(
         Some(membership) => {
             request.hide_token()?;
             let pending = AwaitingSettings::joined(requested, &joined)?;
-            maintenance::prepare(&pending.data_dir()).await?;
+            maintenance::prepare(&pending.data_dir(), progress).await?;
             if !membership.votes {
                 let admin = pki::admin_client(&dir, &joined.server).await?;
                 encryption::fetch(&pending.encryption(), &admin).await?;

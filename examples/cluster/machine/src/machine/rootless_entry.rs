@@ -11,9 +11,10 @@ use crate::config::MachineConfig;
 use crate::host::rootless::entry::{HAS_ENTRY_POINT, HOLDER_VARIABLE, enter};
 use crate::host::rootless::{self, hold};
 use crate::procedures::clean;
+use crate::procedures::report::Reporter;
 
 pub(super) async fn remove_pods(data_dir: PathBuf) -> Result<(), Failure> {
-    clean::clean_locked(&MachineConfig::stored(&data_dir)?).await
+    clean::clean_locked(&MachineConfig::stored(&data_dir)?, &Reporter::printing()).await
 }
 
 /// Enters the namespaces if the process was started for that. Returns an exit code if it was started for

@@ -49,7 +49,7 @@ pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<
     let custom_store = store_kind::check_custom(&StoreSpec::new(&machine)).await?;
     let node_name = node_name::resolve_and_save(&machine)?;
     let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime, custom_store })?;
-    maintenance::prepare(&pending.data_dir()).await?;
+    maintenance::prepare(&pending.data_dir(), &Progress::new()).await?;
 
     lifecycle::run(shutdown, async |health, supervisor, progress| {
         let started = start(pending, health, supervisor, progress).await;

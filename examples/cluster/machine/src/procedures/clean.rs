@@ -10,7 +10,6 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, generated_names};
 use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{open_cri, pod_network, reopen_embedded};
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
@@ -23,6 +22,7 @@ use crate::host::mounts::unmount_pod_mounts;
 use crate::host::neighbors::Neighbors;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{privileges, rootless, standard_paths};
+use crate::procedures::report::Reporter;
 use crate::state::last_runtime;
 
 /// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
@@ -30,14 +30,18 @@ use crate::state::last_runtime;
 ///
 /// # Errors
 /// Returns an error if the directory is missing, in use or no data directory, or if a cleanup step fails.
-pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
+pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
+    lock_and_clean(machine, &Reporter::printing()).await
+}
+
+pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
     if !dir.exists() {
         return Err(format!("{} does not exist", dir.display()).into());
     }
     let inspected = DataDir::inspect(&dir)?;
     if !inspected.is_ours() && inspected.check().is_ok() {
-        Progress::new().say(&format!("no cluster has run in {}; nothing was changed", dir.display()));
+        reporter.say(&format!("no cluster has run in {}; nothing was changed", dir.display()));
         return Ok(());
     }
     inspected.require_ours()?;
@@ -51,10 +55,10 @@ pub async fn clean(mut machine: MachineConfig) -> Result<(), Failure> {
     machine = last_runtime::apply(machine);
     machine.node.runtime = machine.node.runtime.take().or_else(joined);
     last_runtime::check_is_known(&machine)?;
-    clean_locked(&machine).await
+    clean_locked(&machine, reporter).await
 }
 
-pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure> {
+pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     let dir = machine.data_dir.canonicalize()?;
     let neighbors = Neighbors::find(&dir).except_runtime(&machine.runtime());
     let host_owner = neighbors.host_owner();
@@ -77,7 +81,7 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
     standard_paths::unmount(&machine.data_dir)?;
 
     let Some(owner) = host_owner else { return clean_network(machine, &neighbors).await };
-    Progress::new().say(&format!("the pods and the network of {} are left alone", owner.display()));
+    reporter.say(&format!("the pods and the network of {} are left alone", owner.display()));
     Ok(())
 }
 

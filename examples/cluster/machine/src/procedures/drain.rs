@@ -6,14 +6,19 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, EvictParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::activity::Activity;
+use kube_cluster_programs::progress::Progress;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Cordons the node, evicts its pods, and waits until they have terminated.
-pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Result<(), Failure> {
+pub(super) async fn drain(
+    client: &Client,
+    node: &str,
+    timeout: Duration,
+    progress: &Progress,
+) -> Result<(), Failure> {
     let unschedulable = Patch::Merge(json!({"spec": {"unschedulable": true}}));
     match objects::all::<Node>(client).patch(node, &PatchParams::default(), &unschedulable).await {
         // The Node has not registered yet, or was deleted.
@@ -23,7 +28,7 @@ pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Res
     let pods = Api::<Pod>::all(client.clone());
     let started = Instant::now();
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
-    let activity = Activity::start("evicting pods");
+    let activity = progress.activity("evicting pods");
     loop {
         let remaining: Vec<_> = pods.list(&on_node).await?.into_iter().filter(needs_eviction).collect();
         if remaining.is_empty() {

@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, Removal};
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
 
-use super::clean::clean;
-use super::leave::stop_process;
-use super::plan::execute;
+use super::clean::lock_and_clean;
+use super::leave::{refuse_own_process, stop_process};
 use crate::config::{CustomBackends, MachineConfig, Runtime};
 use crate::host::mounts::mount_points;
 use crate::host::neighbors::Neighbors;
+use crate::host::refusal::Refusal;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::last_runtime;
 use crate::state::role::{MachineRole, PersistedJoinState};
@@ -66,10 +67,34 @@ impl UninstallProcedure {
         confirm: impl AsyncFnOnce(String) -> Result<(), Failure>,
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        self.perform(confirm, remove_service, &Reporter::printing()).await
+    }
+
+    /// Like [`run`](Self::run), but returns a report and prints nothing. It asks for no confirmation.
+    /// Disable any service that starts the machine first.
+    ///
+    /// # Errors
+    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// Refuses if the machine runs in the calling process: stop it first.
+    pub async fn execute(self) -> Result<Report, Error> {
+        refuse_own_process(&self.data_dir)?;
+
+        let reporter = Reporter::logged();
+        self.perform(async |_| Ok(()), async || Ok(()), &reporter).await?;
+        Ok(reporter.finish())
+    }
+
+    async fn perform(
+        self,
+        confirm: impl AsyncFnOnce(String) -> Result<(), Failure>,
+        remove_service: impl AsyncFn() -> Result<(), Failure>,
+        reporter: &Reporter,
+    ) -> Result<(), Failure> {
         let dir = self.data_dir.as_path();
         DataDir::inspect(dir)?.require_ours()?;
         if !self.force {
-            DataDirState::read(dir).map_err(|error| format!("{error}; or use --force"))?;
+            DataDirState::read(dir)
+                .map_err(|error| Refusal::NeedsForce(format!("{error}; or use --force")))?;
         }
 
         // Deleting a copy takes no node out of a cluster.
@@ -94,13 +119,14 @@ impl UninstallProcedure {
             ))
             .await?;
         }
-        execute(steps, self.dry_run, async |step| match step {
-            UninstallStep::RemoveService => remove_service().await,
-            UninstallStep::StopProcess => stop_process(dir).await.map(drop),
-            UninstallStep::CleanHost => clean(machine.clone()).await,
-            UninstallStep::DeleteData(_) => delete(dir).await,
-        })
-        .await
+        reporter
+            .execute(steps, self.dry_run, async |step| match step {
+                UninstallStep::RemoveService => remove_service().await,
+                UninstallStep::StopProcess => stop_process(dir).await.map(drop),
+                UninstallStep::CleanHost => lock_and_clean(machine.clone(), reporter).await,
+                UninstallStep::DeleteData(_) => delete(dir, reporter).await,
+            })
+            .await
     }
 
     fn machine(&self) -> Result<MachineConfig, Failure> {
@@ -117,38 +143,40 @@ fn plan(
     role: Result<MachineRole, String>,
     entries: Vec<String>,
     force: bool,
-) -> Result<Vec<UninstallStep>, String> {
+) -> Result<Vec<UninstallStep>, Refusal> {
     match role {
         _ if force => {}
         Ok(MachineRole::New | MachineRole::First) => {}
         Ok(MachineRole::Leaving) => {
-            return Err("`cluster leave` was interrupted: run it again first, or use --force".into());
+            return Err(Refusal::NeedsForce(
+                "`cluster leave` was interrupted: run it again first, or use --force".into(),
+            ));
         }
         Ok(MachineRole::Worker) => {
-            return Err("this machine is a node of a cluster: run `cluster leave` first, or use --force and `kubectl delete node`".into());
+            return Err(Refusal::NeedsForce("this machine is a node of a cluster: run `cluster leave` first, or use --force and `kubectl delete node`".into()));
         }
         Ok(_) => {
-            return Err("this machine is an etcd member, and the others may lose their quorum without it: run `cluster leave` first. \
+            return Err(Refusal::NeedsForce("this machine is an etcd member, and the others may lose their quorum without it: run `cluster leave` first. \
                 Use --force for the last member, or if the whole cluster goes"
-                .into());
+                .into()));
         }
         Err(error) => {
-            return Err(format!(
+            return Err(Refusal::NeedsForce(format!(
                 "cannot tell whether this machine has left its cluster ({error}): use --force"
-            ));
+            )));
         }
     }
     use UninstallStep::{CleanHost, DeleteData, RemoveService, StopProcess};
     Ok(vec![RemoveService, StopProcess, CleanHost, DeleteData(entries)])
 }
 
-async fn delete(dir: &Path) -> Result<(), Failure> {
+async fn delete(dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     let _lock = StateDir::lock(dir)?;
     let path = dir.canonicalize()?;
     let mounts = std::fs::read("/proc/self/mounts")?;
     let kept = tokio::task::spawn_blocking(move || delete_files(&path, &mounts)).await??;
 
-    Progress::new().say(&match kept.is_empty() {
+    reporter.say(&match kept.is_empty() {
         true => format!("the cluster's data in {} is deleted", dir.display()),
         false => format!(
             "the cluster's data in {} is deleted; other files stay: {}",
@@ -194,12 +222,27 @@ mod tests {
     fn uninstall_of_cluster_member_needs_leave_or_force() {
         use MachineRole::*;
         for role in [Worker, FirstMember, ControlPlane, Learner, Enrolling, Leaving] {
-            let refusal = plan(Ok(role), Vec::new(), false).unwrap_err();
+            let refusal =
+                plan(Ok(role), Vec::new(), false).unwrap_err().checked_text(plan(Ok(role), Vec::new(), true));
             assert!(refusal.contains("`cluster leave`") && refusal.contains("--force"), "{refusal}");
             assert!(plan(Ok(role), Vec::new(), true).is_ok());
         }
         assert!(plan(Err("corrupt".into()), Vec::new(), false).is_err());
         assert!([New, First].into_iter().all(|role| plan(Ok(role), Vec::new(), false).is_ok()));
+    }
+
+    #[tokio::test]
+    async fn uninstall_dry_run_reports_steps_unless_caller_holds_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        DataDirState::default().write(dir.path()).unwrap();
+        let procedure =
+            || UninstallProcedure { data_dir: dir.path().into(), dry_run: true, ..Default::default() };
+
+        let report = procedure().execute().await.unwrap();
+        assert_eq!((report.dry_run, report.steps.len()), (true, 4));
+
+        let _lock = StateDir::lock(dir.path()).unwrap();
+        assert!(matches!(procedure().execute().await, Err(Error::Refused(_))));
     }
 
     #[tokio::test]

@@ -1,6 +1,8 @@
 //! Decides from the state of the other control plane nodes whether this node may safely continue without
 //! them. Does no I/O.
 
+use crate::host::refusal::Refusal;
+
 /// The state of another voting member, as seen from this machine.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum PeerState {
@@ -21,38 +23,40 @@ pub(crate) struct ControlPlanePeer {
 
 /// Refuses `cluster recover` unless the peers are known to have no quorum. `force` skips the check, except
 /// when a peer reports quorum.
-pub(crate) fn check_recovery(peers: &[ControlPlanePeer], force: bool) -> Result<(), String> {
+pub(crate) fn check_recovery(peers: &[ControlPlanePeer], force: bool) -> Result<(), Refusal> {
     if let Some(peer) = peers.iter().find(|peer| peer.state == PeerState::HasQuorum) {
-        return Err(format!(
+        return Err(Refusal::Final(format!(
             "etcd has a quorum, as {} says, so nothing was changed: start this machine's `cluster`, and it catches up",
             peer.name
-        ));
+        )));
     }
     let running =
         Vec::from_iter(peers.iter().filter(|peer| peer.state == PeerState::Running).map(|peer| &*peer.name));
     match force {
         true => Ok(()),
-        false if !running.is_empty() && running.len() + 1 >= quorum(peers) => Err(format!(
-            "this machine and {} are a quorum, so nothing was changed: start `cluster` on all of them, or remove the others with --force",
-            running.join(", ")
-        )),
+        false if !running.is_empty() && running.len() + 1 >= quorum(peers) => {
+            Err(Refusal::NeedsForce(format!(
+                "this machine and {} are a quorum, so nothing was changed: start `cluster` on all of them, or remove the others with --force",
+                running.join(", ")
+            )))
+        }
         false => refuse_possible_quorum(peers),
     }
 }
 
 /// Refuses `cluster restore` while a peer is running or the peers may have quorum.
-pub(crate) fn check_restore(peers: &[ControlPlanePeer]) -> Result<(), String> {
+pub(crate) fn check_restore(peers: &[ControlPlanePeer]) -> Result<(), Refusal> {
     match peers.iter().find(|peer| matches!(peer.state, PeerState::HasQuorum | PeerState::Running)) {
-        Some(peer) => Err(format!(
+        Some(peer) => Err(Refusal::NeedsForce(format!(
             "the control plane node {} is running, and a restore would found a second cluster with the same CA; nothing was changed: \
              run `cluster leave --force` there first, or use --force",
             peer.name
-        )),
+        ))),
         None => refuse_possible_quorum(peers),
     }
 }
 
-fn refuse_possible_quorum(peers: &[ControlPlanePeer]) -> Result<(), String> {
+fn refuse_possible_quorum(peers: &[ControlPlanePeer]) -> Result<(), Refusal> {
     if peers.iter().filter(|peer| peer.state != PeerState::Stopped).count() < quorum(peers) {
         return Ok(());
     }
@@ -60,11 +64,11 @@ fn refuse_possible_quorum(peers: &[ControlPlanePeer]) -> Result<(), String> {
         PeerState::Unknown(error) => Some(format!("{}: {error}", peer.name)),
         _ => None,
     });
-    Err(format!(
+    Err(Refusal::NeedsForce(format!(
         "cannot tell whether the other control plane nodes have a quorum ({}), so nothing was changed: use --force if they are lost for \
          good, and not only cut off from this machine",
         Vec::from_iter(unknown).join("; ")
-    ))
+    )))
 }
 
 /// Returns the quorum size of a cluster made up of the peers and this machine.
@@ -89,8 +93,8 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(outcome: Result<(), String>, refusal: &str) {
-        let text = outcome.err().unwrap_or_default();
+    fn check(outcome: Result<(), Refusal>, refusal: &str) {
+        let text = outcome.err().map(|refusal| refusal.to_string()).unwrap_or_default();
         assert!(text.contains(refusal) && text.is_empty() == refusal.is_empty(), "{text:?}, not {refusal:?}");
     }
 

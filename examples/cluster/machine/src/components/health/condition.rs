@@ -28,15 +28,21 @@ pub(crate) fn build() -> &'static str {
 
 /// A fault of one part of a machine. `part` and `reason` are text, because a newer release may know more of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Condition {
-    pub(crate) part: String,
-    pub(crate) severity: Severity,
-    pub(crate) reason: String,
-    pub(crate) cause: String,
-    pub(crate) remedy: String,
+#[non_exhaustive]
+pub struct Condition {
+    /// The affected part, such as `node` or `network`.
+    pub part: String,
+    /// How serious the fault is.
+    pub severity: Severity,
+    /// The name of the fault, such as `BackupFailed`.
+    pub reason: String,
+    /// A description of what went wrong.
+    pub cause: String,
+    /// Advice for the operator.
+    pub remedy: String,
     /// When the machine's process first saw the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
 }
 
 impl Reason {
@@ -73,9 +79,12 @@ impl Condition {
 
 /// The health of one machine. It has at most one condition per reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MachineHealth {
-    pub(crate) build: String,
-    pub(crate) conditions: Vec<Condition>,
+#[non_exhaustive]
+pub struct MachineHealth {
+    /// The build of the machine's program.
+    pub build: String,
+    /// The current faults. Empty if there are none.
+    pub conditions: Vec<Condition>,
 }
 
 impl MachineHealth {

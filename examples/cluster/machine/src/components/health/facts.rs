@@ -49,39 +49,55 @@ pub(crate) struct BackupFacts {
     pub(crate) running_since: Option<Timestamp>,
 }
 
+/// The status of a machine's store.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct StoreFacts {
-    pub(crate) revision: u64,
+#[non_exhaustive]
+pub struct StoreFacts {
+    /// The current revision.
+    pub revision: u64,
     /// The bytes that count against the quota.
-    pub(crate) size_bytes: u64,
+    pub size_bytes: u64,
     /// Zero if there is no quota.
-    pub(crate) quota_bytes: u64,
-    pub(crate) has_quorum: bool,
-    pub(crate) members: Vec<MemberFacts>,
+    pub quota_bytes: u64,
+    /// Whether the store has a quorum.
+    pub has_quorum: bool,
+    /// The etcd members.
+    pub members: Vec<MemberFacts>,
     /// The errors and alarms of etcd's status response.
-    pub(crate) errors: Vec<String>,
+    pub errors: Vec<String>,
 }
 
+/// The status of an etcd member.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct MemberFacts {
-    pub(crate) name: String,
+#[non_exhaustive]
+pub struct MemberFacts {
+    /// The member's name.
+    pub name: String,
     /// The member ID in hexadecimal.
-    pub(crate) id: String,
+    pub id: String,
+    /// The URL at which its peers reach it.
     #[serde(rename = "peerURL")]
-    pub(crate) peer_url: String,
-    pub(crate) state: MemberState,
+    pub peer_url: String,
+    /// Its role, as seen from this machine.
+    pub state: MemberState,
     #[serde(skip)]
     pub(crate) address: Option<IpAddr>,
 }
 
+/// The Raft role of an etcd member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum MemberState {
+#[non_exhaustive]
+pub enum MemberState {
+    /// The leader.
     Leader,
+    /// A voter that is not the leader.
     #[default]
     Follower,
+    /// A member that does not vote yet.
     Learner,
+    /// The member does not respond.
     Unreachable,
 }
 

@@ -25,7 +25,7 @@ pub(crate) mod socket;
 mod tracker;
 
 pub(crate) use board::HealthBoard;
-pub use condition::set_build;
-pub(crate) use condition::{Condition, MachineHealth, build, printable};
+pub use condition::{Condition, MachineHealth, set_build};
+pub(crate) use condition::{build, printable};
 pub(crate) use monitor::monitor;
 pub(crate) use reason::Reason;

@@ -29,7 +29,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs before a control plane node starts. Refuses a data directory whose data is lost, has a newer format
 /// or belongs to a removed etcd member. Takes a backup if a different build ran last.
-pub(crate) async fn prepare(spec: &DataDirSpec) -> Result<(), Failure> {
+pub(crate) async fn prepare(spec: &DataDirSpec, progress: &Progress) -> Result<(), Failure> {
     let dir = &spec.store.data_dir;
     let on_disk = spec.has_store_on_disk;
     let mut state = DataDirState::read(dir)?;
@@ -48,11 +48,11 @@ pub(crate) async fn prepare(spec: &DataDirSpec) -> Result<(), Failure> {
 
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
     if has_data && state.program != program && spec.maintenance.schedule().retention > 0 {
-        let taken = backups::take(dir, &spec.maintenance, BackupReason::Upgrade, None).await;
+        let taken = backups::take(dir, &spec.maintenance, BackupReason::Upgrade, None, progress).await;
         let advice = "--backup-retention 0 starts without one";
         let (_, file) =
             taken.map_err(|error| format!("the backup before an upgrade failed ({advice}): {error}"))?;
-        Progress::new().say(&format!("  another build ran this data last; backed up to {}", file.display()));
+        progress.say(&format!("  another build ran this data last; backed up to {}", file.display()));
     }
     if dir.join("pki/ca.crt").exists() {
         // Renew an expiring CA up front. Renewing it after startup would cause an immediate restart.

@@ -4,12 +4,32 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_backup::{BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::progress::Progress;
 
 use crate::components::maintenance::{backups, s3};
 use crate::config::BackupTarget;
+use crate::procedures::error::Error;
 use crate::state::store;
+
+/// The result of [`take_backup`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TakenBackup {
+    /// The verified file.
+    pub file: PathBuf,
+    /// The uploaded copy as `s3:NAME`, if a bucket is configured.
+    pub remote: Option<PathBuf>,
+}
+
+/// A machine's backups, oldest first. [`Restore`](crate::procedure::Restore) accepts each path.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BackupFiles {
+    /// The files in the backup directory.
+    pub local: Vec<PathBuf>,
+    /// The objects in the S3 bucket, as `s3:NAME`.
+    pub remote: Vec<PathBuf>,
+}
 
 /// Writes a verified backup to `file`, or to the backup directory. Unset fields of `target` default to the
 /// settings of the machine's last start.
@@ -17,16 +37,35 @@ use crate::state::store;
 /// # Errors
 /// Returns an error if the machine has no local store, or the backup cannot be written or uploaded.
 pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
+    take_and_upload(dir, target, file, &Progress::new()).await.map(drop)
+}
+
+/// Like [`backup`], but returns the paths and prints nothing.
+pub async fn take_backup(
+    dir: &Path,
+    target: BackupTarget,
+    file: Option<PathBuf>,
+) -> Result<TakenBackup, Error> {
+    Ok(take_and_upload(dir, target, file, &Progress::logged()).await?)
+}
+
+async fn take_and_upload(
+    dir: &Path,
+    target: BackupTarget,
+    file: Option<PathBuf>,
+    progress: &Progress,
+) -> Result<TakenBackup, Failure> {
     let config = target.or_stored(dir)?;
-    let terminal = Progress::new();
     store::refuse_external(dir)?;
-    let (name, file) = backups::take(dir, &config, BackupReason::Manual, file).await?;
-    terminal.say(&format!("{} is written and verified", file.display()));
-    let _activity = Activity::start("uploading the backup to S3");
-    if s3::upload(&config, &name, &file).await? {
-        terminal.say(&format!("s3:{name} is uploaded"));
+    let (name, file) = backups::take(dir, &config, BackupReason::Manual, file, progress).await?;
+    progress.say(&format!("{} is written and verified", file.display()));
+
+    let _activity = progress.activity("uploading the backup to S3");
+    let is_uploaded = s3::upload(&config, &name, &file).await?;
+    if is_uploaded {
+        progress.say(&format!("s3:{name} is uploaded"));
     }
-    Ok(())
+    Ok(TakenBackup { file, remote: is_uploaded.then(|| remote_path(&name)) })
 }
 
 /// Prints the backups in the backup directory and in the S3 bucket, oldest first.
@@ -35,11 +74,26 @@ pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> 
 /// Returns an error if the S3 bucket cannot be listed.
 pub async fn list_backups(dir: &Path, target: BackupTarget) -> Result<(), Failure> {
     let config = target.or_stored(dir)?;
-    let terminal = Progress::new();
+    let progress = Progress::new();
     let backup_dir = config.backup_dir(dir);
     BackupFileName::in_folder(&backup_dir)
         .iter()
-        .for_each(|name| terminal.say(&format!("{}/{name}", backup_dir.display())));
-    s3::list(&config).await?.iter().for_each(|name| terminal.say(&format!("s3:{name}")));
+        .for_each(|name| progress.say(&format!("{}/{name}", backup_dir.display())));
+    s3::list(&config).await?.iter().for_each(|name| progress.say(&format!("s3:{name}")));
     Ok(())
+}
+
+/// Like [`list_backups`], but returns the paths and prints nothing.
+pub async fn backup_files(dir: &Path, target: BackupTarget) -> Result<BackupFiles, Error> {
+    let config = target.or_stored(dir)?;
+    let backup_dir = config.backup_dir(dir);
+    let names = BackupFileName::in_folder(&backup_dir);
+
+    let local = names.iter().map(|name| backup_dir.join(name.to_string())).collect();
+    let remote = s3::list(&config).await?.iter().map(remote_path).collect();
+    Ok(BackupFiles { local, remote })
+}
+
+fn remote_path(name: &BackupFileName) -> PathBuf {
+    format!("s3:{name}").into()
 }

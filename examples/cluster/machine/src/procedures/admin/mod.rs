@@ -1,5 +1,5 @@
-//! Administrative commands that operate on a machine's data directory from a separate process. They print
-//! their results.
+//! Administrative commands that operate on a machine's data directory. Those that return `()` print their
+//! results. Those that fail with [`Error`](crate::Error) never print.
 
 mod backup;
 mod certificate;
@@ -9,12 +9,16 @@ pub(crate) mod status;
 mod token;
 mod user;
 
-pub use backup::{backup, list_backups};
+pub use crate::components::health::facts::{MemberFacts, MemberState, StoreFacts};
+pub use backup::{BackupFiles, TakenBackup, backup, backup_files, list_backups, take_backup};
 pub use certificate::{check_certificates, rotate_certificates};
 pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
-pub use status::{StatusFormat, status, status_as};
-pub use token::{ClusterAdminAccess, TokenOutputFormat};
+pub use status::{
+    BackupStatus, CertificateStatus, MachineStatus, NodeCondition, ProcessState, ProcessStatus, StatusFormat,
+    StatusReport, status, status_as,
+};
+pub use token::{ClusterAdminAccess, IssuedToken, JoinRole, TokenInfo, TokenOutputFormat};
 pub use user::UserKubeconfig;
 
 #[doc(hidden)]

@@ -17,6 +17,9 @@ use serde_json::{Value, json};
 
 use crate::components::bootstrap::rbac::BOOTSTRAPPERS;
 use crate::components::ha;
+use crate::config::{CertificateKey, JoinRequest};
+use crate::host::refusal::Refusal;
+use crate::procedures::error::Error;
 use crate::state::history::DataDirState;
 use crate::state::shared_keys::SharedKeys;
 
@@ -38,6 +41,40 @@ pub enum TokenOutputFormat {
     /// Prints the `cluster join` command for a control plane node. The first time, this machine restarts its
     /// control plane as static pods.
     ControlPlaneJoinCommand,
+}
+
+/// The role in which a token lets a machine join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JoinRole {
+    /// A worker node.
+    Worker,
+    /// A control plane node. The first such token restarts this machine's control plane as static pods.
+    ControlPlane,
+}
+
+/// A new bootstrap token.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct IssuedToken {
+    /// The token.
+    pub token: BootstrapToken,
+    /// When the token expires, if ever.
+    pub expires: Option<Timestamp>,
+    /// The request that joins a machine. It has the advertised address, even if that is a loopback address.
+    pub request: JoinRequest,
+}
+
+/// An existing bootstrap token.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TokenInfo {
+    /// The token.
+    pub token: BootstrapToken,
+    /// When the token expires, if ever.
+    pub expires: Option<Timestamp>,
+    /// The description, which may be empty.
+    pub description: String,
 }
 
 /// Admin access to a running control plane node, through its data directory and kubeconfig.
@@ -64,15 +101,17 @@ impl ClusterAdminAccess {
         description: Option<String>,
         output: TokenOutputFormat,
     ) -> Result<(), Failure> {
-        let line = match output {
-            TokenOutputFormat::ControlPlaneJoinCommand => {
-                control_plane_join_command(self, ttl, description).await?
-            }
-            TokenOutputFormat::JoinCommand => create_signed_token(&self.client().await?, ttl, description)
-                .await
-                .and_then(|(token, data)| join_command(&data, &token))?,
-            TokenOutputFormat::Token => {
-                format_token(&create_signed_token(&self.client().await?, ttl, description).await?.0)
+        let role = match output {
+            TokenOutputFormat::ControlPlaneJoinCommand => JoinRole::ControlPlane,
+            TokenOutputFormat::JoinCommand | TokenOutputFormat::Token => JoinRole::Worker,
+        };
+        let SignedToken { token, cluster_info, key, .. } = self.signed_token(role, ttl, description).await?;
+
+        let line = match (output, key) {
+            (TokenOutputFormat::Token, _) => format_token(&token),
+            (_, None) => join_command(&cluster_info, &token)?,
+            (_, Some(key)) => {
+                format!("{} --control-plane --certificate-key {key}", join_command(&cluster_info, &token)?)
             }
         };
         Progress::new().say(&line);
@@ -84,9 +123,7 @@ impl ClusterAdminAccess {
     /// # Errors
     /// Returns an error if the API server is unreachable.
     pub async fn list_tokens(&self) -> Result<(), Failure> {
-        let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
-        let params = ListParams::default().fields(&format!("type={SECRET_TYPE}"));
-        Progress::new().say(&format_token_table(&tokens.list(&params).await?.items));
+        Progress::new().say(&format_token_table(&self.token_secrets().await?));
         Ok(())
     }
 
@@ -95,11 +132,55 @@ impl ClusterAdminAccess {
     /// # Errors
     /// Returns an error if the token does not exist.
     pub async fn delete_token(&self, token: &str) -> Result<(), Failure> {
+        let id = self.delete_secret(token).await?;
+        Progress::new().say(&format!("the token {id} is deleted"));
+        Ok(())
+    }
+
+    /// Like [`create_token`](Self::create_token), but returns the token and prints nothing.
+    pub async fn issue_token(
+        &self,
+        role: JoinRole,
+        ttl: SignedDuration,
+        description: Option<String>,
+    ) -> Result<IssuedToken, Error> {
+        Ok(self.signed_token(role, ttl, description).await?.into_issued()?)
+    }
+
+    /// Like [`list_tokens`](Self::list_tokens), but returns the well-formed tokens and prints nothing.
+    pub async fn tokens(&self) -> Result<Vec<TokenInfo>, Error> {
+        Ok(self.token_secrets().await?.iter().filter_map(token_info).collect())
+    }
+
+    /// Like [`delete_token`](Self::delete_token), but prints nothing.
+    pub async fn revoke_token(&self, token: &str) -> Result<(), Error> {
+        Ok(self.delete_secret(token).await.map(drop)?)
+    }
+
+    async fn signed_token(
+        &self,
+        role: JoinRole,
+        ttl: SignedDuration,
+        description: Option<String>,
+    ) -> Result<SignedToken, Failure> {
+        match role {
+            JoinRole::Worker => create_signed_token(&self.client().await?, ttl, description).await,
+            JoinRole::ControlPlane => create_control_plane_token(self, ttl, description).await,
+        }
+    }
+
+    async fn token_secrets(&self) -> Result<Vec<DynamicObject>, Failure> {
+        let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
+        let params = ListParams::default().fields(&format!("type={SECRET_TYPE}"));
+        Ok(tokens.list(&params).await?.items)
+    }
+
+    /// Deletes a token's Secret, and returns the token's ID.
+    async fn delete_secret<'a>(&self, token: &'a str) -> Result<&'a str, Failure> {
         let id = token.split('.').next().unwrap_or_default();
         let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
         tokens.delete(&format!("{SECRET_NAME_PREFIX}{id}"), &DeleteParams::default()).await?;
-        Progress::new().say(&format!("the token {id} is deleted"));
-        Ok(())
+        Ok(id)
     }
 
     pub(super) async fn client(&self) -> Result<Client, Failure> {
@@ -113,6 +194,34 @@ impl ClusterAdminAccess {
         }
         client::from_kubeconfig(&kubeconfig).await
     }
+}
+
+struct SignedToken {
+    token: BootstrapToken,
+    expires: Option<Timestamp>,
+    cluster_info: Value,
+    key: Option<CertificateKey>,
+}
+
+impl SignedToken {
+    fn into_issued(self) -> Result<IssuedToken, Failure> {
+        let info = ClusterInfo::read(&serde_json::from_value(self.cluster_info)?)?;
+        let request = JoinRequest {
+            address: Some(info.server.trim_start_matches("https://").to_owned()),
+            token: Some(self.token.clone()),
+            ca_hash: Some(KeyHash::of_certificate(&info.ca_pem)?),
+            certificate_key: self.key,
+            ..JoinRequest::default()
+        };
+        Ok(IssuedToken { token: self.token, expires: self.expires, request })
+    }
+}
+
+fn token_info(secret: &DynamicObject) -> Option<TokenInfo> {
+    let token = format!("{}.{}", field(secret, "token-id"), field(secret, "token-secret"));
+    let expiration = field(secret, "expiration");
+    let expires = if expiration.is_empty() { None } else { Some(expiration.parse().ok()?) };
+    Some(TokenInfo { token: token.parse().ok()?, expires, description: field(secret, "description") })
 }
 
 fn format_token(token: &BootstrapToken) -> String {
@@ -136,22 +245,24 @@ fn token_secret(
     json!({"metadata": {"name": format!("{SECRET_NAME_PREFIX}{}", token.id())}, "type": SECRET_TYPE, "stringData": data})
 }
 
-/// Creates a bootstrap token and waits until `cluster-info` is signed with it. Returns the token and the data
-/// of `cluster-info`.
+/// Creates a bootstrap token and waits until `cluster-info` is signed with it.
 async fn create_signed_token(
     client: &Client,
     ttl: SignedDuration,
     description: Option<String>,
-) -> Result<(BootstrapToken, Value), Failure> {
+) -> Result<SignedToken, Failure> {
     let token = BootstrapToken::generate()?;
     let tokens = objects::namespaced::<Secret>(client, "kube-system");
-    objects::create(&tokens, token_secret(&token, ttl, description, Timestamp::now())).await?;
+    let secret = token_secret(&token, ttl, description, Timestamp::now());
+    let expires = secret["stringData"]["expiration"].as_str().map(str::parse).transpose()?;
+    objects::create(&tokens, secret).await?;
+
     let maps = objects::namespaced::<ConfigMap>(client, "kube-public");
     let signature = format!("jws-kubeconfig-{}", token.id());
     for _ in 0..MAX_POLLS {
         let map = maps.get_opt("cluster-info").await?;
         if let Some(map) = map.filter(|map| map.data["data"][&signature].is_string()) {
-            return Ok((token, map.data["data"].clone()));
+            return Ok(SignedToken { token, expires, cluster_info: map.data["data"].clone(), key: None });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -174,29 +285,33 @@ fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure>
     Ok(format!("cluster join {server} --token {} --ca-hash {hash}", format_token(token)))
 }
 
-/// Creates a token, uploads the cluster's encrypted keys, and returns the `cluster join` command for a new
-/// control plane node.
-async fn control_plane_join_command(
+/// Creates a token, and uploads the cluster's encrypted keys for a new control plane node.
+async fn create_control_plane_token(
     administrator: &ClusterAdminAccess,
     ttl: SignedDuration,
     description: Option<String>,
-) -> Result<String, Failure> {
+) -> Result<SignedToken, Failure> {
     if DataDirState::read(&administrator.data_dir)?.external_store {
-        return Err("a control plane on several machines needs the embedded store".into());
+        return Err(
+            Refusal::Final("a control plane on several machines needs the embedded store".into()).into()
+        );
     }
     let client = administrator.client().await?;
     let keys = SharedKeys::read(&administrator.data_dir)?;
     let membership = ha::request_promotion(&administrator.data_dir, &client).await?;
-    let (token, data) = create_signed_token(&client, ttl, description).await?;
-    let key = keys.upload(&client, &membership, &format!("{SECRET_NAME_PREFIX}{}", token.id())).await?;
-    Ok(format!("{} --control-plane --certificate-key {key}", join_command(&data, &token)?))
+
+    let signed = create_signed_token(&client, ttl, description).await?;
+    let key =
+        keys.upload(&client, &membership, &format!("{SECRET_NAME_PREFIX}{}", signed.token.id())).await?;
+    Ok(SignedToken { key: Some(key), ..signed })
+}
+
+fn field(token: &DynamicObject, key: &str) -> String {
+    let value = token.data["data"][key].as_str().and_then(|value| STANDARD.decode(value).ok());
+    value.and_then(|value| String::from_utf8(value).ok()).unwrap_or_default()
 }
 
 fn format_token_table(tokens: &[DynamicObject]) -> String {
-    let field = |token: &DynamicObject, key: &str| {
-        let value = token.data["data"][key].as_str().and_then(|value| STANDARD.decode(value).ok());
-        value.and_then(|value| String::from_utf8(value).ok()).unwrap_or_default()
-    };
     let mut lines = vec![format!("{:<24} {:<21} DESCRIPTION", "TOKEN", "EXPIRES")];
     lines.extend(tokens.iter().map(|token| {
         let full_token = format!("{}.{}", field(token, "token-id"), field(token, "token-secret"));

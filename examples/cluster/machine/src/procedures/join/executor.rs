@@ -5,7 +5,6 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::Removal;
 use kube_cluster_programs::json_file;
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 
 use super::plan::JoinStep;
@@ -13,6 +12,7 @@ use crate::components::bootstrap::discover;
 use crate::components::control_plane::version;
 use crate::components::ha::EtcdMembershipClient;
 use crate::config::{JoinRequest, MachineConfig};
+use crate::procedures::report::Reporter;
 use crate::state::fence::{self, RecoveryEpoch};
 use crate::state::former_join::FORMER_JOIN_FILE;
 use crate::state::joined::JoinRecord;
@@ -43,7 +43,7 @@ pub(super) struct JoinExecutor<'a> {
 }
 
 impl JoinExecutor<'_> {
-    pub(super) async fn apply(&self, step: JoinStep) -> Result<(), Failure> {
+    pub(super) async fn apply(&self, step: JoinStep, reporter: &Reporter) -> Result<(), Failure> {
         let dir = self.machine.data_dir.as_path();
         match step {
             JoinStep::DiscardKeys => {
@@ -55,7 +55,7 @@ impl JoinExecutor<'_> {
                 let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
                 discover::request_certificate(&self.enrollment.joined, dir, token).await
             }
-            JoinStep::RemoveMember { id, name } => self.remove_member(&id, &name).await,
+            JoinStep::RemoveMember { id, name } => self.remove_member(&id, &name, reporter).await,
             JoinStep::WriteMembership => self.control_plane()?.membership.write(dir),
             JoinStep::WriteKeys => self.write_keys(dir),
             JoinStep::Save => self.save(dir),
@@ -71,11 +71,11 @@ impl JoinExecutor<'_> {
         Ok(self.enrollment.control_plane.as_ref().ok_or("the cluster's keys were not downloaded")?)
     }
 
-    async fn remove_member(&self, id: &str, name: &str) -> Result<(), Failure> {
+    async fn remove_member(&self, id: &str, name: &str, reporter: &Reporter) -> Result<(), Failure> {
         let ControlPlaneJoinData { keys, membership, .. } = self.control_plane()?;
         let sponsor = membership.sponsor.unwrap_or(membership.address);
         EtcdMembershipClient::with_ca(&keys.etcd_ca(), membership)?.remove(id, sponsor).await?;
-        Progress::new().say(&format!("  removed the etcd member {name}, which this machine replaces"));
+        reporter.say(&format!("  removed the etcd member {name}, which this machine replaces"));
         Ok(())
     }
 

@@ -8,10 +8,11 @@ mod tests;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
 
-use super::plan::execute;
 use crate::config::{JoinRequest, MachineConfig};
+use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
 use executor::JoinExecutor;
 use plan::JoinStep;
@@ -27,17 +28,22 @@ pub(crate) enum JoinOutcome {
     },
 }
 
-pub(crate) async fn run(machine: &MachineConfig, request: &JoinRequest) -> Result<JoinOutcome, Failure> {
+pub(crate) async fn run(
+    machine: &MachineConfig,
+    request: &JoinRequest,
+    progress: &Progress,
+) -> Result<JoinOutcome, Failure> {
+    let reporter = &Reporter::new(progress.clone());
     let (facts, enrollment) = observe::observe(machine, request).await?;
     let steps = plan::plan(&facts)?;
     if request.dry_run {
-        return execute(steps, true, async |_| Ok(())).await.map(|()| JoinOutcome::Nothing);
+        return reporter.execute(steps, true, async |_| Ok(())).await.map(|()| JoinOutcome::Nothing);
     }
     let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
         return Ok(JoinOutcome::StartOwnCluster);
     };
     let lock = DataDir::inspect(&machine.data_dir)?.open()?;
     let executor = JoinExecutor { machine, request, enrollment };
-    execute(steps, false, async |step| executor.apply(step).await).await?;
+    reporter.execute(steps, false, async |step| executor.apply(step, reporter).await).await?;
     Ok(JoinOutcome::StartNode { joined: Box::new(executor.enrollment.joined), lock })
 }

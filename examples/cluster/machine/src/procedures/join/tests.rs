@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use kube_cluster_programs::progress::Progress;
 use kube_node::identity::KeyHash;
 
 use super::JoinOutcome;
@@ -10,6 +11,7 @@ use super::plan::{
     JoinStep, plan,
 };
 use crate::config::{JoinRequest, MachineConfig};
+use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
 use crate::state::keys::short_hash;
 use crate::state::membership::ControlPlaneMembership;
@@ -202,7 +204,7 @@ async fn join(dir: &Path, target: MachineRole, limit: usize) -> bool {
     let executor =
         JoinExecutor { machine: &MachineConfig::new(dir), request: &JoinRequest::default(), enrollment };
     for step in steps.iter().take(limit).filter(|step| **step != JoinStep::RequestCertificate) {
-        executor.apply(step.clone()).await.unwrap();
+        executor.apply(step.clone(), &Reporter::logged()).await.unwrap();
     }
     limit >= steps.len()
 }
@@ -265,8 +267,11 @@ async fn join_dry_run_changes_nothing() {
     let before = saved();
     let mut machine = MachineConfig::new(dir.path());
     machine.node.kubelet_port = Some(1);
-    assert!(matches!(super::run(&machine, &request).await, Ok(JoinOutcome::Nothing)));
+    assert!(matches!(super::run(&machine, &request, &Progress::logged()).await, Ok(JoinOutcome::Nothing)));
     assert!(saved() == before && !dir.path().join("lock").exists());
     let missing = dir.path().join("missing");
-    assert!(super::run(&MachineConfig::new(&missing), &request).await.is_err() && !missing.exists());
+    assert!(
+        super::run(&MachineConfig::new(&missing), &request, &Progress::logged()).await.is_err()
+            && !missing.exists()
+    );
 }

@@ -8,20 +8,21 @@ use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::DeleteParams;
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::reach;
 use kube_cluster_programs::state_dir::{StateDir, holder};
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Signal, getpid, kill_process};
 use tokio::time::{Instant, sleep};
 
-use super::plan::{LeavePlanInput, LeaveStep, refusal_message};
+use super::plan::{LeavePlanInput, LeaveStep, needs_force};
 use super::{LeaveProcedure, files};
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::static_pods::{self, ROLES};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
+use crate::host::refusal::Refusal;
 use crate::procedures::clean;
 use crate::procedures::drain::drain;
+use crate::procedures::report::Reporter;
 use crate::state::pki;
 use crate::state::role::{LeaveMarker, MachineRole, PersistedJoinState};
 
@@ -33,6 +34,7 @@ pub(super) struct LeaveExecutor<'a, F> {
     records: &'a PersistedJoinState,
     facts: &'a LeavePlanInput,
     remove_service: F,
+    reporter: &'a Reporter,
     lock: Option<StateDir>,
     server: String,
     /// Whether `--force` skipped a failed etcd member removal. If so, the data is kept even though the plan
@@ -46,6 +48,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
         records: &'a PersistedJoinState,
         facts: &'a LeavePlanInput,
         remove_service: F,
+        reporter: &'a Reporter,
     ) -> Result<Self, Failure> {
         let lock =
             (!facts.is_running && !leave.dry_run).then(|| StateDir::lock(&leave.data_dir)).transpose()?;
@@ -54,6 +57,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
             records,
             facts,
             remove_service,
+            reporter,
             lock,
             server: facts.server.clone(),
             is_still_member: false,
@@ -68,7 +72,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
     pub(super) async fn apply(&mut self, step: LeaveStep) -> Result<(), Failure> {
         let dir = self.leave.data_dir.as_path();
         match step {
-            LeaveStep::Override(obstacle) => Progress::new().say(&format!("  continuing: {obstacle}")),
+            LeaveStep::Override(obstacle) => self.reporter.say(&format!("  continuing: {obstacle}")),
             LeaveStep::Drain { server } => self.ignore_if_forced(self.drain(&server).await)?,
             LeaveStep::StopProcess => self.lock = Some(stop_process(dir).await?),
             LeaveStep::DeleteNode { server } => self.ignore_if_forced(self.delete_node(&server).await)?,
@@ -87,12 +91,12 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
                     LeaveMarker { server, keeps_data: keeps_data || self.is_still_member },
                 )?;
             }
-            LeaveStep::CleanHost => clean::clean_locked(&self.machine()?).await?,
-            LeaveStep::SetDataAside => files::set_data_aside(dir)?,
+            LeaveStep::CleanHost => clean::clean_locked(&self.machine()?, self.reporter).await?,
+            LeaveStep::SetDataAside => files::set_data_aside(dir, self.reporter)?,
             LeaveStep::RemoveFiles if self.is_still_member => {
-                files::set_data_aside(dir).and_then(|()| files::remove(dir))?
+                files::set_data_aside(dir, self.reporter).and_then(|()| files::remove(dir, self.reporter))?
             }
-            LeaveStep::RemoveFiles => files::remove(dir)?,
+            LeaveStep::RemoveFiles => files::remove(dir, self.reporter)?,
             LeaveStep::RemoveService => (self.remove_service)().await?,
             LeaveStep::Forget => files::remove_records(dir)?,
         }
@@ -117,9 +121,9 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
 
     async fn drain(&self, server: &str) -> Result<(), Failure> {
         let node = &self.facts.node;
-        let mut progress = Progress::new();
+        let mut progress = self.reporter.new_timer();
         progress.say(&format!("draining node {node}"));
-        drain(&self.client(server).await?, node, Duration::from_secs(self.leave.timeout)).await?;
+        drain(&self.client(server).await?, node, Duration::from_secs(self.leave.timeout), &progress).await?;
         progress.ready("pods", "none is left");
         Ok(())
     }
@@ -141,11 +145,21 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
         let Err(error) = outcome else { return Ok(()) };
         let obstacle = reach::explained(&*error);
         if !self.leave.force {
-            return Err(refusal_message(&self.server, &obstacle).into());
+            return Err(needs_force(&self.server, &obstacle).into());
         }
-        Progress::new().say(&format!("  continuing: {obstacle}"));
+        self.reporter.say(&format!("  continuing: {obstacle}"));
         Ok(())
     }
+}
+
+/// Refuses if the machine runs in this process, which [`stop_process`] would terminate.
+pub(crate) fn refuse_own_process(dir: &Path) -> Result<(), Refusal> {
+    if holder(dir) != Some(getpid()) {
+        return Ok(());
+    }
+
+    let dir = dir.display();
+    Err(Refusal::Final(format!("this process uses {dir}; nothing was changed: stop the machine first")))
 }
 
 /// Terminates the process that holds the data directory's lock, then acquires the lock.

@@ -7,11 +7,11 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, Removal, is_disk_full};
 use kube_cluster_programs::json_file;
-use kube_cluster_programs::progress::Progress;
 
 use crate::components::control_plane::version;
 use crate::components::static_pods::ROLES;
 use crate::config::MachineConfig;
+use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::role::{LeaveMarker, PersistedJoinState};
@@ -54,13 +54,13 @@ fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
     }
 }
 
-pub(super) fn set_data_aside(dir: &Path) -> Result<(), Failure> {
+pub(super) fn set_data_aside(dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     let has_data = |name: &&str| Removal::below_with_provided(dir, &[*name]).paths().next().is_some();
     let present = Vec::from_iter(DATA_DIRS.into_iter().filter(has_data));
-    move_aside(dir, &present)
+    move_aside(dir, &present, reporter)
 }
 
-fn move_aside(dir: &Path, names: &[&str]) -> Result<(), Failure> {
+fn move_aside(dir: &Path, names: &[&str], reporter: &Reporter) -> Result<(), Failure> {
     if names.is_empty() {
         return Ok(());
     }
@@ -69,7 +69,7 @@ fn move_aside(dir: &Path, names: &[&str]) -> Result<(), Failure> {
         move_dir(dir, name, &aside)?;
     }
 
-    Progress::new().say(&format!(
+    reporter.say(&format!(
         "  its data and the keys are in {}; if the cluster still lists this node, `kubectl delete node` removes it and its etcd member",
         aside.display()
     ));
@@ -106,7 +106,7 @@ fn copy(source: &Path, target: &Path) -> io::Result<()> {
     fs::copy(source, target).map(drop)
 }
 
-pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
+pub(super) fn remove(dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     Removal::below(dir, &["kubelet/pki"]).run()?;
     json_file::remove(&dir.join("kubelet.kubeconfig"))?;
     if ControlPlaneMembership::read(dir)?.is_none() {
@@ -124,7 +124,7 @@ pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
     // A CA or a store that the user has provided is not deleted, but would mark the machine as having a cluster.
     let provided = [("store", store::exists(dir)), ("pki", dir.join("pki/ca.key").exists())];
     let provided = provided.into_iter().filter_map(|(name, is_left)| is_left.then_some(name));
-    move_aside(dir, &Vec::from_iter(provided))
+    move_aside(dir, &Vec::from_iter(provided), reporter)
 }
 
 /// Removes the state file and the files that record the join. The file that holds the marker of an unfinished
@@ -156,7 +156,7 @@ mod tests {
         DataDir::inspect(dir.path()).unwrap().claim().unwrap();
         ControlPlaneMembership::example().write(dir.path()).unwrap();
 
-        remove(dir.path()).unwrap();
+        remove(dir.path(), &Reporter::logged()).unwrap();
         assert!(!disk.path().join("ca.key").exists() && disk.path().join("notes").exists());
 
         let kept = Removal::all(dir.path()).run().unwrap();

@@ -8,14 +8,14 @@ mod plan;
 mod tests;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::progress::Progress;
 
-use super::plan::execute;
 use crate::host::neighbors;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
 use crate::state::role::PersistedJoinState;
 use executor::LeaveExecutor;
 
-pub(crate) use executor::stop_process;
+pub(crate) use executor::{refuse_own_process, stop_process};
 
 /// Removes a machine from its cluster: drains and deletes its Node, removes its etcd member, and reverts the
 /// changes to the host.
@@ -53,14 +53,37 @@ impl LeaveProcedure {
         self,
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        self.perform(remove_service, &Reporter::printing()).await
+    }
+
+    /// Like [`run`](Self::run), but returns a report and prints nothing.
+    /// Disable any service that starts the machine first.
+    ///
+    /// # Errors
+    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// Refuses if the machine runs in the calling process: stop it first.
+    pub async fn execute(self) -> Result<Report, Error> {
+        refuse_own_process(&self.data_dir)?;
+
+        let reporter = Reporter::logged();
+        self.perform(async || Ok(()), &reporter).await?;
+        Ok(reporter.finish())
+    }
+
+    async fn perform(
+        self,
+        remove_service: impl AsyncFn() -> Result<(), Failure>,
+        reporter: &Reporter,
+    ) -> Result<(), Failure> {
         let records = PersistedJoinState::read(&self.data_dir)?;
         neighbors::refuse_copy(&self.data_dir, self.force)?;
         let facts = observe::observe(&self, &records).await;
         let steps = plan::plan(&facts)?;
-        let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service)?;
-        execute(steps, self.dry_run, async |step| executor.apply(step).await).await?;
+
+        let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service, reporter)?;
+        reporter.execute(steps, self.dry_run, async |step| executor.apply(step).await).await?;
         if !self.dry_run {
-            Progress::new().say(&format!("{} has left {}", facts.node, executor.server()));
+            reporter.say(&format!("{} has left {}", facts.node, executor.server()));
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use crate::host::refusal::Refusal;
 use crate::state::role::LeaveMarker;
 
 pub(super) struct LeavePlanInput {
@@ -95,11 +96,13 @@ impl fmt::Display for LeaveStep {
     }
 }
 
-pub(super) fn plan(facts: &LeavePlanInput) -> Result<Vec<LeaveStep>, String> {
+pub(super) fn plan(facts: &LeavePlanInput) -> Result<Vec<LeaveStep>, Refusal> {
     let (mut steps, departure) = match &facts.standing {
         MembershipStatus::NotJoined => {
             let dir = facts.dir.display();
-            return Err(format!("{dir} has joined no cluster; `cluster --clean` is for a first machine"));
+            return Err(Refusal::Final(format!(
+                "{dir} has joined no cluster; `cluster --clean` is for a first machine"
+            )));
         }
         MembershipStatus::Unregistered => (leave_node(facts, None, None), departure(&facts.server, false)),
         MembershipStatus::Worker { api, has_stray_keys } => {
@@ -132,7 +135,7 @@ fn leave_node(
     [drain, facts.is_running.then_some(LeaveStep::StopProcess), delete].into_iter().flatten().collect()
 }
 
-fn leave_worker(facts: &LeavePlanInput, api: &NodeDeletionCheck) -> Result<Vec<LeaveStep>, String> {
+fn leave_worker(facts: &LeavePlanInput, api: &NodeDeletionCheck) -> Result<Vec<LeaveStep>, Refusal> {
     let server = Some(facts.server.as_str());
     Ok(match api {
         NodeDeletionCheck::Allows => leave_node(facts, server, server),
@@ -148,7 +151,7 @@ fn leave_worker(facts: &LeavePlanInput, api: &NodeDeletionCheck) -> Result<Vec<L
 fn leave_control_plane(
     facts: &LeavePlanInput,
     members: &Result<Vec<ObservedEtcdMember>, String>,
-) -> Result<(Vec<LeaveStep>, LeaveMarker), String> {
+) -> Result<(Vec<LeaveStep>, LeaveMarker), Refusal> {
     let found =
         members.as_ref().map_err(String::clone).and_then(|members| Ok((members, successor(members)?)));
     let (members, successor) = match found {
@@ -189,14 +192,16 @@ fn successor(members: &[ObservedEtcdMember]) -> Result<&ObservedEtcdMember, Stri
     }
 }
 
-fn override_or_refuse(facts: &LeavePlanInput, obstacle: &str) -> Result<LeaveStep, String> {
+fn override_or_refuse(facts: &LeavePlanInput, obstacle: &str) -> Result<LeaveStep, Refusal> {
     if facts.force {
         Ok(LeaveStep::Override(obstacle.to_owned()))
     } else {
-        Err(refusal_message(&facts.server, obstacle))
+        Err(needs_force(&facts.server, obstacle))
     }
 }
 
-pub(super) fn refusal_message(server: &str, obstacle: &str) -> String {
-    format!("the machine is still a node of {server}: {obstacle} (use --force to leave anyway)")
+pub(super) fn needs_force(server: &str, obstacle: &str) -> Refusal {
+    Refusal::NeedsForce(format!(
+        "the machine is still a node of {server}: {obstacle} (use --force to leave anyway)"
+    ))
 }

@@ -3,6 +3,7 @@ use std::path::Path;
 use super::executor::LeaveExecutor;
 use super::plan::{LeavePlanInput, LeaveStep, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember, plan};
 use super::{LeaveProcedure, observe};
+use crate::procedures::report::Reporter;
 use crate::state::role::{MachineRole, PersistedJoinState, refuse_joined};
 
 const LOCAL_STEPS: &str = "RecordDeparture CleanHost RemoveFiles RemoveService Forget";
@@ -43,7 +44,8 @@ fn outcome(facts: &LeavePlanInput) -> String {
     let name = |step: &LeaveStep| {
         String::from_iter(format!("{step:?}").chars().take_while(char::is_ascii_alphabetic))
     };
-    plan(facts).map_or_else(|refusal| refusal, |steps| Vec::from_iter(steps.iter().map(name)).join(" "))
+    plan(facts)
+        .map_or_else(|refusal| refusal.to_string(), |steps| Vec::from_iter(steps.iter().map(name)).join(" "))
 }
 
 #[test]
@@ -88,7 +90,8 @@ fn leave_failing_checks_requires_force_and_keeps_etcd_data() {
         (|| MembershipStatus::Member(Err("refused".into())), "refused", as_member.clone()),
     ];
     for (standing, obstacle, forced) in cases {
-        let refusal = outcome(&facts(standing(), true, false));
+        let refusal = plan(&facts(standing(), true, false)).unwrap_err();
+        let refusal = refusal.checked_text(plan(&facts(standing(), true, true)));
         assert!(refusal.contains(obstacle) && refusal.contains("--force"), "{refusal}");
         assert_eq!(outcome(&facts(standing(), true, true)), forced, "{obstacle}");
     }
@@ -129,7 +132,8 @@ impl FakeCluster {
             (_, false) => facts(members("o--"), false, true),
         };
         let steps = plan(&facts).unwrap();
-        let mut executor = LeaveExecutor::new(&leave, &records, &facts, async || Ok(())).unwrap();
+        let reporter = Reporter::logged();
+        let mut executor = LeaveExecutor::new(&leave, &records, &facts, async || Ok(()), &reporter).unwrap();
         for step in steps.iter().take(limit).cloned() {
             match step {
                 LeaveStep::DeleteNode { .. } | LeaveStep::StopRoles | LeaveStep::CleanHost => {}

@@ -15,17 +15,18 @@ use kube_api::{ApiServer, Level};
 use kube_api_storage::level::ClusterVersionRecord;
 use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::{Failure, explained, objects};
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 use kube_store::MemoryStore;
 
-use super::plan::execute;
 use crate::components::admin_client::admin_client;
 use crate::components::control_plane::version::{LocalStoreClient, served_version};
 use crate::components::ha::{self, retry};
 use crate::components::maintenance::backups;
 use crate::components::static_pods::PROGRAM;
 use crate::config::{MachineConfig, MaintenanceConfig, Store};
+use crate::host::refusal::Refusal;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
 use crate::resolve::specs::ControlPlaneArguments;
 use crate::state::history::DataDirState;
 use crate::state::membership::ControlPlaneMembership;
@@ -90,35 +91,39 @@ fn plan(
     facts: &VersionUpgradePlanInput,
     version: Level,
     force: bool,
-) -> Result<Vec<VersionUpgradeStep>, String> {
+) -> Result<Vec<VersionUpgradeStep>, Refusal> {
     let (stored, obstacle, servers) = match facts {
         VersionUpgradePlanInput::Worker => {
-            return Err("this machine has no control plane: run this on a control plane node".into());
+            return Err(Refusal::Final(
+                "this machine has no control plane: run this on a control plane node".into(),
+            ));
         }
         VersionUpgradePlanInput::Stopped => {
-            return Err(
-                "the cluster is not running here: start it, or start it with --emulated-version".into()
-            );
+            return Err(Refusal::Final(
+                "the cluster is not running here: start it, or start it with --emulated-version".into(),
+            ));
         }
         VersionUpgradePlanInput::OtherStore => {
-            return Err(
+            return Err(Refusal::Final(
                 "the store is not in this data directory: start every API server with --emulated-version"
                     .into(),
-            );
+            ));
         }
         VersionUpgradePlanInput::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
     };
     if version < stored {
-        return Err(format!(
+        return Err(Refusal::Final(format!(
             "the cluster is at {stored}, and a version is never lowered: restore a backup from before"
-        ));
+        )));
     }
     let mut steps = Vec::new();
     if version > stored {
-        obstacle
-            .clone()
-            .map_or(Ok(()), Err)
-            .and_then(|()| if force { Ok(()) } else { check_servers(servers) })?;
+        if let Some(obstacle) = obstacle {
+            return Err(Refusal::Final(obstacle.clone()));
+        }
+        if !force {
+            check_servers(servers).map_err(Refusal::NeedsForce)?;
+        }
         steps = vec![VersionUpgradeStep::Backup, VersionUpgradeStep::Store(version)];
     }
     let behind = servers.iter().filter(|server| server.served_version.is_some_and(|serves| serves < version));
@@ -161,11 +166,27 @@ impl VersionUpgradeProcedure {
     /// Fails without changing anything if the plan is refused. Also fails if a node does not serve the new
     /// version within three minutes.
     pub async fn run(self) -> Result<(), Failure> {
+        self.perform(&Reporter::printing()).await
+    }
+
+    /// Like [`run`](Self::run), but returns a report and prints nothing.
+    ///
+    /// # Errors
+    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    pub async fn execute(self) -> Result<Report, Error> {
+        let reporter = Reporter::logged();
+        self.perform(&reporter).await?;
+        Ok(reporter.finish())
+    }
+
+    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let steps = plan(&self.observe().await?, self.version, self.force)
-            .map_err(|refusal| format!("{refusal}; nothing was changed"))?;
-        execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
+            .map_err(|refusal| refusal.with_suffix("; nothing was changed"))?;
+        reporter
+            .execute(steps, self.dry_run, async |step| apply(&self.data_dir, step, reporter).await)
+            .await?;
         if !self.dry_run {
-            Progress::new().say(&format!("the cluster is at {}", self.version));
+            reporter.say(&format!("the cluster is at {}", self.version));
         }
         Ok(())
     }
@@ -245,12 +266,18 @@ async fn fetch_build_id(admin: &Client, node: &str) -> Option<String> {
     None
 }
 
-async fn apply(dir: &Path, step: VersionUpgradeStep) -> Result<(), Failure> {
+async fn apply(dir: &Path, step: VersionUpgradeStep, reporter: &Reporter) -> Result<(), Failure> {
     match step {
         VersionUpgradeStep::Backup => {
-            let (_, file) =
-                backups::take(dir, &MaintenanceConfig::stored(dir)?, BackupReason::Manual, None).await?;
-            Progress::new().say(&format!("{} is written and verified", file.display()));
+            let (_, file) = backups::take(
+                dir,
+                &MaintenanceConfig::stored(dir)?,
+                BackupReason::Manual,
+                None,
+                &reporter.progress,
+            )
+            .await?;
+            reporter.say(&format!("{} is written and verified", file.display()));
         }
         VersionUpgradeStep::Store(version) => {
             let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
@@ -267,7 +294,7 @@ async fn apply(dir: &Path, step: VersionUpgradeStep) -> Result<(), Failure> {
                     .and_then(|serves| if serves < version { Err(behind(serves)) } else { Ok(()) })
             })
             .await?;
-            Progress::new().say(&format!("{node} serves {version}"));
+            reporter.say(&format!("{node} serves {version}"));
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ fn running(peers: &[&str]) -> VersionUpgradePlanInput {
 fn outcome(facts: &VersionUpgradePlanInput, minor: u8, force: bool) -> String {
     let steps = plan(facts, level(minor), force);
     steps.map_or_else(
-        |refusal| refusal,
+        |refusal| refusal.checked_text(plan(facts, level(minor), true)),
         |steps| Vec::from_iter(steps.iter().map(ToString::to_string)).join("; "),
     )
 }

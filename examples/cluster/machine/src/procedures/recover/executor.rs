@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use kube_cluster_backup::{BackupReason, revision_bump};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::progress::Progress;
 use kube_store::raft::force_new_cluster_and_bump_revision;
 
 use super::plan::RecoverStep;
@@ -17,6 +16,7 @@ use crate::components::maintenance::backups;
 use crate::components::{admin_client, static_pods};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
+use crate::procedures::report::Reporter;
 use crate::resolve::specs::CertificatesSpec;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{fence, store};
@@ -30,7 +30,7 @@ impl RecoverExecutor {
         Self { machine }
     }
 
-    pub(super) async fn apply(&self, step: RecoverStep) -> Result<(), Failure> {
+    pub(super) async fn apply(&self, step: RecoverStep, reporter: &Reporter) -> Result<(), Failure> {
         let machine = &self.machine;
         let dir = &self.machine.data_dir;
         match step {
@@ -41,16 +41,22 @@ impl RecoverExecutor {
                 drop(retry(|| store::open(dir)).await?);
             }
             RecoverStep::BackUp => {
-                let (_, file) =
-                    backups::take(dir, &machine.maintenance, BackupReason::Recovery, None).await?;
-                Progress::new().say(&format!("{} is written and verified", file.display()));
+                let (_, file) = backups::take(
+                    dir,
+                    &machine.maintenance,
+                    BackupReason::Recovery,
+                    None,
+                    &reporter.progress,
+                )
+                .await?;
+                reporter.say(&format!("{} is written and verified", file.display()));
             }
             RecoverStep::AdvanceEpoch => _ = fence::advance(dir, Timestamp::now())?,
-            RecoverStep::ForceNewCluster(_) => self.force_new_cluster().await?,
+            RecoverStep::ForceNewCluster(_) => self.force_new_cluster(reporter).await?,
             RecoverStep::ReissueCertificate => self.reissue_certificate().await?,
             RecoverStep::RenewKubeconfigs => {
                 renew_kubeconfigs(&CertificatesSpec::detect(machine))?;
-                Progress::new().say(
+                reporter.say(
                     "hand out admin.kubeconfig again: earlier copies would also trust the removed machines",
                 );
             }
@@ -63,7 +69,7 @@ impl RecoverExecutor {
                         .await?)
                 })
                 .await?;
-                Progress::new().say("the API server is ready");
+                reporter.say("the API server is ready");
             }
         }
         Ok(())
@@ -80,7 +86,7 @@ impl RecoverExecutor {
         }
     }
 
-    async fn force_new_cluster(&self) -> Result<(), Failure> {
+    async fn force_new_cluster(&self, reporter: &Reporter) -> Result<(), Failure> {
         let dir = &self.machine.data_dir;
         let mut membership =
             ControlPlaneMembership::read(dir)?.ok_or("the machine has left the control plane")?;
@@ -92,7 +98,7 @@ impl RecoverExecutor {
         membership.sponsor = None;
         membership.write(dir)?;
         let names = Vec::from_iter(removed.into_iter().map(|member| member.name)).join(" ");
-        Progress::new().say(&format!("{} is now the only etcd member; removed: {names}", membership.node));
+        reporter.say(&format!("{} is now the only etcd member; removed: {names}", membership.node));
         Ok(())
     }
 

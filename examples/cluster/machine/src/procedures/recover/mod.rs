@@ -8,14 +8,14 @@ mod tests;
 use std::path::PathBuf;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::{StateDir, holder};
 
-use super::plan::execute;
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::store::local_store;
 use crate::config::MachineConfig;
 use crate::host::neighbors;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{fence, store};
@@ -42,6 +42,20 @@ impl QuorumRecoveryProcedure {
     /// # Errors
     /// Fails if this machine is not an etcd member, the other members may have quorum, or a step fails.
     pub async fn run(self) -> Result<(), Failure> {
+        self.perform(&Reporter::printing()).await
+    }
+
+    /// Like [`run`](Self::run), but returns a report and prints nothing.
+    ///
+    /// # Errors
+    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    pub async fn execute(self) -> Result<Report, Error> {
+        let reporter = Reporter::logged();
+        self.perform(&reporter).await?;
+        Ok(reporter.finish())
+    }
+
+    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let dir = &self.data_dir;
         neighbors::refuse_copy(dir, self.force)?;
         // Lock only an existing store, so that locking does not create a mistyped directory.
@@ -49,10 +63,11 @@ impl QuorumRecoveryProcedure {
         let is_running = if self.dry_run { holder(dir).is_some() } else { lock.is_none() };
         let steps = plan(&self.observe(is_running).await?)?;
         let executor = RecoverExecutor::new(MachineConfig::stored(dir)?);
-        let outcome = execute(steps, self.dry_run, async |step| executor.apply(step).await).await;
+        let outcome =
+            reporter.execute(steps, self.dry_run, async |step| executor.apply(step, reporter).await).await;
         outcome.inspect_err(|_| executor.restart_etcd_after_failure())?;
         if lock.is_some() {
-            Progress::new().say("start this machine's `cluster` as before");
+            reporter.say("start this machine's `cluster` as before");
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::components::ha::peers::{self, ControlPlanePeer};
+use crate::host::refusal::Refusal;
 
 #[derive(Debug)]
 pub(super) struct RecoveryPlanInput {
@@ -41,7 +42,7 @@ pub(super) enum RecoverStep {
     WaitForApiServer,
 }
 
-pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, String> {
+pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, Refusal> {
     let peers = lost_peers(facts)?;
     let mut steps =
         vec![if facts.is_running { RecoverStep::RemoveEtcdManifest } else { RecoverStep::StopEtcd }];
@@ -61,7 +62,7 @@ pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, String
     Ok(steps)
 }
 
-fn lost_peers(facts: &RecoveryPlanInput) -> Result<&[ControlPlanePeer], String> {
+fn lost_peers(facts: &RecoveryPlanInput) -> Result<&[ControlPlanePeer], Refusal> {
     let refusal = match &facts.member {
         LocalMemberState::NoQuorum(peers) => {
             return peers::check_recovery(peers, facts.force).map(|()| &peers[..]);
@@ -74,7 +75,7 @@ fn lost_peers(facts: &RecoveryPlanInput) -> Result<&[ControlPlanePeer], String> 
             "etcd has a quorum, so nothing was changed: remove a lost member with `kubectl delete node`"
         }
     };
-    Err(refusal.into())
+    Err(Refusal::Final(refusal.into()))
 }
 
 impl fmt::Display for RecoverStep {

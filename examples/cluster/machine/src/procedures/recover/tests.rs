@@ -8,6 +8,7 @@ use super::*;
 use crate::components::certificates::write_all;
 use crate::components::ha;
 use crate::components::ha::peers::example;
+use crate::procedures::report::Reporter;
 use crate::resolve::specs::CertificatesSpec;
 
 fn facts(member: LocalMemberState) -> RecoveryPlanInput {
@@ -29,7 +30,9 @@ fn recover_is_refused_unless_quorum_is_lost() {
     ];
     for (member, plain, forced) in rows {
         for (force, expected) in [(false, plain), (true, forced)] {
-            let refusal = plan(&RecoveryPlanInput { force, ..facts(member()) }).err().unwrap_or_default();
+            let outcome = |force| plan(&RecoveryPlanInput { force, ..facts(member()) });
+            let refusal =
+                outcome(force).err().map(|refusal| refusal.checked_text(outcome(true))).unwrap_or_default();
             assert!(
                 refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
                 "{:?}: {refusal}",
@@ -100,7 +103,7 @@ async fn interrupted_recovery_resumes_and_keeps_old_nodes_fenced() {
             let first = steps(dir, is_running).await;
             assert_eq!(first.len(), 7);
             for step in first.into_iter().take(done) {
-                executor.apply(step).await.unwrap();
+                executor.apply(step, &Reporter::logged()).await.unwrap();
             }
             let is_recovered = peer_count(dir).await == 0;
             assert!(!is_recovered || !fence::read_epochs(dir).unwrap().is_empty(), "after {done} steps");
@@ -108,7 +111,7 @@ async fn interrupted_recovery_resumes_and_keeps_old_nodes_fenced() {
             // Move the backups aside, because two backups taken in the same second have the same name.
             _ = std::fs::rename(dir.join("backups"), dir.join("earlier"));
             for step in steps(dir, is_running).await {
-                executor.apply(step).await.unwrap();
+                executor.apply(step, &Reporter::logged()).await.unwrap();
             }
             assert_recovered(dir).await;
             assert_eq!(manifest.exists(), is_running);

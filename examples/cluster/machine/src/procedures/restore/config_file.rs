@@ -6,10 +6,10 @@ use std::path::Path;
 use kube_api_compat::{text, yaml};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::kubeconfig;
-use kube_cluster_programs::progress::Progress;
 use serde_json::{Map, Value};
 
 use super::facts::is_local;
+use crate::procedures::report::Reporter;
 
 const FILE: &str = "config.yaml";
 /// The name under which the backup's config file is saved if the machine keeps its own.
@@ -68,18 +68,18 @@ fn entries(text: &str) -> Map<String, Value> {
     yaml::from_str(text).unwrap_or_default()
 }
 
-pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path) -> Result<(), Failure> {
+pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     let aside = data_dir.join(BACKUP_CONFIG_FILE);
     std::fs::rename(staged_dir.join(FILE), &aside)?;
-    Progress::new()
+    reporter
         .say(&format!("this machine keeps its own configuration; the backup's is in {}", aside.display()));
     Ok(())
 }
 
-pub(super) fn comment_out(dir: &Path, keys: &[&str]) -> Result<(), Failure> {
+pub(super) fn comment_out(dir: &Path, keys: &[&str], reporter: &Reporter) -> Result<(), Failure> {
     let file = dir.join(FILE);
     kubeconfig::replace(&file, &comment_out_keys(&text::read(&file)?, keys))?;
-    Progress::new().say(&format!("{FILE}: commented out {}, which no longer apply", keys.join(", ")));
+    reporter.say(&format!("{FILE}: commented out {}, which no longer apply", keys.join(", ")));
     Ok(())
 }
 

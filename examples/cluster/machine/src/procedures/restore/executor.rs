@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 use kube_cluster_backup::Restore as Staged;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::progress::Progress;
 
 use super::config_file;
 use super::facts::NODE_FILE;
@@ -12,6 +11,7 @@ use crate::components::control_plane::version;
 use crate::components::static_pods::ROLES;
 use crate::config::MachineConfig;
 use crate::procedures::recover::stop_static_pods;
+use crate::procedures::report::Reporter;
 use crate::state::history::{self, DataDirState};
 use crate::state::{fence, former_join, node_name, settings};
 
@@ -31,7 +31,7 @@ impl RestoreExecutor {
         Self { machine, staged: Some(staged) }
     }
 
-    pub(super) async fn apply(&mut self, step: RestoreStep) -> Result<(), Failure> {
+    pub(super) async fn apply(&mut self, step: RestoreStep, reporter: &Reporter) -> Result<(), Failure> {
         let machine = &self.machine;
         let dir = &self.machine.data_dir;
         let staged = self.staged.as_mut().ok_or("the backup is installed already");
@@ -39,9 +39,11 @@ impl RestoreExecutor {
             RestoreStep::ExpectStore => expect_store(machine)?,
             RestoreStep::KeepNodeName(name) => keep_node_name(machine, staged?, name)?,
             RestoreStep::KeepJoinSettings => former_join::save_former_settings(machine)?,
-            RestoreStep::KeepOwnConfig => config_file::set_aside(staged?.dir(), dir)?,
-            RestoreStep::CommentOutOwnKeys(keys) => config_file::comment_out(dir, &keys)?,
-            RestoreStep::CommentOutBackupKeys(keys) => config_file::comment_out(staged?.dir(), &keys)?,
+            RestoreStep::KeepOwnConfig => config_file::set_aside(staged?.dir(), dir, reporter)?,
+            RestoreStep::CommentOutOwnKeys(keys) => config_file::comment_out(dir, &keys, reporter)?,
+            RestoreStep::CommentOutBackupKeys(keys) => {
+                config_file::comment_out(staged?.dir(), &keys, reporter)?
+            }
             RestoreStep::StopStaticPods => stop_static_pods(machine, &ROLES).await?,
             RestoreStep::SetStoreAside => staged?.set_aside(&["store", "rocksdb"])?,
             RestoreStep::SetMembershipAside => {
@@ -56,7 +58,7 @@ impl RestoreExecutor {
                 if let Some(kept) =
                     self.staged.take().map(|staged| staged.install(&[])).transpose()?.flatten()
                 {
-                    Progress::new().say(&format!("what it replaces is in {}", kept.display()));
+                    reporter.say(&format!("what it replaces is in {}", kept.display()));
                 }
             }
             RestoreStep::ResetState => reset_state(machine)?,

@@ -22,16 +22,16 @@ use ipnet::IpNet;
 use jiff::Timestamp;
 use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::data_dir::{DataDir, Removal};
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::{StateDir, holder};
 use kube_store::{Config, EmbeddedStore};
 
-use super::plan::execute;
 use crate::components::maintenance::{backups, s3};
 use crate::config::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig};
 use crate::host::neighbors;
+use crate::host::refusal::Refusal;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
 use crate::resolve::ranges;
 use crate::state::history;
 use executor::RestoreExecutor;
@@ -77,12 +77,34 @@ impl Restore {
     /// # Errors
     /// Fails if the file is unusable. Except in a dry run, also fails if the restore is refused or a step fails.
     pub async fn run(self) -> Result<(), Failure> {
+        self.perform(&Reporter::printing()).await.map(drop)
+    }
+
+    /// Like [`run`](Self::run), but returns a report and prints nothing.
+    ///
+    /// # Errors
+    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// Unlike `run`, it does so in a dry run too.
+    pub async fn execute(self) -> Result<Report, Error> {
+        let reporter = Reporter::logged();
+        if let Some(refusal) = self.perform(&reporter).await? {
+            return Err(refusal.into());
+        }
+        Ok(reporter.finish())
+    }
+
+    /// Returns the refusal that a dry run has found, if any.
+    async fn perform(self, reporter: &Reporter) -> Result<Option<Refusal>, Failure> {
         let dir = &self.data_dir;
         let is_new = !dir.exists();
         let inspected = DataDir::inspect(dir)?;
         inspected.make_private()?;
 
-        let outcome = if self.dry_run { self.run_dry().await } else { self.restore(&inspected).await };
+        let outcome = if self.dry_run {
+            self.run_dry(reporter).await
+        } else {
+            self.restore(&inspected, reporter).await.map(|()| None)
+        };
         if is_new && !dir.join(history::FILE).exists() {
             Removal::all(dir).run()?;
             std::fs::remove_dir(dir)?;
@@ -90,44 +112,45 @@ impl Restore {
         outcome
     }
 
-    async fn restore(&self, dir: &DataDir) -> Result<(), Failure> {
+    async fn restore(&self, dir: &DataDir, reporter: &Reporter) -> Result<(), Failure> {
         neighbors::refuse_copy_of_running(&self.data_dir)?;
-        let staged = self.stage(&self.data_dir).await?;
+        let staged = self.stage(&self.data_dir, reporter).await?;
         let description = describe_backup(&staged);
         let _lock = StateDir::lock(&self.data_dir)?;
-        let PreparedRestore { mut executor, facts, inventory } = self.prepare(staged).await?;
+        let PreparedRestore { mut executor, facts, inventory } = self.prepare(staged, reporter).await?;
         let steps = plan(&facts)?;
 
         dir.claim()?;
-        execute(steps, false, async |step| executor.apply(step).await).await?;
+        reporter.execute(steps, false, async |step| executor.apply(step, reporter).await).await?;
         dir.record_created();
 
         let closing = format!("{description} is restored: {}", report::how_to_start(&facts));
         for line in report::notes(&facts, &inventory).iter().chain([&closing]) {
-            Progress::new().say(line);
+            reporter.say(line);
         }
         Ok(())
     }
 
-    async fn run_dry(&self) -> Result<(), Failure> {
-        let staged = self.stage(&self.data_dir).await?;
-        let terminal = Progress::new();
+    async fn run_dry(&self, reporter: &Reporter) -> Result<Option<Refusal>, Failure> {
+        let staged = self.stage(&self.data_dir, reporter).await?;
         let description = describe_backup(&staged);
-        let PreparedRestore { facts, inventory, .. } = self.prepare(staged).await?;
-        terminal.say(&format!("{description} can be restored"));
-        match plan(&facts) {
-            Ok(steps) => execute(steps, true, async |_| Ok(())).await?,
-            Err(refusal) => terminal.say(&format!("dry run: a restore here would be refused now: {refusal}")),
+        let PreparedRestore { facts, inventory, .. } = self.prepare(staged, reporter).await?;
+        reporter.say(&format!("{description} can be restored"));
+
+        let planned = plan(&facts);
+        match &planned {
+            Ok(steps) => reporter.execute(steps.clone(), true, async |_| Ok(())).await?,
+            Err(refusal) => reporter.say(&format!("dry run: a restore here would be refused now: {refusal}")),
         }
-        report::volumes(&facts, &inventory).iter().for_each(|line| terminal.say(line));
+        report::volumes(&facts, &inventory).iter().for_each(|line| reporter.say(line));
         if holder(&self.data_dir).is_some() {
-            terminal.say("`cluster` is running: stop it before a restore");
+            reporter.say("`cluster` is running: stop it before a restore");
         }
-        Ok(())
+        Ok(planned.err())
     }
 
-    async fn stage(&self, dir: &Path) -> Result<Staged, Failure> {
-        let _activity = Activity::start("reading and verifying the backup");
+    async fn stage(&self, dir: &Path, reporter: &Reporter) -> Result<Staged, Failure> {
+        let _activity = reporter.activity("reading and verifying the backup");
         let mut config = RestoreConfig::new(Timestamp::now());
         config.identity.clone_from(&self.identity);
         let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
@@ -138,14 +161,14 @@ impl Restore {
         Ok(Staged::stage(copy.path(), dir, &config).await?)
     }
 
-    async fn prepare(&self, staged: Staged) -> Result<PreparedRestore, Failure> {
-        let _activity = Activity::start("checking the restored objects against this machine");
+    async fn prepare(&self, staged: Staged, reporter: &Reporter) -> Result<PreparedRestore, Failure> {
+        let _activity = reporter.activity("checking the restored objects against this machine");
         let machine = MachineConfig {
             backends: self.backends.clone(),
             ..facts::read_config_best_effort(&self.data_dir)
         };
         let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
-        let restored = self.resolve_ranges(&machine, &staged, &store).await?;
+        let restored = self.resolve_ranges(&machine, &staged, &store, reporter).await?;
         let mut facts = facts::gather_from_files(&machine, &staged, self.force);
         if !self.force {
             facts.preflight = facts::preflight(&machine, &restored, &store).await;
@@ -160,12 +183,13 @@ impl Restore {
         machine: &MachineConfig,
         staged: &Staged,
         store: &EmbeddedStore,
+        reporter: &Reporter,
     ) -> Result<MachineConfig, Failure> {
         let mut ranges = ClusterCidrs::default();
         ranges.services = self.service_cidr.unwrap_or(ranges.services);
         ranges.pods = self.cluster_cidr.unwrap_or(ranges.pods);
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
-        let settled = ranges::resolve_and_save(&restored, Some(store), &Progress::new()).await;
+        let settled = ranges::resolve_and_save(&restored, Some(store), &reporter.progress).await;
         Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::config_file::{ConfigFileSummary, JOIN_KEYS};
 use crate::components::ha::peers::{self, ControlPlanePeer};
+use crate::host::refusal::Refusal;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RestorePlanInput {
@@ -87,11 +88,11 @@ pub(super) enum RestoreStep {
 
 /// Plans a restore that is safe to interrupt. Until the store is moved aside, the machine starts unchanged.
 /// From then until the backup is installed, it refuses to start.
-pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, String> {
+pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, Refusal> {
     if facts.store == StoreKind::Custom {
-        return Err("this program keeps the cluster's objects in its own store, which a restore cannot write; nothing was changed: \
+        return Err(Refusal::Final("this program keeps the cluster's objects in its own store, which a restore cannot write; nothing was changed: \
             restore that store with its own tools, and take pki/ from the backup with `tar -xf`"
-            .into());
+            .into()));
     }
     if !facts.force {
         check(facts)?;
@@ -108,27 +109,27 @@ pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, String>
     Ok(steps)
 }
 
-fn check(facts: &RestorePlanInput) -> Result<(), String> {
+fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
     let PreflightResults { members, servers, unknown, overlap } = &facts.preflight;
     if facts.role == RestoreTargetKind::Worker {
-        return Err("this machine is a worker, and a restore would found a second cluster with the same CA; nothing was changed: \
+        return Err(Refusal::NeedsForce("this machine is a worker, and a restore would found a second cluster with the same CA; nothing was changed: \
             restore on a control plane node, or run `cluster leave --force` first, or use --force"
-            .into());
+            .into()));
     }
     if facts.store == StoreKind::External && facts.ca_differs {
-        return Err("this cluster's objects are in an external etcd or another program's store, and the backup would replace its CA; \
+        return Err(Refusal::NeedsForce("this cluster's objects are in an external etcd or another program's store, and the backup would replace its CA; \
             nothing was changed: restore into another --data-dir, or use --force"
-            .into());
+            .into()));
     }
     peers::check_restore(members)?;
     peers::check_restore(servers)?;
     match (unknown, overlap) {
-        (Some(error), _) => Err(format!(
+        (Some(error), _) => Err(Refusal::NeedsForce(format!(
             "cannot tell whether the other control plane nodes run ({error}): stop them, and use --force"
-        )),
-        (_, Some(conflict)) => {
-            Err(format!("{conflict}; nothing was changed: restore on another network, or use --force"))
-        }
+        ))),
+        (_, Some(conflict)) => Err(Refusal::NeedsForce(format!(
+            "{conflict}; nothing was changed: restore on another network, or use --force"
+        ))),
         (None, None) => Ok(()),
     }
 }

@@ -13,13 +13,14 @@ use kube::ResourceExt;
 use kube_api::pki::{Rotation, RotationStep};
 use kube_cluster_compose::certificates::AUTHORITIES;
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{json_file, reach, state_dir};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::plan::execute;
 use crate::components::admin_client;
 use crate::components::ha::retry;
+use crate::host::refusal::Refusal;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::keys::{self, TrustedKeys};
 use crate::state::membership::ControlPlaneMembership;
@@ -43,52 +44,98 @@ pub struct CaRotationProcedure {
     pub dry_run: bool,
 }
 
+/// A phase for [`CaRotationProcedure::execute`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CaRotationPhase {
+    /// Trusts the keys in this file in addition to the old keys.
+    Trust(PathBuf),
+    /// Signs with the new keys.
+    Switch,
+    /// Deletes the old keys.
+    Finish,
+    /// Deletes the new keys, after `Trust`.
+    Abort,
+}
+
 impl CaRotationProcedure {
     /// Generates new keys and writes them to `file`, which must not exist.
     pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
-        let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
-        if file.exists() {
-            return Err(format!("{} exists", file.display()).into());
-        }
-        let with_ca = |rotation: Rotation, directory: &&str| rotation.with_ca(directory, Timestamp::now());
-        let rotation =
-            authorities.iter().try_fold(Rotation::default().with_service_account_key()?, with_ca)?;
-        json_file::write(file, &rotation)?;
+        Self::generate_keys(file, only_service_account_key)?;
+
         let file = file.display();
-        Progress::new()
+        Reporter::printing()
             .say(&format!("{file} holds the new keys; keep it secret, and delete it after `trust`"));
         Ok(())
     }
 
+    /// Like [`create`](Self::create), but prints nothing.
+    pub fn write_keys(file: &Path, only_service_account_key: bool) -> Result<(), Error> {
+        Ok(Self::generate_keys(file, only_service_account_key)?)
+    }
+
+    fn generate_keys(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
+        let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
+        if file.exists() {
+            return Err(Refusal::Final(format!("{} exists", file.display())).into());
+        }
+        let with_ca = |rotation: Rotation, directory: &&str| rotation.with_ca(directory, Timestamp::now());
+        let rotation =
+            authorities.iter().try_fold(Rotation::default().with_service_account_key()?, with_ca)?;
+        json_file::write(file, &rotation)
+    }
+
     /// Phase 1: trusts the keys in `file` in addition to the old keys.
     pub async fn trust(&self, file: &Path) -> Result<(), Failure> {
-        let rotation: Rotation =
-            json_file::read(file)?.ok_or_else(|| format!("{} does not exist", file.display()))?;
-        TrustedKeys::read(&self.data_dir)?;
-        rotation.validate(&self.data_dir.join("pki"))?;
-        self.run(RotationPhase::Trust(rotation)).await
+        let rotation = self.read_keys(file)?;
+        self.run(RotationPhase::Trust(rotation), &Reporter::printing()).await
     }
 
     /// Phase 2: signs with the new keys.
     pub async fn switch(&self) -> Result<(), Failure> {
-        self.run(RotationPhase::Switch).await
+        self.run(RotationPhase::Switch, &Reporter::printing()).await
     }
 
     /// Phase 3: deletes the old keys.
     pub async fn finish(&self) -> Result<(), Failure> {
-        self.run(RotationPhase::Finish).await
+        self.run(RotationPhase::Finish, &Reporter::printing()).await
     }
 
     /// Aborts the rotation after phase 1 by deleting the new keys.
     pub async fn abort(&self) -> Result<(), Failure> {
-        self.run(RotationPhase::Abort).await
+        self.run(RotationPhase::Abort, &Reporter::printing()).await
     }
 
-    async fn run(&self, phase: RotationPhase) -> Result<(), Failure> {
+    /// Runs one phase, returns a report and prints nothing.
+    ///
+    /// # Errors
+    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    pub async fn execute(&self, phase: CaRotationPhase) -> Result<Report, Error> {
+        let phase = match phase {
+            CaRotationPhase::Trust(file) => RotationPhase::Trust(self.read_keys(&file)?),
+            CaRotationPhase::Switch => RotationPhase::Switch,
+            CaRotationPhase::Finish => RotationPhase::Finish,
+            CaRotationPhase::Abort => RotationPhase::Abort,
+        };
+
+        let reporter = Reporter::logged();
+        self.run(phase, &reporter).await?;
+        Ok(reporter.finish())
+    }
+
+    fn read_keys(&self, file: &Path) -> Result<Rotation, Failure> {
+        let rotation: Rotation =
+            json_file::read(file)?.ok_or_else(|| format!("{} does not exist", file.display()))?;
+        TrustedKeys::read(&self.data_dir)?;
+        rotation.validate(&self.data_dir.join("pki"))?;
+        Ok(rotation)
+    }
+
+    async fn run(&self, phase: RotationPhase, reporter: &Reporter) -> Result<(), Failure> {
         let steps = plan(&phase, &self.observe(&phase).await?)?;
-        execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
+        reporter.execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
         if !self.dry_run {
-            Progress::new().say(phase.closing_message());
+            reporter.say(phase.closing_message());
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Plans the steps of each phase of a CA rotation. Does no I/O.
 
+use crate::host::refusal::Refusal;
+
 use std::fmt;
 
 use kube_api::pki::{Rotation, RotationStep};
@@ -12,7 +14,7 @@ pub(super) enum RotationPhase {
     Abort,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct RotationPlanInput {
     /// The rotation step that this machine's PKI files have reached.
     pub(super) reached_step: Option<RotationStep>,
@@ -35,10 +37,10 @@ pub(super) enum RotateCaStep {
     WaitForRestart,
 }
 
-pub(super) fn plan(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<Vec<RotateCaStep>, String> {
-    check_files(phase, facts)?;
+pub(super) fn plan(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<Vec<RotateCaStep>, Refusal> {
+    check_files(phase, facts).map_err(|text| Refusal::Final(text.into()))?;
     if needs_node_check(phase, facts) {
-        check_nodes(phase, facts)?;
+        check_nodes(phase, facts).map_err(Refusal::NeedsForce)?;
     }
     let is_done = *phase == RotationPhase::Abort && facts.reached_step.is_none();
     let edit = (!is_done).then(|| RotateCaStep::Edit(phase.clone()));

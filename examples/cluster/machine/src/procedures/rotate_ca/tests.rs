@@ -3,6 +3,7 @@ use RotationStep::{Switched, Trusted};
 use super::*;
 use crate::components::certificates::write_all;
 use crate::config::MachineConfig;
+use crate::procedures::report::Reporter;
 use crate::resolve::specs::CertificatesSpec;
 
 fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationPlanInput {
@@ -19,7 +20,8 @@ fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) ->
 
 #[track_caller]
 fn check(phase: &RotationPhase, facts: &RotationPlanInput, expected: &str) {
-    let refusal = plan(phase, facts).err().unwrap_or_default();
+    let forced = plan(phase, &RotationPlanInput { force: true, ..facts.clone() });
+    let refusal = plan(phase, facts).err().map(|refusal| refusal.checked_text(forced)).unwrap_or_default();
     assert!(
         refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
         "{phase:?} {facts:?}: {refusal}"
@@ -120,15 +122,15 @@ async fn rotation_resumes_after_interruption_at_any_file() {
             // A directory at the temporary file's path makes the write fail.
             let obstacle = dir.join(format!("pki/{file}.tmp"));
             std::fs::create_dir(&obstacle).unwrap();
-            rotate.run(phase.clone()).await.unwrap_err();
+            rotate.run(phase.clone(), &Reporter::logged()).await.unwrap_err();
             std::fs::remove_dir(obstacle).unwrap();
             write_all(&CertificatesSpec::detect(&MachineConfig::new(dir))).expect("the machine can start");
-            rotate.run(phase).await.unwrap();
+            rotate.run(phase, &Reporter::logged()).await.unwrap();
         }
 
         // Trusting the current keys again and aborting that rewrites none of these files.
         for phase in [right, RotationPhase::Abort] {
-            rotate.run(phase).await.unwrap();
+            rotate.run(phase, &Reporter::logged()).await.unwrap();
         }
         let new = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
         assert!(keys::split_certificates(&new).count() == 1 && new != old, "{file}");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube_cluster_backup::{Backup, BackupFileName, BackupReason, PartialFile, is_backup};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::activity::Activity;
+use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{json_file, reach};
 use tokio::time::{sleep, timeout};
@@ -33,6 +33,7 @@ pub(crate) async fn take(
     config: &MaintenanceConfig,
     reason: BackupReason,
     file: Option<PathBuf>,
+    progress: &Progress,
 ) -> Result<(BackupFileName, PathBuf), Failure> {
     let backup_dir = config.backup_dir(dir);
     let mut backup = Backup::new(dir, node_name::stored(dir)?, Timestamp::now());
@@ -49,8 +50,10 @@ pub(crate) async fn take(
     let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
     let staging_dir = staging::directory(dir, &file, name.encrypted);
     let snapshot = create_temp_file(&staging_dir)?;
-    save_snapshot(dir, &snapshot).await.map_err(|error| staging::with_remedy(error, &staging_dir))?;
-    let _activity = Activity::start("compressing and verifying the backup");
+    save_snapshot(dir, &snapshot, progress)
+        .await
+        .map_err(|error| staging::with_remedy(error, &staging_dir))?;
+    let _activity = progress.activity("compressing and verifying the backup");
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
     if reason == BackupReason::Scheduled {
@@ -64,8 +67,8 @@ pub(crate) async fn take(
     Ok((name, file))
 }
 
-async fn save_snapshot(dir: &Path, snapshot: &PartialFile) -> Result<(), Failure> {
-    let activity = Activity::start("saving a snapshot of the store");
+async fn save_snapshot(dir: &Path, snapshot: &PartialFile, progress: &Progress) -> Result<(), Failure> {
+    let activity = progress.activity("saving a snapshot of the store");
     let mut saving = std::pin::pin!(local_store::save(dir, snapshot.as_file().try_clone()?));
     loop {
         match timeout(PROGRESS_INTERVAL, &mut saving).await {
@@ -127,7 +130,7 @@ async fn take_if_due(spec: &MaintenanceSpec) -> Result<Option<(BackupFileName, P
     if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
         return Ok(None);
     }
-    take(dir, config, BackupReason::Scheduled, None).await.map(Some)
+    take(dir, config, BackupReason::Scheduled, None, &Progress::logged()).await.map(Some)
 }
 
 /// Uploads the pending backup, if there is one, and then deletes expired ones. The backup stays pending only if its

@@ -8,7 +8,9 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
-pub(crate) use report::StatusReport;
+pub use report::{
+    BackupStatus, CertificateStatus, MachineStatus, NodeCondition, ProcessState, ProcessStatus, StatusReport,
+};
 pub(crate) use text::format_table;
 
 /// The output format of [`status_as`].

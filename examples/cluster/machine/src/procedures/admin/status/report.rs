@@ -19,6 +19,7 @@ use crate::components::health::{Condition, MachineHealth, Reason, checks, observ
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
 use crate::host::severity::Severity;
+use crate::procedures::error::Error;
 use crate::resolve::specs::HealthSpec;
 use crate::state::history::DataDirState;
 use crate::state::joined::JoinRecord;
@@ -30,70 +31,115 @@ const LIVE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_LIVE_MACHINES: usize = 20;
 
 /// The output of `cluster status`.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct StatusReport {
+#[non_exhaustive]
+pub struct StatusReport {
     /// Whether no condition is an error.
-    pub(crate) healthy: bool,
-    pub(crate) node: String,
-    pub(crate) process: ProcessStatus,
+    pub healthy: bool,
+    /// This machine's node name.
+    pub node: String,
+    /// This machine's process.
+    pub process: ProcessStatus,
     /// Whether this machine's containers are simulated.
-    pub(crate) simulated: bool,
-    pub(crate) certificates: CertificateStatus,
-    pub(crate) backup: Option<BackupStatus>,
-    pub(crate) store: Option<StoreFacts>,
-    pub(crate) api_server_version: Option<String>,
-    pub(crate) machines: Vec<MachineStatus>,
-    pub(crate) conditions: Vec<NodeCondition>,
+    pub simulated: bool,
+    /// This machine's certificates.
+    pub certificates: CertificateStatus,
+    /// The backups, if this machine takes any.
+    pub backup: Option<BackupStatus>,
+    /// The store, if this machine has one that responds.
+    pub store: Option<StoreFacts>,
+    /// The API server's version, if it responds.
+    pub api_server_version: Option<String>,
+    /// All machines on a control plane node, and only this one on a worker.
+    pub machines: Vec<MachineStatus>,
+    /// The faults of those machines.
+    pub conditions: Vec<NodeCondition>,
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct ProcessStatus {
-    pub(crate) state: ProcessState,
-    pub(crate) build: String,
+/// The status of a machine's process.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ProcessStatus {
+    /// Whether it runs.
+    pub state: ProcessState,
+    /// The build that runs, or ran last.
+    pub build: String,
 }
 
+/// The state of a machine's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ProcessState {
+#[non_exhaustive]
+pub enum ProcessState {
+    /// It has started.
     Running,
+    /// It is not ready yet.
     Starting,
+    /// No process uses the data directory.
     Stopped,
 }
 
-#[derive(Debug, Serialize)]
+/// A summary of a machine's certificates.
+#[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct CertificateStatus {
-    pub(crate) count: usize,
-    pub(crate) valid_until: Option<Timestamp>,
+#[non_exhaustive]
+pub struct CertificateStatus {
+    /// The number of certificates.
+    pub count: usize,
+    /// The earliest expiry.
+    pub valid_until: Option<Timestamp>,
     /// The last completed step of a key rotation in progress.
-    pub(crate) rotation: Option<String>,
+    pub rotation: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct BackupStatus {
-    pub(crate) directory: PathBuf,
-    pub(crate) last: Option<String>,
-    pub(crate) time: Option<Timestamp>,
+/// A summary of a machine's backups.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct BackupStatus {
+    /// The backup directory.
+    pub directory: PathBuf,
+    /// The file name of the newest backup.
+    pub last: Option<String>,
+    /// When the newest backup was taken.
+    pub time: Option<Timestamp>,
 }
 
-#[derive(Debug, Serialize)]
+/// The status of one machine of the cluster.
+#[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct MachineStatus {
-    pub(crate) name: String,
-    pub(crate) ready: bool,
-    pub(crate) kubelet_version: Option<String>,
-    pub(crate) build: Option<String>,
+#[non_exhaustive]
+pub struct MachineStatus {
+    /// The node name.
+    pub name: String,
+    /// Whether the Node is ready.
+    pub ready: bool,
+    /// The version that the kubelet reports.
+    pub kubelet_version: Option<String>,
+    /// The build of its program, if known.
+    pub build: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct NodeCondition {
-    pub(crate) node: String,
+/// A fault, with the machine that has it.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct NodeCondition {
+    /// The node name.
+    pub node: String,
+    /// The fault.
     #[serde(flatten)]
-    pub(crate) condition: Condition,
+    pub condition: Condition,
 }
 
 impl StatusReport {
+    /// Reads the status of the machine with the data directory `dir`. Faults are part of the value.
+    ///
+    /// # Errors
+    /// Fails if the directory's records cannot be read.
+    pub async fn read(dir: &Path) -> Result<Self, Error> {
+        Ok(Self::gather(dir).await?)
+    }
+
     pub(crate) async fn gather(dir: &Path) -> Result<Self, Failure> {
         let state = DataDirState::read(dir)?;
         let machine = MachineConfig::stored(dir)?;

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use crate::components::certificates::write_all;
 use crate::components::maintenance::{self, backups};
 use crate::config::{MachineConfig, Runtime};
+use crate::procedures::report::Reporter;
 use crate::procedures::restore::plan::plan;
 use crate::procedures::restore::{PreparedRestore, Restore};
 use crate::resolve::ranges;
@@ -72,7 +73,7 @@ async fn with_backup() -> TempDir {
     fs::write(dir.join("config.yaml"), "token: c.d\nnode-label: [from=backup]\n").unwrap();
     let reason = kube_cluster_backup::BackupReason::Manual;
     let file = root.path().join("backup");
-    backups::take(&dir, &Default::default(), reason, Some(file)).await.unwrap();
+    backups::take(&dir, &Default::default(), reason, Some(file), &Progress::logged()).await.unwrap();
     root
 }
 
@@ -82,11 +83,12 @@ fn restore(root: &TempDir, dir: &Path) -> Restore {
 
 /// Applies the first `count` steps of a restore, and returns whether any remain.
 async fn interrupt(restore: &Restore, count: usize) -> bool {
-    let staged = restore.stage(&restore.data_dir).await.unwrap();
-    let PreparedRestore { mut executor, facts, .. } = restore.prepare(staged).await.unwrap();
+    let staged = restore.stage(&restore.data_dir, &Reporter::logged()).await.unwrap();
+    let PreparedRestore { mut executor, facts, .. } =
+        restore.prepare(staged, &Reporter::logged()).await.unwrap();
     let steps = plan(&facts).unwrap();
     for step in steps.iter().take(count) {
-        executor.apply(step.clone()).await.unwrap();
+        executor.apply(step.clone(), &Reporter::logged()).await.unwrap();
     }
     count < steps.len()
 }
@@ -101,7 +103,7 @@ async fn starts_as(dir: &Path) -> Option<String> {
     let file = dir.join(history::FILE);
     machine.maintenance.backup_retention = Some(0);
     let state = fs::read(&file);
-    let checked = maintenance::prepare(&DataDirSpec::new(&machine)).await;
+    let checked = maintenance::prepare(&DataDirSpec::new(&machine), &Progress::logged()).await;
     // Revert the state file that the startup checks wrote.
     state.map_or_else(|_| json_file::remove(&file), |state| Ok(fs::write(&file, state)?)).unwrap();
     checked.ok()?;

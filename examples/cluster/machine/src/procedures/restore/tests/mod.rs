@@ -21,7 +21,8 @@ fn facts(role: Option<RestoreTargetKind>) -> RestorePlanInput {
 
 #[track_caller]
 fn check(facts: &RestorePlanInput, expected: &str) {
-    let refusal = plan(facts).err().unwrap_or_default();
+    let forced = plan(&RestorePlanInput { force: true, ..facts.clone() });
+    let refusal = plan(facts).err().map(|refusal| refusal.checked_text(forced)).unwrap_or_default();
     assert!(refusal.contains(expected) && refusal.is_empty() == expected.is_empty(), "{facts:?}: {refusal}");
 }
 

@@ -1,0 +1,56 @@
+//! The error of the functions that return values.
+
+use kube_cluster_compose::Failure;
+
+use crate::host::refusal::Refusal;
+
+/// The reason why an operation on a machine did not complete.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A safety check failed. Setting `force` overrides it.
+    #[error("{0}")]
+    NeedsForce(String),
+    /// The machine's state does not allow the operation, even with `force`.
+    #[error("{0}")]
+    Refused(String),
+    /// The program must call a hook first in `main`. The text names it.
+    #[error("{0}")]
+    MissingHook(&'static str),
+    /// The operation failed, possibly after some of its steps.
+    #[error(transparent)]
+    Failed(Failure),
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure.downcast::<Self>() {
+            Ok(error) => *error,
+            Err(other) => {
+                other.downcast::<Refusal>().map_or_else(Self::Failed, |refusal| Self::from(*refusal))
+            }
+        }
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NeedsForce(text) => Self::NeedsForce(text),
+            Refusal::Final(text) => Self::Refused(text),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn boxed_error_keeps_its_variant() {
+        let convert = |failure: Failure| Error::from(failure);
+        assert!(matches!(convert(Error::MissingHook("hook").into()), Error::MissingHook("hook")));
+        assert!(matches!(convert(Refusal::NeedsForce("no".into()).into()), Error::NeedsForce(_)));
+        assert!(matches!(convert("use --force".into()), Error::Failed(_)));
+    }
+}
