@@ -1,9 +1,8 @@
-//! Executes the steps of a procedure, and records them in a report.
+//! Shows the steps of a procedure, and records them in a report.
 
 use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kube_cluster_compose::Failure;
 use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::progress::Progress;
 
@@ -54,31 +53,40 @@ impl Reporter {
         self.progress.activity(name)
     }
 
-    /// Applies `steps` in order, and stops at the first error. A dry run only shows them.
-    pub(super) async fn execute<S: Display>(
+    /// Records `steps`, and yields each with the activity to hold while it is applied. A dry run shows them and
+    /// yields none. The caller loops, because an async callback would keep its future from being `Send`.
+    pub(super) fn steps<S: Display>(
         &self,
-        steps: Vec<S>,
+        mut steps: Vec<S>,
         dry_run: bool,
-        mut apply: impl AsyncFnMut(S) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        self.report().steps = steps.iter().map(S::to_string).collect();
-        self.report().dry_run = dry_run;
+    ) -> impl Iterator<Item = (S, Activity)> {
         if dry_run {
-            self.progress.say(&describe(&steps));
-            return Ok(());
+            self.show_dry_run(&steps);
+            steps.clear();
+        } else {
+            self.record(&steps);
         }
 
         let count = steps.len();
-        for (step, number) in steps.into_iter().zip(1..) {
+        steps.into_iter().zip(1..).map(move |(step, number)| {
             tracing::debug!("next step: {step}");
-            let _activity = self.activity(format!("step {number} of {count}: {step}"));
-            apply(step).await?;
-        }
-        Ok(())
+            let activity = self.activity(format!("step {number} of {count}: {step}"));
+            (step, activity)
+        })
+    }
+
+    pub(super) fn show_dry_run(&self, steps: &[impl Display]) {
+        self.record(steps);
+        self.report().dry_run = true;
+        self.progress.say(&describe(steps));
     }
 
     pub(super) fn finish(self) -> Report {
         std::mem::take(&mut self.report())
+    }
+
+    fn record(&self, steps: &[impl Display]) {
+        self.report().steps = steps.iter().map(ToString::to_string).collect();
     }
 
     fn report(&self) -> MutexGuard<'_, Report> {
@@ -96,4 +104,43 @@ fn describe(steps: &[impl Display]) -> String {
         .iter()
         .zip(1..)
         .fold(heading.to_owned(), |text, (step, number)| format!("{text}\n  {number}. {step}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::MachineConfig;
+    use crate::admin::{self, ClusterAdminAccess, JoinRole, StatusReport};
+    use crate::procedure::*;
+    use crate::procedures::join;
+
+    #[test]
+    fn report_has_notes_only_of_applied_steps() {
+        for (dry_run, notes) in [(true, vec![]), (false, vec!["done".to_owned()])] {
+            let reporter = Reporter::logged();
+            reporter.steps(vec!["drain"], dry_run).for_each(|_| reporter.say("  done"));
+
+            assert_eq!(reporter.finish(), Report { steps: vec!["drain".into()], dry_run, notes });
+        }
+    }
+
+    #[test]
+    fn procedure_futures_are_send() {
+        fn require_send(_: impl Send) {}
+        let dir = Path::new("unused");
+        let access = ClusterAdminAccess::new(dir.into(), None);
+
+        require_send(LeaveProcedure::default().execute());
+        require_send(QuorumRecoveryProcedure::default().execute());
+        require_send(Restore::default().execute());
+        require_send(UninstallProcedure::default().execute());
+        require_send(CaRotationProcedure::default().execute(CaRotationPhase::Abort));
+        require_send(VersionUpgradeProcedure::new(dir.into(), Default::default()).execute());
+        require_send(access.issue_token(JoinRole::Worker, Default::default(), None));
+        require_send(admin::take_backup(dir, Default::default(), None));
+        require_send(join::run(&MachineConfig::new(dir), &Default::default(), &Progress::logged()));
+        require_send(StatusReport::read(dir));
+    }
 }

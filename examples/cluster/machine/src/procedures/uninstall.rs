@@ -119,14 +119,16 @@ impl UninstallProcedure {
             ))
             .await?;
         }
-        reporter
-            .execute(steps, self.dry_run, async |step| match step {
-                UninstallStep::RemoveService => remove_service().await,
-                UninstallStep::StopProcess => stop_process(dir).await.map(drop),
-                UninstallStep::CleanHost => lock_and_clean(machine.clone(), reporter).await,
-                UninstallStep::DeleteData(_) => delete(dir, reporter).await,
-            })
-            .await
+
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
+            match step {
+                UninstallStep::RemoveService => remove_service().await?,
+                UninstallStep::StopProcess => stop_process(dir).await.map(drop)?,
+                UninstallStep::CleanHost => lock_and_clean(machine.clone(), reporter).await?,
+                UninstallStep::DeleteData(_) => delete(dir, reporter).await?,
+            }
+        }
+        Ok(())
     }
 
     fn machine(&self) -> Result<MachineConfig, Failure> {

@@ -37,13 +37,16 @@ pub(crate) async fn run(
     let (facts, enrollment) = observe::observe(machine, request).await?;
     let steps = plan::plan(&facts)?;
     if request.dry_run {
-        return reporter.execute(steps, true, async |_| Ok(())).await.map(|()| JoinOutcome::Nothing);
+        reporter.show_dry_run(&steps);
+        return Ok(JoinOutcome::Nothing);
     }
     let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
         return Ok(JoinOutcome::StartOwnCluster);
     };
     let lock = DataDir::inspect(&machine.data_dir)?.open()?;
     let executor = JoinExecutor { machine, request, enrollment };
-    reporter.execute(steps, false, async |step| executor.apply(step, reporter).await).await?;
+    for (step, _activity) in reporter.steps(steps, false) {
+        executor.apply(step, reporter).await?;
+    }
     Ok(JoinOutcome::StartNode { joined: Box::new(executor.enrollment.joined), lock })
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::components::bootstrap::discover::ADVICE;
+use crate::procedures::error::Error;
 use crate::state::role::MachineRole;
 
 pub(super) struct JoinPlanInput {
@@ -103,19 +104,21 @@ impl fmt::Display for JoinStep {
     }
 }
 
-pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
+pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
     let dir = facts.dir.display();
     match facts.role {
         MachineRole::First | MachineRole::FirstMember if facts.was_restored => {
             return Ok(vec![JoinStep::StartOwnCluster]);
         }
         MachineRole::First | MachineRole::FirstMember => {
-            return Err(format!(
+            return Err(Error::Refused(format!(
                 "{dir} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory"
-            ));
+            )));
         }
-        MachineRole::Leaving => return Err(interrupted(facts)),
-        _ if facts.is_running => return Err(format!("another process uses {dir}: stop it first")),
+        MachineRole::Leaving => return Err(Error::Refused(interrupted(facts))),
+        _ if facts.is_running => {
+            return Err(Error::Refused(format!("another process uses {dir}: stop it first")));
+        }
         _ => {}
     }
     let mut steps = match &facts.joined_server {
@@ -138,29 +141,32 @@ fn interrupted(facts: &JoinPlanInput) -> String {
     facts.role.interruption_message(&facts.dir).unwrap_or_default()
 }
 
-fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
+fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
     let dir = facts.dir.display();
     let name = &facts.node;
     match &facts.discovery {
-        DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => Err(interrupted(facts)),
-        DiscoveryOutcome::Skipped => Err(format!(
+        DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => {
+            Err(Error::Refused(interrupted(facts)))
+        }
+        DiscoveryOutcome::Skipped => Err(Error::Refused(format!(
             "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
-        )),
-        DiscoveryOutcome::Failed(reason) => Err(reason.clone()),
+        ))),
+        DiscoveryOutcome::Failed(reason) => Err(Error::Failed(reason.clone().into())),
         DiscoveryOutcome::Verified { node: ExistingNodeOwnership::Absent, .. } => {
             let discard = (facts.role == MachineRole::Enrolling).then_some(JoinStep::DiscardKeys);
             Ok(discard.into_iter().chain([JoinStep::RemoveLeftovers, JoinStep::RequestCertificate]).collect())
         }
         // A second machine with the same node name would take over the first one's pods.
-        DiscoveryOutcome::Verified { server, .. } => Err(format!(
+        DiscoveryOutcome::Verified { server, .. } => Err(Error::Refused(format!(
             "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
-        )),
+        ))),
     }
 }
 
 /// Plans the start of an already joined machine. A worker that missed a CA rotation requests new credentials,
 /// but only from the cluster that it originally joined, because it keeps its pods and volumes.
-fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, String> {
+fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, Error> {
+    let mut needs_force = false;
     let detail = match &facts.discovery {
         DiscoveryOutcome::Skipped | DiscoveryOutcome::Failed(_) if facts.is_hash_known => {
             return Ok(Vec::new());
@@ -180,31 +186,39 @@ fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, S
             format!(". {server} is another cluster")
         }
         DiscoveryOutcome::Verified { .. } if facts.force => return Ok(vec![JoinStep::RequestCertificate]),
-        DiscoveryOutcome::Verified { server, .. } => format!(
-            ". {server} has another CA and no record of this node: use --force if it is the same cluster after a rotation of its CA"
-        ),
+        DiscoveryOutcome::Verified { server, .. } => {
+            needs_force = true;
+            format!(
+                ". {server} has another CA and no record of this node: use --force if it is the same cluster after a rotation of its CA"
+            )
+        }
     };
     let dir = facts.dir.display();
     let name = &facts.node;
-    Err(format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}"))
+    let text =
+        format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}");
+    Err(if needs_force { Error::NeedsForce(text) } else { Error::Refused(text) })
 }
 
 /// Plans the steps to become a control plane node. The HA membership record is written before the CA keys.
 /// After an interruption, CA keys without that record would suggest that this machine created the cluster, or
 /// would be left behind on a worker.
-fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
+fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
     let conflicts = match &facts.control_plane {
         _ if matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane) => return Ok(Vec::new()),
         ControlPlaneJoinOutcome::NotRequested
             if facts.role == MachineRole::Enrolling && facts.joined_server.is_some() =>
         {
-            return Err(interrupted(facts));
+            return Err(Error::Refused(interrupted(facts)));
         }
         ControlPlaneJoinOutcome::NotRequested => return Ok(Vec::new()),
-        ControlPlaneJoinOutcome::Failed(reason) => return Err(reason.clone()),
+        ControlPlaneJoinOutcome::Failed(reason) => return Err(Error::Failed(reason.clone().into())),
         ControlPlaneJoinOutcome::Available(_) if facts.has_store => {
             let store = facts.dir.join("store");
-            return Err(format!("{} holds the data of an earlier cluster: move it away", store.display()));
+            return Err(Error::Refused(format!(
+                "{} holds the data of an earlier cluster: move it away",
+                store.display()
+            )));
         }
         ControlPlaneJoinOutcome::Available(conflicts) => conflicts,
     };
@@ -214,7 +228,7 @@ fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> 
 
 fn replace_member(
     ConflictingEtcdMember { id, name, address, is_listening, has_node }: &ConflictingEtcdMember,
-) -> Result<JoinStep, String> {
+) -> Result<JoinStep, Error> {
     let remedy = match (is_listening, has_node) {
         (false, false) => return Ok(JoinStep::RemoveMember { id: id.clone(), name: name.clone() }),
         (true, _) => {
@@ -222,5 +236,5 @@ fn replace_member(
         }
         (false, true) => format!("run `kubectl delete node {name}` if that machine is gone"),
     };
-    Err(format!("etcd already has a member {name} at {address}: {remedy}"))
+    Err(Error::Refused(format!("etcd already has a member {name} at {address}: {remedy}")))
 }

@@ -52,7 +52,12 @@ fn assert_plan(facts: &JoinPlanInput, expected: &str) {
     };
     match plan(facts) {
         Ok(steps) => assert_eq!(Vec::from_iter(steps.iter().map(name)).join(" "), expected),
-        Err(refusal) => assert!(refusal.contains(expected), "{refusal:?} lacks {expected:?}"),
+        Err(refusal) => {
+            assert!(refusal.to_string().contains(expected), "{refusal:?} lacks {expected:?}");
+            if expected == "--force" {
+                assert!(matches!(refusal, crate::Error::NeedsForce(_)), "{refusal:?}");
+            }
+        }
     }
 }
 

@@ -81,7 +81,9 @@ impl LeaveProcedure {
         let steps = plan::plan(&facts)?;
 
         let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service, reporter)?;
-        reporter.execute(steps, self.dry_run, async |step| executor.apply(step).await).await?;
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
+            executor.apply(step).await?;
+        }
         if !self.dry_run {
             reporter.say(&format!("{} has left {}", facts.node, executor.server()));
         }

@@ -182,9 +182,9 @@ impl VersionUpgradeProcedure {
     async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let steps = plan(&self.observe().await?, self.version, self.force)
             .map_err(|refusal| refusal.with_suffix("; nothing was changed"))?;
-        reporter
-            .execute(steps, self.dry_run, async |step| apply(&self.data_dir, step, reporter).await)
-            .await?;
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
+            apply(&self.data_dir, step, reporter).await?;
+        }
         if !self.dry_run {
             reporter.say(&format!("the cluster is at {}", self.version));
         }

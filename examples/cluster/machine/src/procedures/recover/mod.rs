@@ -63,9 +63,10 @@ impl QuorumRecoveryProcedure {
         let is_running = if self.dry_run { holder(dir).is_some() } else { lock.is_none() };
         let steps = plan(&self.observe(is_running).await?)?;
         let executor = RecoverExecutor::new(MachineConfig::stored(dir)?);
-        let outcome =
-            reporter.execute(steps, self.dry_run, async |step| executor.apply(step, reporter).await).await;
-        outcome.inspect_err(|_| executor.restart_etcd_after_failure())?;
+
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
+            executor.apply(step, reporter).await.inspect_err(|_| executor.restart_etcd_after_failure())?;
+        }
         if lock.is_some() {
             reporter.say("start this machine's `cluster` as before");
         }

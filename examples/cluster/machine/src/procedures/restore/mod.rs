@@ -121,7 +121,9 @@ impl Restore {
         let steps = plan(&facts)?;
 
         dir.claim()?;
-        reporter.execute(steps, false, async |step| executor.apply(step, reporter).await).await?;
+        for (step, _activity) in reporter.steps(steps, false) {
+            executor.apply(step, reporter).await?;
+        }
         dir.record_created();
 
         let closing = format!("{description} is restored: {}", report::how_to_start(&facts));
@@ -139,7 +141,7 @@ impl Restore {
 
         let planned = plan(&facts);
         match &planned {
-            Ok(steps) => reporter.execute(steps.clone(), true, async |_| Ok(())).await?,
+            Ok(steps) => reporter.show_dry_run(steps),
             Err(refusal) => reporter.say(&format!("dry run: a restore here would be refused now: {refusal}")),
         }
         report::volumes(&facts, &inventory).iter().for_each(|line| reporter.say(line));

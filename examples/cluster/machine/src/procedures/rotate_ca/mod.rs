@@ -133,7 +133,9 @@ impl CaRotationProcedure {
 
     async fn run(&self, phase: RotationPhase, reporter: &Reporter) -> Result<(), Failure> {
         let steps = plan(&phase, &self.observe(&phase).await?)?;
-        reporter.execute(steps, self.dry_run, async |step| apply(&self.data_dir, step).await).await?;
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
+            apply(&self.data_dir, step).await?;
+        }
         if !self.dry_run {
             reporter.say(phase.closing_message());
         }
