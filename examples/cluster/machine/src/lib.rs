@@ -57,6 +57,7 @@ mod state;
 pub use self::BuiltinComponent as Part;
 #[doc(hidden)]
 pub use components::health::set_build;
+pub use components::health::{Condition, MachineHealth};
 pub use config::{
     BackupTarget, BuiltinComponent, CertificateKey, ClusterCidrs, ClusterSettings, ComponentOptions,
     ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig, MaintenanceConfig, NodeConfig, Runtime,
@@ -64,12 +65,14 @@ pub use config::{
 };
 #[doc(hidden)]
 pub use host::neighbors::refuse_copy_of_running;
+pub use host::severity::Severity;
 pub use machine::handle::Machine;
 pub use machine::program::{join, main, main_with, run, run_helper};
 pub use machine::start::write_certificates;
 pub use procedures::admin;
 pub use procedures::clean::clean;
 pub use procedures::doctor::{DoctorOptions, doctor, doctor_with};
+pub use procedures::error::Error;
 pub use state::joined::{has_joined, saved_log_flags};
 
 /// Procedures that change a machine's cluster membership or replace its data.
@@ -78,9 +81,10 @@ pub use state::joined::{has_joined, saved_log_flags};
 /// the steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call
 /// completes the procedure.
 pub mod procedure {
+    pub use crate::procedures::report::Report;
     pub use crate::procedures::{
-        CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore, UninstallProcedure,
-        VersionUpgradeProcedure,
+        CaRotationPhase, CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore,
+        UninstallProcedure, VersionUpgradeProcedure,
     };
 }
 

@@ -34,7 +34,10 @@ pub(super) async fn run(
     let machine = machine.normalized()?;
     let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
 
-    let next = lifecycle.shutdown.run_until_cancelled(Box::pin(join::run(&machine, request))).await;
+    let next = lifecycle
+        .shutdown
+        .run_until_cancelled(Box::pin(join::run(&machine, request, &lifecycle.progress())))
+        .await;
     match next.ok_or("interrupted while starting")?? {
         JoinOutcome::Nothing => Ok(()),
         JoinOutcome::StartOwnCluster => start::run(machine, lifecycle).await,
@@ -68,7 +71,7 @@ async fn start(
         Some(membership) => {
             request.hide_token()?;
             let pending = AwaitingSettings::joined(requested, &joined)?;
-            maintenance::prepare(&pending.data_dir()).await?;
+            maintenance::prepare(&pending.data_dir_spec(), progress).await?;
             if !membership.votes {
                 let admin = pki::admin_client(&dir, &joined.server).await?;
                 encryption::fetch(&pending.encryption(), &admin).await?;

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::Ordering;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::roles;
@@ -11,9 +10,10 @@ use crate::config::MachineConfig;
 use crate::host::rootless::entry::{HOLDER_VARIABLE, enter};
 use crate::host::rootless::{self, hold};
 use crate::procedures::clean;
+use crate::procedures::report::Reporter;
 
 pub(super) async fn remove_pods(data_dir: PathBuf) -> Result<(), Failure> {
-    clean::clean_locked(&MachineConfig::stored(&data_dir)?).await
+    clean::clean_locked(&MachineConfig::stored(&data_dir)?, &Reporter::printing()).await
 }
 
 /// Enters the namespaces if the process was started for that. Returns an exit code if it was started for

@@ -50,7 +50,7 @@ pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result
     let custom_store = store_kind::check_custom(&StoreSpec::new(&machine)).await?;
     let node_name = node_name::resolve_and_save(&machine)?;
     let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime, custom_store })?;
-    maintenance::prepare(&pending.data_dir()).await?;
+    maintenance::prepare(&pending.data_dir_spec(), &lifecycle.progress()).await?;
 
     lifecycle
         .run(async |supervisor, progress| {
