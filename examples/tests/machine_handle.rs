@@ -1,0 +1,158 @@
+//! Tests `Machine`, with simulated containers. They have their own binary, because a machine pins its node IP for
+//! the whole process.
+#![expect(clippy::unwrap_used, reason = "tests report by panicking")]
+#![allow(clippy::print_stderr, reason = "the fixture shows the log of a failed test")]
+
+#[path = "it/operations/machine.rs"]
+#[expect(dead_code, reason = "these tests use only a part of the fixture")]
+mod fixture;
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{Stream, StreamExt};
+use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use kube::Api;
+use kube_cluster::machine::admin::{self, ClusterAdminAccess, JoinRole, StatusReport};
+use kube_cluster::machine::procedure::{CaRotationPhase, CaRotationProcedure, LeaveProcedure, Restore};
+use kube_cluster::machine::{CustomBackends, Error, Machine, MachineConfig, MachineHealth, Runtime};
+use kube_store::{EmbeddedStore, Store};
+
+use fixture::MachineFixture;
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+fn config(host: &MachineFixture, name: &str) -> MachineConfig {
+    let mut config = MachineConfig::new(host.path("data"));
+    config.node.name = Some(name.to_owned());
+    config.node.runtime = Some(Runtime::Fake);
+    config.control_plane.demo = false;
+    config
+}
+
+async fn wait_for_condition(changes: impl Stream<Item = MachineHealth>, reason: &str) {
+    let found = changes.any(async |health| health.conditions.iter().any(|it| it.reason == reason));
+    assert_eq!(tokio::time::timeout(TIMEOUT, found).await, Ok(true), "{reason}");
+}
+
+async fn check_immediate_start_after_stop(backends: CustomBackends) {
+    let Some(host) = MachineFixture::new().await else { return };
+    let mut config = config(&host, "one");
+    config.backends = backends;
+    config.roles.kubelet_arg = vec!["max-pods=50".to_owned()];
+
+    let machine = Machine::start(config.clone()).await.unwrap();
+    let maps = Api::<ConfigMap>::default_namespaced(machine.client());
+    let _open_watch = maps.watch(&Default::default(), "0").await.unwrap();
+    host.kubectl("create configmap kept").unwrap();
+    assert_eq!(host.kubectl("get node one -o jsonpath={.status.capacity.pods}").unwrap(), "50");
+
+    let second = Machine::start(config.clone()).await.unwrap_err();
+    assert!(second.to_string().contains("another process uses"), "{second}");
+
+    machine.stop().await.unwrap();
+    let machine = Machine::start(config).await.unwrap();
+    assert!(host.has_object("configmap/kept"));
+    assert!(maps.get("kept").await.unwrap_err().to_string().contains("has stopped"));
+    machine.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn machine_starts_again_at_once_after_stop() {
+    check_immediate_start_after_stop(CustomBackends::default()).await;
+}
+
+#[tokio::test]
+async fn machine_closes_custom_store_on_stop() {
+    let backends = CustomBackends::default().store(|dir| async move {
+        let store = EmbeddedStore::open(dir.join("objects"), Default::default()).await?;
+        Ok(Arc::new(store) as Arc<dyn Store>)
+    });
+    check_immediate_start_after_stop(backends).await;
+}
+
+#[tokio::test]
+async fn machine_restarts_in_process_for_new_ca_and_streams_health() {
+    let Some(host) = MachineFixture::new().await else { return };
+    let machine = Machine::start(config(&host, "one")).await.unwrap();
+    let nodes = Api::<Node>::all(machine.client());
+
+    let keys = host.path("keys.json");
+    CaRotationProcedure::write_keys(&keys, false).unwrap();
+    let mut rotation = CaRotationProcedure::default();
+    rotation.data_dir = host.path("data");
+    let restarted = wait_for_condition(machine.health_changes(), "ProcessNotReady");
+    let (report, ()) = tokio::join!(rotation.execute(CaRotationPhase::Trust(keys)), restarted);
+    report.unwrap();
+    nodes.get("one").await.unwrap();
+    assert!(machine.is_ready());
+
+    fs::write(host.path("data/addons/broken.yaml"), "a: [").unwrap();
+    wait_for_condition(machine.health_changes(), "AddonFailed").await;
+    assert!(!StatusReport::read(&host.path("data")).await.unwrap().healthy);
+
+    let changes = machine.health_changes();
+    machine.stop().await.unwrap();
+    wait_for_condition(changes, "ProcessStopped").await;
+}
+
+#[tokio::test]
+async fn worker_joins_with_issued_token_and_needs_force_to_leave_stopped_cluster() {
+    let Some(host) = MachineFixture::new().await else { return };
+    let first = Machine::start(config(&host, "one")).await.unwrap();
+    let access = ClusterAdminAccess::new(host.path("data"), None);
+    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
+    assert_eq!(access.tokens().await.unwrap().len(), 1);
+
+    let neighbor = host.neighbor();
+    let mut worker_config = config(&neighbor, "two");
+    worker_config.node.kubelet_port = Some(10251);
+    let worker = Machine::join(worker_config, token.request).await.unwrap();
+    Api::<Node>::all(worker.client()).get("two").await.unwrap();
+
+    let leave = |force| {
+        let mut leave = LeaveProcedure::default();
+        leave.data_dir = neighbor.path("data");
+        leave.force = force;
+        leave.execute()
+    };
+    assert!(matches!(leave(true).await, Err(Error::Refused(_))), "this process runs the worker");
+
+    worker.stop().await.unwrap();
+    first.stop().await.unwrap();
+    assert!(matches!(leave(false).await, Err(Error::NeedsForce(_))));
+}
+
+#[tokio::test]
+async fn machine_starts_from_restored_backup() {
+    let Some(host) = MachineFixture::new().await else { return };
+    let machine = Machine::start(config(&host, "one")).await.unwrap();
+    host.kubectl("create configmap before").unwrap();
+    let backup = admin::take_backup(&host.path("data"), Default::default(), None).await.unwrap();
+    host.kubectl("create configmap after").unwrap();
+    machine.stop().await.unwrap();
+
+    let mut restore = Restore::default();
+    restore.data_dir = host.path("data");
+    restore.file = backup.file;
+    restore.execute().await.unwrap();
+
+    let machine = Machine::start(config(&host, "one")).await.unwrap();
+    let maps = Api::<ConfigMap>::default_namespaced(machine.client());
+    assert!(maps.get_opt("before").await.unwrap().is_some());
+    assert!(maps.get_opt("after").await.unwrap().is_none());
+    machine.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn machine_start_names_missing_hook() {
+    let Some(host) = MachineFixture::new().await else { return };
+    let mut config = config(&host, "one");
+    config.node.runtime = Some(Runtime::Embedded);
+
+    let started = tokio::spawn(Machine::start(config)).await.unwrap();
+    assert!(matches!(started, Err(Error::MissingHook(text)) if text.contains("run_helper")));
+    assert!(!host.path("data").exists());
+}
