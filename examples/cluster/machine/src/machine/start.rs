@@ -183,9 +183,9 @@ async fn start_cluster_services(
 
 #[cfg(test)]
 mod tests {
+    use tokio_util::sync::CancellationToken;
 
     use kube_store::{Config, MemoryStore, StoreExt};
-    use tokio_util::sync::CancellationToken;
 
     use super::*;
     use crate::config::{CustomBackends, MachineConfig, Runtime};
@@ -207,7 +207,7 @@ mod tests {
         // The cancelled token keeps a start that passes the checks from touching the host.
         let shutdown = CancellationToken::new();
         shutdown.cancel();
-        let refusal = run(machine.clone(), shutdown).await.unwrap_err().to_string();
+        let refusal = crate::run(machine.clone(), shutdown).await.unwrap_err().to_string();
         assert!(refusal.contains("own store is empty"), "{refusal}");
         assert!(!DataDirState::read(dir.path()).unwrap().external_store);
 
