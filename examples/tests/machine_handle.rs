@@ -109,6 +109,9 @@ async fn worker_joins_with_issued_token_and_needs_force_to_leave_stopped_cluster
     let neighbor = host.neighbor();
     let mut worker_config = config(&neighbor, "two");
     worker_config.node.kubelet_port = Some(10251);
+    worker_config.node.ip = Some([192, 0, 2, 11].into());
+    host.shell("ip address add 192.0.2.11/24 dev eth0").unwrap();
+
     let worker = Machine::join(worker_config, token.request).await.unwrap();
     Api::<Node>::all(worker.client()).get("two").await.unwrap();
 
