@@ -80,7 +80,7 @@ async fn machine_restarts_in_process_for_new_ca_and_streams_health() {
     let nodes = Api::<Node>::all(machine.client());
 
     let keys = host.path("keys.json");
-    CaRotationProcedure::write_keys(&keys, false).unwrap();
+    CaRotationProcedure::write_keys(&keys).unwrap();
     let mut rotation = CaRotationProcedure::default();
     rotation.data_dir = host.path("data");
     let restarted = wait_for_condition(machine.health_changes(), "ProcessNotReady");

@@ -12,7 +12,7 @@ use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::lifecycle::{Lifecycle, Owner};
+use super::lifecycle::{Interrupted, Lifecycle, Owner};
 use super::{join, start};
 use crate::components::health::{HealthBoard, Reason};
 use crate::components::restart::RestartRequest;
@@ -43,10 +43,16 @@ impl Driver {
     fn run(mut self) -> Result<(), Failure> {
         let outcome = loop {
             match self.run_once() {
-                _ if self.shutdown.is_cancelled() => break Ok(()),
+                Err(error) if error.is::<Interrupted>() => break Ok(()),
                 Err(error) if error.is::<RestartRequest>() => tracing::info!("{error}"),
                 outcome => break outcome,
             }
+            if self.shutdown.is_cancelled() {
+                break Ok(());
+            }
+
+            // The host may have lost the address that the last run pinned.
+            host::pin_node_ip(host::find_node_ip());
             // The machine has joined by now, and the token may have expired.
             self.request = self.request.map(|_| JoinRequest::default());
         };
@@ -57,9 +63,6 @@ impl Driver {
     }
 
     fn run_once(&self) -> Result<(), Failure> {
-        // An earlier run may have pinned an address that the host has since lost.
-        host::pin_node_ip(host::find_node_ip());
-
         let runtime = Builder::new_multi_thread().enable_all().build()?;
         let cleanup_runtime = Builder::new_current_thread().enable_time().build()?;
         let lifecycle =
@@ -72,7 +75,7 @@ impl Driver {
         };
 
         runtime.shutdown_timeout(BLOCKED_THREAD_TIMEOUT);
-        cleanup_runtime.block_on(lifecycle.release());
-        outcome
+        let released = cleanup_runtime.block_on(lifecycle.release());
+        outcome.and(released)
     }
 }

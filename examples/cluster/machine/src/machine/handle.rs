@@ -15,7 +15,7 @@ use super::driver::Driver;
 use super::start;
 use crate::Error;
 use crate::components::health::{HealthBoard, MachineHealth};
-use crate::config::{JoinRequest, MachineConfig, Runtime};
+use crate::config::{JoinRequest, MachineConfig, Runtime, RuntimeSelection};
 use crate::host::{helper_hook, rootless};
 use crate::state::last_runtime;
 
@@ -48,10 +48,14 @@ impl Machine {
     /// Like [`start`](Self::start), but joins a cluster or resumes an earlier join, as [`join`](crate::join) does.
     ///
     /// # Errors
-    /// Also fails if the cluster cannot be reached or verified. Refuses `dry_run` and `restart_arguments`.
+    /// Also fails if the cluster cannot be reached or verified. Refuses `dry_run`, `restart_arguments` and
+    /// `runtime_selection`.
     pub async fn join(config: MachineConfig, request: JoinRequest) -> Result<Self, Error> {
         if request.dry_run || request.restart_arguments.is_some() {
             return Err(Error::Refused("`dry_run` and `restart_arguments` need `machine::join`".into()));
+        }
+        if config.node.runtime_selection != RuntimeSelection::Configured {
+            return Err(Error::Refused("a joining machine takes `runtime`, not `runtime_selection`".into()));
         }
         Self::launch(config, Some(request)).await
     }
@@ -101,7 +105,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Returns the machine's current faults, each with its cause and remedy.
+    /// Returns the machine's current faults, each with its cause and remedy. The machine looks for them every ten
+    /// seconds once it is ready, and reports some only after a grace period.
     pub fn health(&self) -> MachineHealth {
         self.health.borrow().clone()
     }

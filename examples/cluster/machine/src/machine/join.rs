@@ -4,9 +4,8 @@ use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
 
-use super::lifecycle::{Lifecycle, RunningMachine};
+use super::lifecycle::{Interrupted, Lifecycle, RunningMachine};
 use super::{start, worker};
-use crate::components::health::HealthBoard;
 use crate::components::restart::RestartRequest;
 use crate::components::{encryption, maintenance};
 use crate::config::{JoinRequest, MachineConfig};
@@ -38,15 +37,14 @@ pub(super) async fn run(
         .shutdown
         .run_until_cancelled(Box::pin(join::run(&machine, request, &lifecycle.progress())))
         .await;
-    match next.ok_or("interrupted while starting")?? {
+    match next.ok_or(Interrupted)?? {
         JoinOutcome::Nothing => Ok(()),
         JoinOutcome::StartOwnCluster => start::run(machine, lifecycle).await,
         JoinOutcome::StartNode { joined, lock } => {
             lifecycle.keep_lock(lock);
             lifecycle
                 .run(async |supervisor, progress| {
-                    let started =
-                        start(machine, *joined, request, &lifecycle.health, supervisor, progress).await;
+                    let started = start(machine, *joined, request, lifecycle, supervisor, progress).await;
                     inspected.record_created();
                     started
                 })
@@ -59,7 +57,7 @@ async fn start(
     requested: MachineConfig,
     joined: JoinRecord,
     request: &JoinRequest,
-    health: &HealthBoard,
+    lifecycle: &Lifecycle,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
@@ -78,12 +76,12 @@ async fn start(
             }
 
             let (machine, control_plane) =
-                start::start_control_plane(pending, None, health, supervisor, progress).await?;
+                start::start_control_plane(pending, None, lifecycle, supervisor, progress).await?;
             let kubeconfig = &machine.control_plane.certificates.admin_kubeconfig;
             progress.say(&format!("\n  export KUBECONFIG={}", kubeconfig.display()));
             (machine, control_plane.assembly)
         }
-        None => worker::start(requested, joined, request, health, supervisor, progress).await?,
+        None => worker::start(requested, joined, request, &lifecycle.health, supervisor, progress).await?,
     };
 
     progress.say(&format!(

@@ -17,6 +17,10 @@ use crate::components::store::StoreRelease;
 use crate::components::{ha, health, host_setup, maintenance, settings, static_pods};
 use crate::resolve::ResolvedMachine;
 
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted while starting")]
+pub(super) struct Interrupted;
+
 pub(super) enum Owner {
     /// The machine is the whole program, with its terminal and its systemd unit.
     Program,
@@ -51,6 +55,15 @@ impl Lifecycle {
         }
     }
 
+    /// Returns the command that the in-process components' pods show. Another program's arguments may be secret.
+    pub(super) fn visible_command(&self) -> Vec<String> {
+        let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+        match self.owner {
+            Owner::Program => words.collect(),
+            Owner::Handle(_) => words.take(1).collect(),
+        }
+    }
+
     /// Keeps the data directory locked until the components' last task has ended.
     pub(super) fn keep_lock(&self, lock: StateDir) {
         self.lock.get_or_init(|| match self.owner {
@@ -64,13 +77,14 @@ impl Lifecycle {
     }
 
     /// Closes the store, and then unlocks the data directory.
-    pub(super) async fn release(self) {
+    pub(super) async fn release(self) -> Result<(), Failure> {
         if let Some(store) = self.store.into_inner() {
-            store.close().await;
+            store.close().await?;
         }
         if let Some(lock) = self.lock.into_inner() {
             lock.unlock();
         }
+        Ok(())
     }
 
     /// Starts the components and runs them until the shutdown. The error may be a [`RestartRequest`].
@@ -98,7 +112,7 @@ impl Lifecycle {
             stop_message.iter().for_each(|message| progress.say(message));
             // Ignore errors from components that the shutdown interrupts.
             drop(supervisor.stop().await);
-            return stop_message.map(drop).ok_or_else(|| "interrupted while starting".into());
+            return stop_message.map(drop).ok_or_else(|| Interrupted.into());
         }
 
         let has_failed = supervisor.shutdown().is_cancelled();

@@ -105,7 +105,7 @@ async fn start(
     let (pending, is_first_start) =
         pending.resolve_cidrs(store.as_ref().map(|store| &*store.wrapped), progress).await?;
     let (machine, control_plane) =
-        start_control_plane(pending, store, &lifecycle.health, supervisor, progress).await?;
+        start_control_plane(pending, store, lifecycle, supervisor, progress).await?;
 
     let admin = control_plane.assembly.admin();
     if is_first_start && machine.has_demo {
@@ -118,10 +118,10 @@ async fn start(
 
 /// Starts a control plane node, whether it created the cluster or joined it. Without a `store`, the
 /// components run as static pods.
-pub(crate) async fn start_control_plane(
+pub(super) async fn start_control_plane(
     pending: AwaitingSettings,
     store: Option<OpenedStore>,
-    health: &HealthBoard,
+    lifecycle: &Lifecycle,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(Arc<ResolvedMachine>, ControlPlaneHandle), Failure> {
@@ -139,11 +139,13 @@ pub(crate) async fn start_control_plane(
     version::prepare(&machine.version)?;
     control_plane::prepare(&machine.control_plane, supervisor).await?;
 
+    let health = &lifecycle.health;
     let handle = match store {
         Some(store) => {
             let (handle, cluster) =
                 control_plane::start(&machine.control_plane, store, supervisor, progress).await?;
-            let hosting = ControlPlaneHosting::InProcess(&handle.pki);
+            let hosting =
+                ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
             node::start_and_wait(&machine.node, &handle.assembly, hosting, health, progress).await?;
             simulated::start(&machine.simulated_nodes, cluster, progress).await?;
             handle
@@ -183,9 +185,8 @@ async fn start_cluster_services(
 
 #[cfg(test)]
 mod tests {
-    use tokio_util::sync::CancellationToken;
-
     use kube_store::{Config, MemoryStore, StoreExt};
+    use tokio_util::sync::CancellationToken;
 
     use super::*;
     use crate::config::{CustomBackends, MachineConfig, Runtime};

@@ -8,7 +8,7 @@ use crate::host::refusal::Refusal;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A safety check failed. Setting `force` overrides it.
+    /// A safety check failed. Setting `force` overrides it. A leaving node may already be cordoned and drained.
     #[error("{0}")]
     NeedsForce(String),
     /// The machine's state does not allow the operation, even with `force`.

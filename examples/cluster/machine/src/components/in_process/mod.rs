@@ -33,11 +33,13 @@ pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, node: &LocalNode) -> Arc<dyn
 }
 
 /// Registers the in-process components as static pods with this node's kubelet.
-pub(super) fn with_component_pods(agent: Kubelet, spec: &NodeSpec) -> Result<Kubelet, Failure> {
-    let command: Vec<String> =
-        std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
+pub(super) fn with_component_pods(
+    agent: Kubelet,
+    spec: &NodeSpec,
+    command: &[String],
+) -> Result<Kubelet, Failure> {
     let since = format!("{} on {}", Timestamp::now(), spec.local().name);
-    Ok(agent.with_static_pods(pods::pods(spec, &command, &since)?)?)
+    Ok(agent.with_static_pods(pods::pods(spec, command, &since)?)?)
 }
 
 /// Removes the pod logs of earlier processes, whose pods had other UIDs. A kubelet with the fake runtime does

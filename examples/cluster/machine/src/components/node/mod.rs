@@ -35,7 +35,7 @@ pub(crate) use runtime::open_runtime;
 
 pub(crate) enum ControlPlaneHosting<'a> {
     /// The control plane runs in this process, and the kubelet presents its components as pods.
-    InProcess(&'a Pki),
+    InProcess { pki: &'a Pki, command: Vec<String> },
     /// The kubelet runs the control plane as static pods. The future resolves when the API server responds.
     StaticPods(&'a Pki, BoxFuture<'static, ()>),
     /// A worker, which requests its serving certificate from the cluster with this CA.
@@ -66,8 +66,11 @@ pub(crate) async fn start(
     health: &HealthBoard,
     progress: &Progress,
 ) -> Result<RunningNode, Failure> {
-    let is_in_process = matches!(role, ControlPlaneHosting::InProcess(_));
-    if is_in_process {
+    let in_process_command = match &role {
+        ControlPlaneHosting::InProcess { command, .. } => Some(command.clone()),
+        _ => None,
+    };
+    if in_process_command.is_some() {
         runtime = in_process::wrap_runtime(runtime, spec.local());
     }
 
@@ -91,7 +94,10 @@ pub(crate) async fn start(
     let mut node = node.configure_agent(move |agent| {
         let agent = agent.with_local_volumes(storage::local(&owned.local().data_dir));
         let agent = host_setup::with_graceful_shutdown(agent, owned.local());
-        if is_in_process { in_process::with_component_pods(agent, &owned) } else { Ok(agent) }
+        match &in_process_command {
+            Some(command) => in_process::with_component_pods(agent, &owned, command),
+            None => Ok(agent),
+        }
     });
     if let ControlPlaneHosting::StaticPods(_, api_ready) = role {
         node = node.hosts_api_server(api_ready);
@@ -197,7 +203,7 @@ async fn listen(
     }
 
     let tls = match role {
-        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => {
+        ControlPlaneHosting::InProcess { pki, .. } | ControlPlaneHosting::StaticPods(pki, _) => {
             limits.config_with(pki::kubelet_serving(pki, &spec.node.name, &spec.node.ips())?, pki.ca_pem())?
         }
         ControlPlaneHosting::Worker { identity, ca_pem, .. } => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_cluster_compose::Failure;
 use kube_store::Store;
 use tokio::time::{sleep, timeout};
 
@@ -13,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Clone)]
 pub(crate) struct StoreRelease {
     store: Arc<dyn Store>,
-    /// The number of references before any component had one. A caller may keep some to its own store.
+    /// The number of references before any component had one. A caller may keep some to its own store, and add more.
     initial_references: usize,
 }
 
@@ -23,14 +24,16 @@ impl StoreRelease {
     }
 
     /// Waits for the tasks on background threads, which end shortly after the others, and drops the store.
-    pub(crate) async fn close(self) {
+    pub(crate) async fn close(self) -> Result<(), Failure> {
         let unused = async {
             while Arc::strong_count(&self.store) > self.initial_references {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        if timeout(TIMEOUT, unused).await.is_err() {
-            tracing::warn!("the store is still in use after the machine has stopped");
+        let is_shared = self.initial_references > 1;
+        match timeout(TIMEOUT, unused).await {
+            Err(_) if !is_shared => Err("the machine has stopped, but its store is still in use".into()),
+            _ => Ok(()),
         }
     }
 }

@@ -61,7 +61,8 @@ pub enum CaRotationPhase {
 impl CaRotationProcedure {
     /// Generates new keys and writes them to `file`, which must not exist.
     pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
-        Self::generate_keys(file, only_service_account_key)?;
+        let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
+        Self::generate_keys(file, authorities)?;
 
         let file = file.display();
         Reporter::printing()
@@ -69,13 +70,17 @@ impl CaRotationProcedure {
         Ok(())
     }
 
-    /// Like [`create`](Self::create), but prints nothing.
-    pub fn write_keys(file: &Path, only_service_account_key: bool) -> Result<(), Error> {
-        Ok(Self::generate_keys(file, only_service_account_key)?)
+    /// Writes new CAs and a new service account key to `file`, which must not exist. Prints nothing.
+    pub fn write_keys(file: &Path) -> Result<(), Error> {
+        Ok(Self::generate_keys(file, &AUTHORITIES)?)
     }
 
-    fn generate_keys(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
-        let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
+    /// Like [`write_keys`](Self::write_keys), for a rotation that keeps the CAs.
+    pub fn write_service_account_key(file: &Path) -> Result<(), Error> {
+        Ok(Self::generate_keys(file, &[])?)
+    }
+
+    fn generate_keys(file: &Path, authorities: &[&str]) -> Result<(), Failure> {
         if file.exists() {
             return Err(Refusal::Final(format!("{} exists", file.display())).into());
         }
