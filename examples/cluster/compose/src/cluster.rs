@@ -104,7 +104,7 @@ impl Cluster {
 
 /// Methods that add components to a running cluster. Each returns once its component is ready.
 impl Cluster {
-    /// Starts a controller manager in a cluster that was built [without](Builder::without_controllers) one.
+    /// Starts a controller manager in a cluster that was built [without](crate::Builder::without_controllers) one.
     /// `change` customizes the manager before it runs.
     ///
     /// # Errors
