@@ -3,9 +3,14 @@
 #![expect(clippy::unwrap_used, reason = "tests report by panicking")]
 #![allow(clippy::print_stderr, reason = "the fixture shows the log of a failed test")]
 
-#[path = "it/operations/machine.rs"]
+#[path = "../it/operations/machine.rs"]
 #[expect(dead_code, reason = "these tests use only a part of the fixture")]
 mod fixture;
+
+mod custom_runtime;
+mod custom_store;
+mod restart;
+mod shared_store;
 
 use std::fs;
 use std::sync::Arc;
