@@ -22,7 +22,7 @@ use kube_store_prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
-use crate::net::serve::{metrics_text, process_metrics_text};
+use crate::net::serve::process_metrics_text;
 use requests::RequestMetrics;
 
 pub(crate) use requests::{RequestOutcome, ResponseMetricsRecorder};
@@ -173,8 +173,10 @@ impl ApiServerMetrics {
     pub(crate) fn response(&self, accept: Option<&HeaderValue>) -> Response<Body> {
         self.prune_deleted_crd_series();
         let accept = accept.and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-        let page =
-            MetricsPage::render(accept, || process_metrics_text() + metrics_text(&self.registry).as_str());
+        let page = MetricsPage::render(accept, |text| {
+            process_metrics_text(text);
+            text.registry(&self.registry);
+        });
         let mut response = Response::new(Body::from(bytes::Bytes::from(page.body)));
         response
             .headers_mut()
@@ -232,7 +234,7 @@ mod tests {
     }
 
     fn scrape(metrics: &ApiServerMetrics) -> String {
-        metrics_text(&metrics.registry)
+        crate::net::serve::metrics_text(&metrics.registry)
     }
 
     #[test]

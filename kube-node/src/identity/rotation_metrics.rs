@@ -55,15 +55,13 @@ impl Drop for RotationMetrics {
 }
 
 /// Renders the metrics of the certificates that are rotated for `node`.
-pub(crate) fn render(node: &str, now: Timestamp) -> String {
-    let mut text = TextEncoder::default();
+pub(crate) fn render(text: &mut TextEncoder, node: &str, now: Timestamp) {
     for ((_, [lifetime, errors]), state) in ROTATIONS.lock().iter().filter(|((name, _), _)| name == node) {
         let seconds = state.not_after.map(|end| end.duration_since(now).as_secs().to_string());
         let help = "[ALPHA] Seconds until the certificate expires; +Inf without a certificate";
         text.single(lifetime, Gauge, help, seconds.as_deref().unwrap_or("+Inf"));
         text.single(errors, Counter, "[ALPHA] Failed attempts to renew the certificate", state.errors);
     }
-    text.finish()
 }
 
 #[cfg(test)]
@@ -74,13 +72,14 @@ mod tests {
     fn rotation_metrics_report_lifetime_and_errors_while_rotation_runs() {
         let node = "rotation-metrics";
         let now = Timestamp::UNIX_EPOCH;
+        let page = || TextEncoder::render(|text| render(text, node, now));
         let metrics = RotationMetrics::new(node, CertificateKind::Serving);
         metrics.count_error();
-        assert!(render(node, now).contains("\nkubelet_certificate_manager_server_ttl_seconds +Inf\n"));
+        assert!(page().contains("\nkubelet_certificate_manager_server_ttl_seconds +Inf\n"));
         metrics.set_expiry(Timestamp::from_second(90).unwrap());
-        assert!(render(node, now).contains("\nkubelet_certificate_manager_server_ttl_seconds 90\n"));
-        assert!(render(node, now).contains("\nkubelet_server_expiration_renew_errors 1\n"));
+        assert!(page().contains("\nkubelet_certificate_manager_server_ttl_seconds 90\n"));
+        assert!(page().contains("\nkubelet_server_expiration_renew_errors 1\n"));
         drop(metrics);
-        assert_eq!(render(node, now), "");
+        assert_eq!(page(), "");
     }
 }

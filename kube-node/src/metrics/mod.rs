@@ -138,14 +138,13 @@ impl KubeletMetrics {
     }
 
     /// Renders the body of `/metrics/probes`.
-    pub(crate) fn render_probes(&self) -> String {
-        self.0.lock().probes.render()
+    pub(crate) fn render_probes(&self, text: &mut TextEncoder) {
+        self.0.lock().probes.render(text);
     }
 
     /// Renders these metrics for `/metrics`.
-    pub(crate) fn render(&self) -> String {
+    pub(crate) fn render(&self, text: &mut TextEncoder) {
         let state = self.0.lock();
-        let mut text = TextEncoder::default();
         for (metric, name, label, help, buckets) in METRIC_DESCS {
             let kind = if buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
             text.family(name, kind, &format!("[ALPHA] {help}"));
@@ -164,12 +163,11 @@ impl KubeletMetrics {
                 count,
             );
         }
-        state.resource_managers.render(&mut text);
+        state.resource_managers.render(text);
         // The configuration error metric is always 0, because a kubelet with an invalid configuration does
         // not start.
         let help = "[ALPHA] 1 if the configuration is invalid";
         text.single("kubelet_node_config_error", MetricType::Gauge, help, 0);
-        text.finish()
     }
 }
 
@@ -189,8 +187,9 @@ mod tests {
             .instrument_operation("pull_image", async { Err::<(), _>(crate::Error::Unsupported("x")) })
             .await
             .unwrap_err();
-        let page =
-            metrics.render().replace("operation_type=\"pull_image\"", "…").replace("kubelet_runtime_", "");
+        let page = TextEncoder::render(|text| metrics.render(text))
+            .replace("operation_type=\"pull_image\"", "…")
+            .replace("kubelet_runtime_", "");
         for line in [
             "operations_total{…} 2",
             "operations_errors_total{…} 1",

@@ -38,8 +38,7 @@ impl ProbeMetrics {
         self.0.retain(|probe, _| exists(&probe.uid));
     }
 
-    pub(super) fn render(&self) -> String {
-        let mut text = TextEncoder::default();
+    pub(super) fn render(&self, text: &mut TextEncoder) {
         text.family("prober_probe_total", MetricType::Counter, "[BETA] Probes of a container by result");
         for (probe, results) in &self.0 {
             for (result, count) in [("successful", results.successful), ("failed", results.failed)] {
@@ -55,7 +54,6 @@ impl ProbeMetrics {
         for (probe, results) in &self.0 {
             text.histogram(&probe.labels(), &results.durations);
         }
-        text.finish()
     }
 }
 

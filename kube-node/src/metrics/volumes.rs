@@ -76,13 +76,11 @@ impl VolumeMetrics {
         MutexGuard::map(self.0.lock(), |state| &mut state.selinux)
     }
 
-    pub(crate) fn render(&self) -> String {
+    pub(crate) fn render(&self, text: &mut TextEncoder) {
         let state = self.0.lock();
-        let mut text = TextEncoder::default();
-        state.render_operations(&mut text);
-        state.render_volumes(&mut text);
-        state.selinux.render(&mut text);
-        text.finish()
+        state.render_operations(text);
+        state.render_volumes(text);
+        state.selinux.render(text);
     }
 }
 
@@ -173,7 +171,8 @@ mod tests {
         };
         metrics.mount("pod", &volume("a"), async { Ok::<_, ()>(()) }).await.unwrap();
         metrics.mount("pod", &volume("b"), async { Err::<(), _>(()) }).await.unwrap_err();
-        let page = metrics.render().replace("\"kubernetes.io/empty-dir\"", "…");
+        let page =
+            TextEncoder::render(|text| metrics.render(text)).replace("\"kubernetes.io/empty-dir\"", "…");
         for line in [
             r#"storage_operation_errors_total{operation_name="volume_mount",volume_plugin=…} 1"#,
             r#"volume_manager_total_volumes{plugin_name=…,state="actual_state_of_world"} 1"#,
@@ -182,7 +181,7 @@ mod tests {
             assert!(page.lines().any(|found| found == line), "{line} in {page}");
         }
         metrics.unmount("pod", async { Ok::<_, ()>(()) }).await.unwrap();
-        let page = metrics.render();
+        let page = TextEncoder::render(|text| metrics.render(text));
         assert!(page.contains("volume_unmount") && !page.contains("plugin_name"), "{page}");
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use kube_api_compat::zpages::{ZPage, ZPages};
+use kube_store_prometheus::TextEncoder;
 
 use super::{Body, KubeletServer, json, text};
 
@@ -13,8 +14,8 @@ use super::{Body, KubeletServer, json, text};
 pub struct HostPages {
     /// Returns the body of `/healthz/machine`. Without it, that path is not found.
     pub health: Option<Arc<dyn Fn() -> serde_json::Value + Send + Sync>>,
-    /// Returns Prometheus text that is appended to `/metrics`.
-    pub metrics: Option<fn() -> String>,
+    /// Appends metrics to `/metrics`.
+    pub metrics: Option<fn(&mut TextEncoder)>,
     /// The content of `/statusz` and `/flagz`. Without it, those paths are not found.
     pub zpages: Option<Arc<ZPages>>,
 }

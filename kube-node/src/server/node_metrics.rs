@@ -12,27 +12,27 @@ use crate::identity::rotation_metrics;
 use crate::node::MachineInfo;
 
 impl KubeletServer {
-    /// Returns the text to append to a metrics page.
-    pub(super) fn node_metrics(&self, page: StatsEndpoint) -> String {
-        let Some(kubelet) = &self.kubelet else { return String::new() };
+    /// Appends the node's metrics to a page.
+    pub(super) fn node_metrics(&self, text: &mut TextEncoder, page: StatsEndpoint) {
+        let Some(kubelet) = &self.kubelet else { return };
         match page {
-            StatsEndpoint::Kubelet => [
-                kubelet.metrics.volumes().render(),
-                rotation_metrics::render(&kubelet.config.node_name, self.clock.now()),
-                self.host_pages.metrics.map(|render| render()).unwrap_or_default(),
-            ]
-            .concat(),
+            StatsEndpoint::Kubelet => {
+                kubelet.metrics.volumes().render(text);
+                rotation_metrics::render(text, &kubelet.config.node_name, self.clock.now());
+                if let Some(write) = self.host_pages.metrics {
+                    write(text);
+                }
+            }
             StatsEndpoint::Cadvisor => {
                 let of_host = || MachineInfo::read(Path::new("/")).capacity;
-                machine_metrics(kubelet.config.capacity.unwrap_or_else(of_host))
+                machine_metrics(text, kubelet.config.capacity.unwrap_or_else(of_host));
             }
-            _ => String::new(),
+            _ => {}
         }
     }
 }
 
-fn machine_metrics(capacity: Capacity) -> String {
-    let mut text = TextEncoder::default();
+fn machine_metrics(text: &mut TextEncoder, capacity: Capacity) {
     text.single(
         "machine_cpu_cores",
         Gauge,
@@ -40,5 +40,4 @@ fn machine_metrics(capacity: Capacity) -> String {
         capacity.cpu_millis as f64 / 1000.0,
     );
     text.single("machine_memory_bytes", Gauge, "Memory of the machine", capacity.memory_bytes);
-    text.finish()
 }

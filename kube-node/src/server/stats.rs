@@ -1,7 +1,7 @@
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Response};
 use http_body_util::{BodyExt, Full};
-use kube_store_prometheus::MetricsPage;
+use kube_store_prometheus::{MetricsPage, TextEncoder};
 
 use super::{Body, KubeletServer};
 use crate::seam::ContainerFilter;
@@ -48,25 +48,31 @@ impl KubeletServer {
         let metrics = self.kubelet.as_ref().map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
         let has_protobuf = self.host_pages.zpages.as_ref().is_none_or(|it| it.flags.has_native_histograms());
         let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).filter(|_| has_protobuf);
-        let render = |text: &dyn Fn() -> String| {
-            MetricsPage::render(accept.unwrap_or_default(), || text() + &self.node_metrics(page))
+        let render = |write: &dyn Fn(&mut TextEncoder)| {
+            MetricsPage::render(accept.unwrap_or_default(), |text| {
+                write(text);
+                self.node_metrics(text, page);
+            })
         };
         let MetricsPage { content_type, body } = match page {
             StatsEndpoint::Kubelet => {
                 let summary = self.stats.summary(StatsScope::All).await?;
                 let containers = self.runtime.containers(&ContainerFilter::default()).await?;
-                render(&|| kubelet_metrics(&summary, &containers) + &metrics.render())
+                render(&|text| {
+                    kubelet_metrics(text, &summary, &containers);
+                    metrics.render(text);
+                })
             }
-            StatsEndpoint::Probes => render(&|| metrics.render_probes()),
+            StatsEndpoint::Probes => render(&|text| metrics.render_probes(text)),
             StatsEndpoint::Cadvisor => {
                 let summary = self.stats.summary(StatsScope::All).await?;
-                render(&|| cadvisor_metrics(&summary))
+                render(&|text| cadvisor_metrics(text, &summary))
             }
             StatsEndpoint::Resource => {
                 let summary = self.stats.summary(StatsScope::CpuAndMemory).await;
                 let summary =
                     summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
-                render(&|| resource_metrics(summary.as_ref().ok()))
+                render(&|text| resource_metrics(text, summary.as_ref().ok()))
             }
             StatsEndpoint::Summary(detail) => {
                 let body = serde_json::to_vec_pretty(&self.stats.summary(detail).await?);

@@ -111,19 +111,17 @@ const NETWORK: [MetricDef<InterfaceStats>; 8] = [
 ];
 
 /// Renders the `/metrics/cadvisor` response.
-pub(crate) fn cadvisor_metrics(summary: &Summary) -> String {
-    let mut text = TextEncoder::default();
+pub(crate) fn cadvisor_metrics(text: &mut TextEncoder, summary: &Summary) {
     let containers = labeled_containers(summary, identity_labels);
-    write_metrics(&mut text, &CONTAINER, &containers);
-    write_metrics(&mut text, &DETAILS, &containers);
-    write_metrics(&mut text, &PRESSURE, &containers);
+    write_metrics(text, &CONTAINER, &containers);
+    write_metrics(text, &DETAILS, &containers);
+    write_metrics(text, &PRESSURE, &containers);
     let devices = containers.iter().flat_map(|(labels, container)| {
         let io = container.cgroup.iter().flat_map(|cgroup| &cgroup.counters.io);
         io.map(move |(device, io)| ([&labels[..], &[("device", device.as_str())]].concat(), io))
     });
-    write_metrics(&mut text, &BLOCK_IO, &devices.collect::<Vec<_>>());
-    write_metrics(&mut text, &NETWORK, &summary.pods.iter().flat_map(interfaces).collect::<Vec<_>>());
-    text.finish()
+    write_metrics(text, &BLOCK_IO, &devices.collect::<Vec<_>>());
+    write_metrics(text, &NETWORK, &summary.pods.iter().flat_map(interfaces).collect::<Vec<_>>());
 }
 
 fn cgroup_counter(

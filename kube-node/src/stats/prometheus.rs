@@ -128,17 +128,16 @@ pub(super) fn labeled_containers<'a>(
 
 /// Renders `/metrics/resource`, which autoscaling relies on. Without a summary, only the scrape error metrics
 /// are written.
-pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
-    let mut text = TextEncoder::default();
+pub(crate) fn resource_metrics(text: &mut TextEncoder, summary: Option<&Summary>) {
     if let Some(summary) = summary {
-        write_metrics(&mut text, &NODE, &[(Vec::new(), &summary.node.used)]);
+        write_metrics(text, &NODE, &[(Vec::new(), &summary.node.used)]);
         let containers = labeled_containers(summary, |_| Vec::new());
-        write_metrics(&mut text, &CONTAINER, &containers);
-        write_metrics(&mut text, &CONTAINER_SWAP, &containers);
+        write_metrics(text, &CONTAINER, &containers);
+        write_metrics(text, &CONTAINER_SWAP, &containers);
         let pods = summary.pods.iter().map(|pod| {
             (vec![("pod", pod.pod_ref.name.as_str()), ("namespace", &pod.pod_ref.namespace)], &pod.used)
         });
-        write_metrics(&mut text, &POD, &pods.collect::<Vec<_>>());
+        write_metrics(text, &POD, &pods.collect::<Vec<_>>());
     }
     let failed = u8::from(summary.is_none());
     for (name, help) in [
@@ -147,12 +146,10 @@ pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
     ] {
         text.single(name, Gauge, help, failed);
     }
-    text.finish()
 }
 
 /// Renders `/metrics`: the kubelet's own metrics, and the volume stats of its pods' PVCs.
-pub(crate) fn kubelet_metrics(summary: &Summary, statuses: &[ContainerStatus]) -> String {
-    let mut text = TextEncoder::default();
+pub(crate) fn kubelet_metrics(text: &mut TextEncoder, summary: &Summary, statuses: &[ContainerStatus]) {
     text.family("kubelet_node_name", Gauge, "[ALPHA] The node's name; always 1");
     text.sample(&[("node", &summary.node.node_name)], 1);
     text.family("kubelet_running_containers", Gauge, "[ALPHA] Containers by state");
@@ -173,6 +170,5 @@ pub(crate) fn kubelet_metrics(summary: &Summary, statuses: &[ContainerStatus]) -
             &volume.disk,
         ))
     });
-    write_metrics(&mut text, &VOLUME, &claims.collect::<Vec<_>>());
-    text.finish()
+    write_metrics(text, &VOLUME, &claims.collect::<Vec<_>>());
 }

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use jiff::Timestamp;
 use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, CgroupUsage, Pressure, PsiStats, SwapUsage};
 use kube_node_host::usage::DirUsage;
+use kube_store_prometheus::TextEncoder;
 use serde_json::json;
 
 use super::assemble::{DiskStats, SummaryInputs};
@@ -86,7 +87,7 @@ fn pod(volume: serde_json::Value) -> HashMap<String, CompressiblePod> {
 fn resource_metrics_use_upstream_names_and_timestamps() {
     let mut summary = inputs().summary();
     summary.pods[0].containers.truncate(1);
-    let text = resource_metrics(Some(&summary));
+    let text = TextEncoder::render(|text| resource_metrics(text, Some(&summary)));
     let values: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let expected = [
         "node_cpu_usage_seconds_total 1.000000000 1767226200000",
@@ -101,7 +102,7 @@ fn resource_metrics_use_upstream_names_and_timestamps() {
     ];
     assert_eq!(values, expected);
     assert!(text.contains("# TYPE container_cpu_usage_seconds_total counter\n"), "{text}");
-    let failed = resource_metrics(None);
+    let failed = TextEncoder::render(|text| resource_metrics(text, None));
     let values: Vec<&str> = failed.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(values, ["resource_scrape_error 1", "scrape_error 1"]);
 }
@@ -151,7 +152,10 @@ fn summary_separates_ephemeral_storage_from_pvc_usage() {
         let details = Some(details("data", content));
         let pods = pod(volume);
         let summary = SummaryInputs { disk_stats: details, pods, ..inputs() }.summary();
-        (serde_json::to_value(&summary).expect("JSON"), kubelet_metrics(&summary, &[]))
+        (
+            serde_json::to_value(&summary).expect("JSON"),
+            TextEncoder::render(|text| kubelet_metrics(text, &summary, &[])),
+        )
     };
     let (scratch, _) = sum(json!({"name": "data", "emptyDir": {}}));
     let (memory, _) = sum(json!({"name": "data", "emptyDir": {"medium": "Memory"}}));
@@ -175,11 +179,11 @@ fn summary_separates_ephemeral_storage_from_pvc_usage() {
 #[test]
 fn metrics_label_containers_by_image_and_kubelet_by_node() {
     let summary = inputs().summary();
-    let container_text = cadvisor_metrics(&summary);
+    let container_text = TextEncoder::render(|text| cadvisor_metrics(text, &summary));
     let labels = "container=\"b\",pod=\"web\",namespace=\"shop\",name=\"id-b\",image=\"demo\"";
     assert!(container_text.contains(&format!("container_memory_rss{{{labels}}} 600 ")), "{container_text}");
     let exited = ContainerStatus { state: ContainerState::Exited, ..ContainerStatus::default() };
-    let kubelet_text = kubelet_metrics(&summary, &[exited]);
+    let kubelet_text = TextEncoder::render(|text| kubelet_metrics(text, &summary, &[exited]));
     for line in [
         "kubelet_node_name{node=\"n1\"} 1\n",
         "kubelet_running_containers{container_state=\"exited\"} 1\n",
@@ -215,9 +219,13 @@ fn cadvisor_metrics_include_throttling_block_io_and_packets() {
     }];
     let groups =
         [("u1".to_owned(), PodCgroupStats { cgroups, interfaces, ..PodCgroupStats::default() })].into();
-    let text = cadvisor_metrics(
-        &SummaryInputs { pod_cgroups: groups, disk_stats: Some(DiskStats::default()), ..inputs() }.summary(),
-    );
+    let text = TextEncoder::render(|text| {
+        cadvisor_metrics(
+            text,
+            &SummaryInputs { pod_cgroups: groups, disk_stats: Some(DiskStats::default()), ..inputs() }
+                .summary(),
+        )
+    });
     let container_labels = r#"container="a",pod="web",namespace="shop",name="id-a",image="demo",id="/g""#;
     let disk = format!(r#"{container_labels},device="/dev/sda""#);
     let link = r#"pod="web",namespace="shop",interface="eth0",name="u1",image="pause""#;
@@ -268,7 +276,8 @@ fn psi_and_swap_reach_summary_and_metrics() {
         );
     }
     assert_eq!(json["pods"][0]["swap"], json!({"time": AT, "swapAvailableBytes": 70, "swapUsageBytes": 30}));
-    let text = resource_metrics(Some(&summary)) + &cadvisor_metrics(&summary);
+    let text = TextEncoder::render(|text| resource_metrics(text, Some(&summary)))
+        + &TextEncoder::render(|text| cadvisor_metrics(text, &summary));
     for (name, value) in
         [("container_swap_limit_bytes{", "} 100 "), ("container_pressure_io_waiting_seconds_total{", "} 2.5")]
     {

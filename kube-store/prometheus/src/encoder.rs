@@ -2,7 +2,11 @@
 
 use std::fmt::{Display, Write};
 
+use prometheus_client::registry::Registry;
+
 use crate::Histogram;
+use crate::open_metrics::from_open_metrics;
+use crate::protobuf::ProtobufEncoder;
 
 /// The `Content-Type` of the Prometheus text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -24,12 +28,17 @@ pub enum MetricType {
 pub struct TextEncoder {
     text: String,
     family: &'static str,
+    /// Receives the metrics in place of `text` if the scraper prefers protobuf.
+    protobuf: Option<ProtobufEncoder>,
 }
 
 // The results of `write!` are ignored, because writing to a `String` cannot fail.
 impl TextEncoder {
     /// Starts the family that the following samples belong to. `help` is one line, and is omitted if empty.
     pub fn family(&mut self, name: &'static str, kind: MetricType, help: &str) {
+        if let Some(protobuf) = &mut self.protobuf {
+            return protobuf.family(name, kind, help);
+        }
         let kind = match kind {
             MetricType::Counter => "counter",
             MetricType::Gauge => "gauge",
@@ -50,26 +59,30 @@ impl TextEncoder {
 
     /// Writes a sample of the current family.
     pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        if let Some(protobuf) = &mut self.protobuf {
+            return protobuf.sample(labels, &value, None);
+        }
         self.line("", labels, &value);
     }
 
     /// Writes a sample of the current family with a timestamp, in milliseconds since the Unix epoch.
     pub fn sample_at(&mut self, labels: &[(&str, &str)], value: impl Display, timestamp: i64) {
+        if let Some(protobuf) = &mut self.protobuf {
+            return protobuf.sample(labels, &value, Some(timestamp));
+        }
         self.line("", labels, &format_args!("{value} {timestamp}"));
     }
 
     /// Writes a histogram's buckets, sum and count for the current family.
     pub fn histogram(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
+        if let Some(protobuf) = &mut self.protobuf {
+            return protobuf.histogram(labels, histogram);
+        }
         let mut count = 0;
         for (bound, cumulative) in histogram.buckets() {
             let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
             self.line("_bucket", &[labels, &[("le", bound.as_str())]].concat(), &cumulative);
             count = cumulative;
-        }
-        let mut cumulative = count;
-        for (index, more) in histogram.native.exposed() {
-            cumulative += more;
-            self.line("_bucket", &[labels, &[("le", index.to_string().as_str())]].concat(), &cumulative);
         }
         self.line("_sum", labels, &histogram.sum());
         self.line("_count", labels, &count);
@@ -78,6 +91,31 @@ impl TextEncoder {
     /// Returns the page.
     pub fn finish(self) -> String {
         self.text
+    }
+
+    /// Writes all metrics of a registry.
+    #[doc(hidden)]
+    pub fn registry(&mut self, registry: &Registry) {
+        if let Some(protobuf) = &mut self.protobuf {
+            return protobuf.registry(registry);
+        }
+        let mut open_metrics = String::new();
+        let _ = prometheus_client::encoding::text::encode(&mut open_metrics, registry);
+        self.text.push_str(&from_open_metrics(&open_metrics));
+    }
+
+    /// Returns the page that `write` produces.
+    #[doc(hidden)]
+    pub fn render(write: impl FnOnce(&mut Self)) -> String {
+        let mut encoder = Self::default();
+        write(&mut encoder);
+        encoder.finish()
+    }
+
+    pub(crate) fn render_protobuf(write: impl FnOnce(&mut Self)) -> Vec<u8> {
+        let mut encoder = Self { protobuf: Some(ProtobufEncoder::default()), ..Self::default() };
+        write(&mut encoder);
+        encoder.protobuf.unwrap_or_default().finish()
     }
 
     fn line(&mut self, suffix: &str, labels: &[(&str, &str)], value: &dyn Display) {

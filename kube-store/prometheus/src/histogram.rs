@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::{MetricType, TypedMetric};
 
 use crate::NativeBuckets;
@@ -79,12 +79,10 @@ impl Histogram {
 }
 
 impl EncodeMetric for Histogram {
-    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+    fn encode(&self, encoder: MetricEncoder<'_>) -> std::fmt::Result {
         let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
-        let mut buckets = Vec::from_iter(bounds.zip(self.counts.iter().map(|n| n.load(Ordering::Relaxed))));
-        let count = buckets.iter().map(|(_, count)| count).sum();
-        buckets.extend(self.native.exposed());
-        encoder.encode_histogram::<NoLabelSet>(self.sum(), count, &buckets, None)
+        let buckets = Vec::from_iter(bounds.zip(self.counts.iter().map(|n| n.load(Ordering::Relaxed))));
+        self.native.encode(encoder, self.sum(), &buckets)
     }
 
     fn metric_type(&self) -> MetricType {

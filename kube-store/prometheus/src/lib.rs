@@ -7,10 +7,10 @@
 mod encoder;
 mod histogram;
 mod native;
+mod open_metrics;
 mod page;
 mod process;
 mod protobuf;
-mod sample;
 
 pub use encoder::{CONTENT_TYPE, MetricType, TextEncoder};
 pub use histogram::{DEFAULT_BUCKETS, Histogram};

@@ -1,15 +1,10 @@
 //! The exponential buckets of a native histogram.
-//!
-//! A metrics page is the concatenated text of several encoders, and the text format has no native histograms. So while
-//! a page is rendered for conversion to protobuf, each histogram continues after its `+Inf` bucket with its native
-//! buckets, whose `le` is their index. The protobuf encoder of `prometheus-client` would not cover the other encoders.
-
-use std::cell::Cell;
 
 use parking_lot::Mutex;
+use prometheus_client::encoding::{MetricEncoder, NativeHistogram, NativeHistogramBuckets, NoLabelSet};
 
 /// The resolution: 2^3 buckets per power of two, the coarsest whose growth factor is below upstream's 1.1.
-pub(crate) const SCHEMA: i64 = 3;
+pub(crate) const SCHEMA: i32 = 3;
 /// The upper bound of the zero bucket, 2^-128, as in Go's client.
 pub(crate) const ZERO_THRESHOLD: f64 = 2.938_735_877_055_719e-39;
 /// The highest index, that of 2^64. Its negative is the lowest, which bounds the number of buckets.
@@ -18,10 +13,6 @@ const MAX_INDEX: f64 = 512.0;
 const ZERO_INDEX: f64 = -MAX_INDEX - 1.0;
 const COUNT_BITS: u32 = 48;
 const COUNT_MASK: u64 = (1 << COUNT_BITS) - 1;
-
-thread_local! {
-    static IS_EXPOSED: Cell<bool> = const { Cell::new(false) };
-}
 
 /// The populated buckets in ascending order. Each has its distance from the zero bucket in the upper bits and its
 /// count in the lower ones.
@@ -55,32 +46,56 @@ impl NativeBuckets {
         }
     }
 
-    /// Returns the indexes and counts to append to the classic buckets, beginning with the zero bucket. They are empty
-    /// unless the page is being rendered for protobuf.
-    pub fn exposed(&self) -> Vec<(f64, u64)> {
-        if !IS_EXPOSED.get() {
-            return Vec::new();
+    /// Encodes a histogram with these buckets and the `classic` ones, each an upper bound and its own count.
+    pub fn encode(
+        &self,
+        mut encoder: MetricEncoder<'_>,
+        sum: f64,
+        classic: &[(f64, u64)],
+    ) -> std::fmt::Result {
+        let sparse = self.snapshot();
+        let native = NativeHistogram {
+            schema: SCHEMA,
+            zero_threshold: ZERO_THRESHOLD,
+            zero_count: sparse.zero_count,
+            negative: NativeHistogramBuckets { spans: &[], deltas: &[] },
+            positive: NativeHistogramBuckets { spans: &sparse.spans, deltas: &sparse.deltas },
+            created: None,
+        };
+        let count = classic.iter().map(|(_, count)| count).sum();
+        encoder.encode_histogram_with_native::<NoLabelSet>(sum, count, classic, None, native)
+    }
+
+    pub(crate) fn snapshot(&self) -> SparseBuckets {
+        let mut sparse = SparseBuckets::default();
+        let mut end = 0;
+        let mut previous = 0;
+        for bucket in self.0.lock().iter() {
+            let index = (bucket >> COUNT_BITS) as i32 + ZERO_INDEX as i32;
+            let count = bucket & COUNT_MASK;
+            if index == ZERO_INDEX as i32 {
+                sparse.zero_count = count;
+                continue;
+            }
+            match sparse.spans.last_mut() {
+                Some((_, length)) if index == end => *length += 1,
+                _ => sparse.spans.push((index - end, 1)),
+            }
+            sparse.deltas.push(count.cast_signed() - previous);
+            end = index + 1;
+            previous = count.cast_signed();
         }
-        let unpack = |bucket: &u64| ((bucket >> COUNT_BITS) as f64 + ZERO_INDEX, bucket & COUNT_MASK);
-        let mut buckets = Vec::from_iter(self.0.lock().iter().map(unpack));
-        if buckets.first().is_none_or(|(index, _)| *index > ZERO_INDEX) {
-            buckets.insert(0, (ZERO_INDEX, 0));
-        }
-        buckets
+        sparse
     }
 }
 
-/// Renders a page whose histograms include their native buckets.
-pub(crate) fn with_native_buckets(render: impl FnOnce() -> String) -> String {
-    struct Reset;
-    impl Drop for Reset {
-        fn drop(&mut self) {
-            IS_EXPOSED.set(false);
-        }
-    }
-    let _reset = Reset;
-    IS_EXPOSED.set(true);
-    render()
+#[derive(Default)]
+pub(crate) struct SparseBuckets {
+    pub(crate) zero_count: u64,
+    /// Runs of adjacent buckets, each as its gap from the previous run and its length.
+    pub(crate) spans: Vec<(i32, u32)>,
+    /// Each bucket's count minus that of the previous bucket.
+    pub(crate) deltas: Vec<i64>,
 }
 
 #[cfg(test)]
@@ -95,11 +110,10 @@ mod tests {
             .into_iter()
             .for_each(|it| buckets.observe(it));
         merged.merge(&buckets);
-        with_native_buckets(|| {
-            let expected = [(ZERO_INDEX, 3), (-8.0, 1), (0.0, 2), (1.0, 1), (8.0, 1), (MAX_INDEX, 1)];
-            assert_eq!(merged.exposed(), expected);
-            String::new()
-        });
-        assert!(merged.exposed().is_empty());
+        let sparse = merged.snapshot();
+        assert_eq!(sparse.zero_count, 3);
+        // The indexes are -8, 0, 1, 8 and 512.
+        assert_eq!(sparse.spans, [(-8, 1), (7, 2), (6, 1), (503, 1)]);
+        assert_eq!(sparse.deltas, [1, 1, -1, 0, 0]);
     }
 }

@@ -1,6 +1,6 @@
 //! Content negotiation for a metrics page.
 
-use crate::{CONTENT_TYPE, native, protobuf};
+use crate::{CONTENT_TYPE, TextEncoder};
 
 const PROTOBUF: &str =
     "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
@@ -16,12 +16,10 @@ pub struct MetricsPage {
 
 impl MetricsPage {
     /// Renders a page as text, or as protobuf with native histograms if the `Accept` header prefers that.
-    pub fn render(accept: &str, text: impl FnOnce() -> String) -> Self {
+    pub fn render(accept: &str, write: impl FnOnce(&mut TextEncoder)) -> Self {
         match prefers_protobuf(accept) {
-            true => {
-                Self { content_type: PROTOBUF, body: protobuf::from_text(&native::with_native_buckets(text)) }
-            }
-            false => Self { content_type: CONTENT_TYPE, body: text().into_bytes() },
+            true => Self { content_type: PROTOBUF, body: TextEncoder::render_protobuf(write) },
+            false => Self { content_type: CONTENT_TYPE, body: TextEncoder::render(write).into_bytes() },
         }
     }
 }

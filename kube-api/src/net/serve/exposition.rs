@@ -1,6 +1,6 @@
 //! Metrics in Prometheus' text format.
 
-use prometheus_client::encoding::text::encode;
+use kube_store_prometheus::TextEncoder;
 use prometheus_client::registry::Registry;
 
 /// The content type of [`metrics_text`].
@@ -9,43 +9,5 @@ pub const METRICS_CONTENT_TYPE: &str = kube_store_prometheus::CONTENT_TYPE;
 /// Renders a `/metrics` page in the format that Kubernetes components serve. The registry's own encoder
 /// writes OpenMetrics, which Go's text parser either rejects or reads without the counter types.
 pub fn metrics_text(registry: &Registry) -> String {
-    let mut open_metrics = String::new();
-    // Writing to a `String` cannot fail.
-    let _ = encode(&mut open_metrics, registry);
-    from_open_metrics(&open_metrics)
-}
-
-/// Converts OpenMetrics to the Prometheus text format. Only the descriptors differ: the text format names a
-/// family like its samples, and has fewer types.
-fn from_open_metrics(open_metrics: &str) -> String {
-    let mut text = String::with_capacity(open_metrics.len());
-    let mut help = "";
-    for line in open_metrics.lines() {
-        let descriptor = |prefix: &str| line.strip_prefix(prefix)?.split_once(' ');
-        if let Some((_, description)) = descriptor("# HELP ") {
-            help = description;
-        } else if let Some((name, kind)) = descriptor("# TYPE ") {
-            let (suffix, kind) = match kind {
-                "counter" => ("_total", kind),
-                "gauge" | "histogram" | "summary" => ("", kind),
-                "info" => ("_info", "gauge"),
-                _ => ("", "untyped"),
-            };
-            let help = std::mem::take(&mut help).replace('\\', "\\\\");
-            text.extend(["# HELP ", name, suffix, " ", &help, "\n# TYPE ", name, suffix, " ", kind, "\n"]);
-        } else {
-            text.extend([line, "\n"]);
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn prometheus_text_names_families_like_their_samples() {
-        let open_metrics = "# HELP a As.\n# TYPE a counter\na_total 1\n# HELP b Bs.\n# TYPE b unknown\nb{c=\"d\"} 2\n# EOF\n";
-        let text = "# HELP a_total As.\n# TYPE a_total counter\na_total 1\n# HELP b Bs.\n# TYPE b untyped\nb{c=\"d\"} 2\n# EOF\n";
-        assert_eq!(super::from_open_metrics(open_metrics), text);
-    }
+    TextEncoder::render(|text| text.registry(registry))
 }

@@ -3,21 +3,19 @@
 use kube_store_prometheus::{MetricType, TextEncoder, encode_process_metrics};
 use prometheus_client::registry::Registry;
 
-use super::metrics_text;
 use crate::net::outbound::RestClientCollector;
 
-/// Renders the `process_*`, `go_goroutines` and `rest_client_*` metrics. Components that share a process report
+/// Writes the `process_*`, `go_goroutines` and `rest_client_*` metrics. Components that share a process report
 /// the same values.
 #[doc(hidden)]
-pub fn process_metrics_text() -> String {
-    let mut text = TextEncoder::default();
+pub fn process_metrics_text(text: &mut TextEncoder) {
     let mut clients = Registry::default();
-    encode_process_metrics(&mut text);
+    encode_process_metrics(text);
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         // Dashboards plot this name to show leaked concurrency, and a task is the counterpart of a goroutine.
         let help = "Number of asynchronous tasks that currently exist";
         text.single("go_goroutines", MetricType::Gauge, help, runtime.metrics().num_alive_tasks());
     }
     clients.register_collector(Box::new(RestClientCollector));
-    text.finish() + metrics_text(&clients).as_str()
+    text.registry(&clients);
 }

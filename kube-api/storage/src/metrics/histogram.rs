@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use kube_store_prometheus::NativeBuckets;
-use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 
 /// Buckets for request durations, in seconds, as upstream.
@@ -89,14 +89,12 @@ impl AtomicHistogram {
 
 impl EncodeMetric for AtomicHistogram {
     #[expect(clippy::cast_precision_loss, reason = "sums are read as approximate")]
-    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+    fn encode(&self, encoder: MetricEncoder<'_>) -> std::fmt::Result {
         let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
-        let mut buckets: Vec<(f64, u64)> =
+        let buckets: Vec<(f64, u64)> =
             bounds.zip(&self.counts).map(|(bound, count)| (bound, count.load(Relaxed))).collect();
-        let count = buckets.iter().map(|(_, count)| count).sum();
-        buckets.extend(self.native.exposed());
         let sum = self.sum.load(Relaxed) as f64 / self.scale;
-        encoder.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
+        self.native.encode(encoder, sum, &buckets)
     }
 
     fn metric_type(&self) -> MetricType {

@@ -1,7 +1,7 @@
 //! A component's `/metrics` page.
 
 use http::Request;
-use kube_api::serve::{metrics_text, process_metrics_text};
+use kube_api::serve::process_metrics_text;
 use kube_api_compat::zpages::ZPages;
 use kube_store_prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
@@ -10,7 +10,8 @@ use prometheus_client::registry::Registry;
 pub(crate) fn render<B>(registry: &Registry, pages: Option<&ZPages>, request: &Request<B>) -> MetricsPage {
     let accept = request.headers().get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let accept = accept.filter(|_| pages.is_none_or(|pages| pages.flags.has_native_histograms()));
-    MetricsPage::render(accept.unwrap_or_default(), || {
-        metrics_text(registry) + process_metrics_text().as_str()
+    MetricsPage::render(accept.unwrap_or_default(), |text| {
+        text.registry(registry);
+        process_metrics_text(text);
     })
 }
