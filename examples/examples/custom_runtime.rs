@@ -1,6 +1,6 @@
 //! A custom `Runtime` whose containers are plain host processes, without images or isolation. The example
-//! runs the contract suite. `Node::new` would add the runtime to a cluster, and
-//! `CriServer::new` would serve it to any kubelet.
+//! runs the contract suite. `Node::new` would add the runtime to a cluster, `CustomBackends::runtime` to a machine,
+//! and `CriServer::new` would serve it to any kubelet.
 //!
 //! `cargo run --example custom_runtime`
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]

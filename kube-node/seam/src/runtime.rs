@@ -239,6 +239,12 @@ pub trait Runtime: Send + Sync {
         false
     }
 
+    /// Returns whether containers are only simulated, so that they need no files, volumes or routes on the host.
+    /// The answer never changes, and a decorator forwards it. Default: `false`.
+    fn is_simulated(&self) -> bool {
+        false
+    }
+
     /// Sets the node's pod CIDRs (`spec.podCIDRs`), at startup and whenever they change. Runtimes that do not
     /// need them keep the default.
     async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {

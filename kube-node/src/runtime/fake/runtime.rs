@@ -205,6 +205,10 @@ impl Runtime for FakeRuntime {
         })
     }
 
+    fn is_simulated(&self) -> bool {
+        true
+    }
+
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
         if !matches!(config.runtime_handler.as_str(), "" | "fake") {
             return Err(Error::Invalid(format!("RuntimeHandler {:?} not supported", config.runtime_handler)));

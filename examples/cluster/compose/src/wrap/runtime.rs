@@ -50,5 +50,6 @@ wrapper! {
         fn events(&self) -> BoxStream<'static, RuntimeEvent>;
         fn images(&self) -> Arc<dyn ImageService>;
         fn knows_cdi(&self) -> bool;
+        fn is_simulated(&self) -> bool;
     }
 }

@@ -20,7 +20,6 @@ use kube_ctrl::localpath::{
 use kube_node::{LocalVolumes, VolumeFolders};
 use serde_json::json;
 
-use crate::config::Runtime;
 use crate::resolve::specs::StorageSpec;
 
 /// The timeout for a kubelet to create or delete a volume.
@@ -58,9 +57,9 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
 /// Adds the provisioners for this machine's node and its simulated nodes.
 pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerManager) -> ControllerManager {
     let simulated: Arc<dyn VolumeDirectories> = Arc::new(MemoryFolders::default());
-    let dirs: Arc<dyn VolumeDirectories> = match &spec.node.runtime {
-        Runtime::Fake => simulated.clone(),
-        _ => Arc::new(LocalFolders(volume_dirs(&spec.node.data_dir))),
+    let dirs: Arc<dyn VolumeDirectories> = match spec.node.has_pod_files {
+        false => simulated.clone(),
+        true => Arc::new(LocalFolders(volume_dirs(&spec.node.data_dir))),
     };
     let node_name = spec.node.name.clone();
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();

@@ -28,6 +28,16 @@ pub enum Runtime {
     Fake,
 }
 
+/// The kind of runtime that a node runs with: a [`Runtime`], or the caller's own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RuntimeKind {
+    Embedded,
+    Cri(PathBuf),
+    /// The fake runtime, or a custom one that simulates its containers.
+    Fake,
+    Custom,
+}
+
 /// How startup chooses the runtime if [`NodeConfig::runtime`](crate::NodeConfig::runtime) is not set.
 ///
 /// A rootless node re-executes the program, which must start with [`main`](crate::main).
@@ -42,6 +52,16 @@ pub enum RuntimeSelection {
     Auto,
     /// The embedded runtime in namespaces of an ordinary user, without a fallback.
     Rootless,
+}
+
+impl From<Runtime> for RuntimeKind {
+    fn from(runtime: Runtime) -> Self {
+        match runtime {
+            Runtime::Embedded => Self::Embedded,
+            Runtime::Cri(socket) => Self::Cri(socket),
+            Runtime::Fake => Self::Fake,
+        }
+    }
 }
 
 impl FromStr for Store {

@@ -8,11 +8,13 @@ use kube_cluster_compose::{Builder, Failure, Node};
 use kube_node::seam::{NetworkPlugin, Runtime};
 use kube_store::Store;
 
-use super::ControlPlaneConfig;
+use super::{ControlPlaneConfig, NodeConfig, RuntimeSelection};
 
 type BuilderCustomizer<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
 pub(super) type StoreFactory =
     Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
+type RuntimeFactory =
+    Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Runtime>, Failure>> + Send + Sync>;
 
 /// Custom backends and customizations for a machine. Customizations apply in the order in which they are added.
 ///
@@ -26,6 +28,9 @@ pub struct CustomBackends {
     pub(super) open_store: Option<StoreFactory>,
     pub(crate) store: CustomizeFnChain<Arc<dyn Store>>,
     pub(crate) cluster: CustomizeFnChain<Builder>,
+    pub(crate) open_runtime: Option<RuntimeFactory>,
+    /// Set only in the copy of the configuration that one start resolves.
+    pub(crate) opened_runtime: Option<OpenedRuntime>,
     pub(crate) runtime: CustomizeFnChain<Arc<dyn Runtime>>,
     pub(crate) network: CustomizeFnChain<Arc<dyn NetworkPlugin>>,
     pub(crate) node: CustomizeFnChain<Node>,
@@ -57,7 +62,22 @@ impl CustomBackends {
         self
     }
 
-    /// Wraps the configured container runtime in a decorator.
+    /// Uses the container runtime that `open` returns for the data directory. It is called at every start and restart,
+    /// and to remove the pods. Tasks that it spawns end when the machine stops or restarts.
+    ///
+    /// Unless the runtime [is simulated](Runtime::is_simulated), pods get their files and volumes. The runtime
+    /// connects them to the network itself, with addresses from [`Runtime::set_pod_cidrs`].
+    ///
+    /// The data directory records the name from [`Runtime::info`], and refuses any other runtime until
+    /// [`clean`](crate::clean) has removed the pods. The options of the built-in runtimes are refused.
+    pub fn runtime<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Arc<dyn Runtime>, Failure>> + Send + 'static,
+    {
+        Self { open_runtime: Some(Arc::new(move |dir| open(dir).boxed())), ..self }
+    }
+
+    /// Wraps the container runtime in a decorator. To replace it, use [`runtime`](Self::runtime).
     pub fn wrap_runtime(
         mut self,
         wrap: impl Fn(Arc<dyn Runtime>) -> Arc<dyn Runtime> + Send + Sync + 'static,
@@ -82,6 +102,30 @@ impl CustomBackends {
         self
     }
 
+    pub(crate) fn has_runtime(&self) -> bool {
+        self.open_runtime.is_some()
+    }
+
+    /// Rejects the options that a custom runtime would ignore.
+    pub(crate) fn check_node(&self, node: &NodeConfig) -> Result<(), Failure> {
+        let options = [
+            ("--runtime", node.runtime.is_some() || node.runtime_selection != RuntimeSelection::Configured),
+            ("--cgroup-driver", node.cgroup_driver.is_some()),
+            ("--private-registry", node.images.private_registry.is_some()),
+            ("--cni", node.cni.is_on()),
+            ("--cni-conf-dir", node.cni.cni_conf_dir.is_some()),
+            ("--cni-bin-dir", !node.cni.cni_bin_dir.is_empty()),
+            ("--cni-timeout", node.cni.cni_timeout.is_some()),
+            ("`wrap_network`", !self.network.is_empty()),
+        ];
+        match options.into_iter().find(|(_, is_set)| *is_set && self.has_runtime()) {
+            Some((option, _)) => {
+                Err(format!("{option} has no effect: this program has a runtime of its own").into())
+            }
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn has_store(&self) -> bool {
         self.open_store.is_some()
     }
@@ -96,6 +140,11 @@ impl CustomBackends {
                 "static pods would run without this program's own store and control plane changes".into()
             );
         }
+        if self.has_runtime() && control_plane.static_pods {
+            return Err(
+                "--static-pods needs the embedded runtime: this program has a runtime of its own".into()
+            );
+        }
         match self.has_store() && control_plane.store != super::Store::Embedded {
             true => Err("--store has no effect: this program has a store of its own".into()),
             false => Ok(()),
@@ -105,8 +154,20 @@ impl CustomBackends {
 
 impl fmt::Debug for CustomBackends {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CustomBackends").field("has_store", &self.has_store()).finish_non_exhaustive()
+        f.debug_struct("CustomBackends")
+            .field("has_store", &self.has_store())
+            .field("has_runtime", &self.has_runtime())
+            .finish_non_exhaustive()
     }
+}
+
+/// A runtime from the caller's code, with its decorators applied.
+#[derive(Clone)]
+pub(crate) struct OpenedRuntime {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    /// The name that a custom runtime reports, or `None` for the decorated fake runtime.
+    pub(crate) name: Option<String>,
+    pub(crate) is_simulated: bool,
 }
 
 pub(crate) struct CustomizeFnChain<T>(Vec<BuilderCustomizer<T>>);

@@ -28,6 +28,7 @@ use kube_api::auth::AuthorizationMode;
 use kube_cluster_compose::Failure;
 use kube_node::adapter::cri::CgroupDriver;
 
+pub(crate) use backend_kinds::RuntimeKind;
 pub use backend_kinds::{Runtime, RuntimeSelection, Store};
 pub use backends::CustomBackends;
 pub use certificate_key::CertificateKey;
@@ -99,6 +100,7 @@ impl MachineConfig {
             .map_err(|cause| format!("--cluster-domain: {cause}"))?;
         config.roles = config.roles.normalized()?;
 
+        self.backends.check_node(&self.node)?;
         self.backends.check(&self.control_plane)?;
         Ok(config)
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use kube_cluster_programs::host;
 
 use super::local_node::LocalNode;
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{MachineConfig, Runtime, RuntimeKind};
 
 impl MachineConfig {
     /// Returns the node name. Until startup has resolved the name, the default is the host name.
@@ -14,9 +14,18 @@ impl MachineConfig {
     }
 
     /// Returns the requested container runtime, or the default for the current user: embedded for root,
-    /// otherwise fake.
+    /// otherwise fake. A [custom runtime](crate::CustomBackends::runtime) takes its place.
     pub fn runtime(&self) -> Runtime {
         self.node.runtime.clone().unwrap_or(if host::is_root() { Runtime::Embedded } else { Runtime::Fake })
+    }
+
+    /// A custom runtime counts as real until it has been opened.
+    pub(crate) fn runtime_kind(&self) -> RuntimeKind {
+        match &self.backends.opened_runtime {
+            Some(opened) if opened.is_simulated => RuntimeKind::Fake,
+            _ if self.backends.has_runtime() => RuntimeKind::Custom,
+            _ => self.runtime().into(),
+        }
     }
 
     /// Returns the node's primary IP address.

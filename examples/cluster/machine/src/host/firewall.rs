@@ -7,13 +7,13 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::network::firewall::{Firewall, FirewallState};
 
 use super::pod_network::PodNetworkSpec;
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 
 const SYNC_PERIOD: Duration = Duration::from_secs(3);
 
 /// Returns the firewall manager for this machine's pod interfaces.
 pub(crate) fn for_network(spec: &PodNetworkSpec) -> Firewall {
-    let is_built_in = spec.is_built_in() || spec.node.runtime == Runtime::Fake;
+    let is_built_in = spec.is_built_in() || spec.node.runtime == RuntimeKind::Fake;
     // Common CNI plugins name their interfaces `veth*`.
     let firewall = if is_built_in { built_in() } else { Firewall::new("veth") };
     let firewall = firewall.with_pod_cidrs(spec.node.ranges.cluster_cidrs());

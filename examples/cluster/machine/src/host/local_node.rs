@@ -8,14 +8,16 @@ use kube_cluster_programs::host;
 
 use super::neighbors::Neighbors;
 use super::privileges::is_network_admin;
-use crate::config::{ClusterCidrs, MachineConfig, Runtime};
+use crate::config::{ClusterCidrs, MachineConfig, RuntimeKind};
 
 /// The node's name, runtime and addresses. Facts that change while it runs are methods, which ask the host.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalNode {
     pub(crate) data_dir: PathBuf,
     pub(crate) name: String,
-    pub(crate) runtime: Runtime,
+    pub(crate) runtime: RuntimeKind,
+    /// Whether pods get files and volumes. They do with the fake runtime too, if a decorator has replaced it.
+    pub(crate) has_pod_files: bool,
     /// The primary node IP.
     pub(crate) ip: IpAddr,
     configured_second_ip: Option<IpAddr>,
@@ -26,10 +28,17 @@ pub(crate) struct LocalNode {
 impl LocalNode {
     /// Asks the host for the values that `config` leaves open.
     pub(crate) fn detect(config: &MachineConfig) -> Self {
+        let runtime = config.runtime_kind();
+        let has_pod_files = match &config.backends.opened_runtime {
+            Some(opened) => !opened.is_simulated,
+            None => runtime != RuntimeKind::Fake,
+        };
+
         Self {
             data_dir: config.data_dir.clone(),
             name: config.node_name(),
-            runtime: config.runtime(),
+            runtime,
+            has_pod_files,
             ip: config.node_ip(),
             configured_second_ip: config.node.second_ip,
             ranges: config.ranges,
@@ -55,7 +64,7 @@ impl LocalNode {
 
     /// Whether the node runs real containers rather than simulated ones.
     pub(crate) fn runs_pods(&self) -> bool {
-        host::is_root() && self.runtime != Runtime::Fake
+        host::is_root() && self.runtime != RuntimeKind::Fake
     }
 
     /// Whether the nftables tables are this node's. All clusters of a network namespace share their names, so a

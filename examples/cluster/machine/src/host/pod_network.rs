@@ -8,7 +8,7 @@ use kube_node::seam::NetworkPlugin;
 
 use super::local_node::LocalNode;
 use crate::config::backends::CustomizeFnChain;
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{MachineConfig, RuntimeKind};
 
 /// The file that records the paths of the installed CNI plugin, relative to the data directory.
 pub(super) const INSTALL_RECORD_FILE: &str = "network/cni-plugin.json";
@@ -42,9 +42,9 @@ impl PodNetworkSpec {
     /// the CNI plugin.
     pub(crate) fn is_built_in(&self) -> bool {
         match self.node.runtime {
-            Runtime::Embedded => !self.cni.is_on(),
-            Runtime::Cri(_) => self.is_cni_plugin_installed(),
-            Runtime::Fake => false,
+            RuntimeKind::Embedded => !self.cni.is_on(),
+            RuntimeKind::Cri(_) => self.is_cni_plugin_installed(),
+            RuntimeKind::Fake | RuntimeKind::Custom => false,
         }
     }
 

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 
 /// The replica count of the demo Deployment.
 pub(super) const REPLICAS: usize = 3;
 
 /// Creates the `demo` Deployment and Service unless they exist, and returns the Service's cluster IP.
-pub(super) async fn deploy(client: &Client, runtime: &Runtime) -> Result<String, Failure> {
+pub(super) async fn deploy(client: &Client, runtime: &RuntimeKind) -> Result<String, Failure> {
     objects::create(&objects::namespaced::<Deployment>(client, "default"), deployment(runtime)).await?;
     let services = objects::namespaced::<Service>(client, "default");
     objects::create(&services, service()).await?;
@@ -29,13 +29,13 @@ pub(super) async fn deploy(client: &Client, runtime: &Runtime) -> Result<String,
     Ok(if address.contains(':') { format!("[{address}]") } else { address.to_owned() })
 }
 
-fn deployment(runtime: &Runtime) -> Value {
+fn deployment(runtime: &RuntimeKind) -> Value {
     let mut container = json!({
         "name": "demo", "image": kube_cluster_programs::demo_image::NAME, "imagePullPolicy": "IfNotPresent",
         "ports": [{"containerPort": 8080, "name": "http"}],
     });
     // Containers of the fake runtime would never pass a readiness probe.
-    if *runtime != Runtime::Fake {
+    if *runtime != RuntimeKind::Fake {
         // Without a delay, the first probe can precede the listener and record a Warning event.
         container["readinessProbe"] = json!({
             "httpGet": {"path": "/readyz", "port": "http"}, "initialDelaySeconds": 1, "periodSeconds": 1});

@@ -11,7 +11,7 @@ use crate::components::{encryption, maintenance};
 use crate::config::{JoinRequest, MachineConfig};
 use crate::host::neighbors;
 use crate::procedures::join::{self, JoinOutcome};
-use crate::resolve::AwaitingSettings;
+use crate::resolve::{AwaitingSettings, custom_runtime};
 use crate::state::history::DataDirState;
 use crate::state::joined::{JoinRecord, has_joined};
 use crate::state::membership::ControlPlaneMembership;
@@ -31,6 +31,7 @@ pub(super) async fn run(
     // A joined machine has its runtime among its remembered settings.
     let machine = if has_joined(&dir) { machine } else { last_runtime::apply(machine) };
     let machine = machine.normalized()?;
+    last_runtime::check_custom(&machine)?;
     let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
 
     let next = lifecycle
@@ -61,6 +62,7 @@ async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
+    let requested = custom_runtime::open_joined(requested, &joined).await?;
     let name = joined.node_name.clone();
     let server = joined.server.clone();
     let dir = requested.data_dir.clone();

@@ -12,7 +12,7 @@ use kube_cluster_programs::reach;
 use tokio::io::AsyncReadExt;
 
 use super::{demo_app, summary};
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 use crate::resolve::{ResolvedMachine, cluster_dns};
 use crate::state::pki;
 
@@ -28,7 +28,7 @@ pub(super) async fn run(machine: &ResolvedMachine, admin: &Client, progress: &mu
 
 async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progress) -> Result<(), Failure> {
     let node = machine.node.local();
-    if matches!(node.runtime, Runtime::Cri(_)) {
+    if matches!(node.runtime, RuntimeKind::Cri(_) | RuntimeKind::Custom) {
         progress.say("  no demo: its image is made for the embedded runtime");
         return Ok(());
     }
@@ -39,7 +39,7 @@ async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progres
 
     let address = demo_app::deploy(admin, &node.runtime).await?;
     progress.ready("demo", "Deployment and Service created");
-    if node.runtime == Runtime::Fake {
+    if node.runtime == RuntimeKind::Fake {
         progress.say("  the demo's containers are simulated: nothing answers at its address");
         return Ok(());
     }

@@ -86,6 +86,7 @@ async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
+    let pending = pending.open_custom_runtime().await?;
     let node = pending.provisional_node();
     let store_spec = pending.in_process_store();
     progress.say(&summary::greeting(&node, store_spec.as_ref()));

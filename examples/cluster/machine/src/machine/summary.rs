@@ -9,7 +9,7 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::host;
 
 use crate::config::store_spec::StoreSpec;
-use crate::config::{Runtime, Store};
+use crate::config::{RuntimeKind, Store};
 use crate::host::local_node::LocalNode;
 use crate::resolve::ResolvedMachine;
 
@@ -19,15 +19,18 @@ const MAX_NAMES: u8 = 8;
 /// Returns the first line of startup output, which describes what is about to run.
 pub(super) fn greeting(node: &LocalNode, in_process_store: Option<&StoreSpec>) -> String {
     let how = match (host::is_root(), &node.runtime) {
-        (false, Runtime::Fake) => {
+        (_, RuntimeKind::Custom | RuntimeKind::Fake) if node.has_pod_files => {
+            "containers run in this program's own runtime"
+        }
+        (false, RuntimeKind::Fake) => {
             "not root: containers are simulated and Services are served from user space"
         }
-        (_, Runtime::Fake) => "containers are simulated",
-        (_, Runtime::Embedded) if host_network::is_separate() => {
+        (_, RuntimeKind::Custom | RuntimeKind::Fake) => "containers are simulated",
+        (_, RuntimeKind::Embedded) if host_network::is_separate() => {
             "containers run rootless in the embedded runtime"
         }
-        (_, Runtime::Embedded) => "containers run in the embedded runtime",
-        (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
+        (_, RuntimeKind::Embedded) => "containers run in the embedded runtime",
+        (_, RuntimeKind::Cri(_)) => "containers run in a CRI runtime",
     };
     let mode = if in_process_store.is_none() { "as static pods" } else { "in one process" };
     format!("Kubernetes {mode}, state in {}; {how}", node.data_dir.display())
@@ -53,8 +56,8 @@ pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Resul
     }
 
     let image = match &machine.node.local().runtime {
-        Runtime::Cri(_) => "IMAGE",
-        Runtime::Embedded | Runtime::Fake => kube_cluster_programs::demo_image::NAME,
+        RuntimeKind::Cri(_) | RuntimeKind::Custom => "IMAGE",
+        RuntimeKind::Embedded | RuntimeKind::Fake => kube_cluster_programs::demo_image::NAME,
     };
     let _ = write!(
         text,
@@ -68,8 +71,9 @@ pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Resul
 /// Describes what survives a shutdown, as the end of a sentence.
 pub(super) fn shutdown_note(machine: &ResolvedMachine) -> &'static str {
     match (&machine.node.local().runtime, &machine.control_plane.store.kind) {
-        (Runtime::Fake, Store::Memory) => ", and everything is gone.",
-        (Runtime::Fake, _) => "; the next start with the same --data-dir resumes from here.",
+        (RuntimeKind::Fake, Store::Memory) => ", and everything is gone.",
+        (RuntimeKind::Fake, _) => "; the next start with the same --data-dir resumes from here.",
+        (RuntimeKind::Custom, _) => "; its containers are left to this program's runtime.",
         (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",
         _ => "; its containers keep running, and the next start with the same --data-dir adopts them.",
     }

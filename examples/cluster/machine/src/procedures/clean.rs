@@ -23,14 +23,22 @@ use crate::host::neighbors::Neighbors;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{privileges, rootless, standard_paths};
 use crate::procedures::report::Reporter;
-use crate::state::last_runtime;
+use crate::resolve::custom_runtime;
+use crate::state::last_runtime::{self, LastRuntime};
 
 /// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
 /// Pods and network settings that belong to another data directory, such as the original of a copy, stay.
 ///
 /// # Errors
 /// Returns an error if the directory is missing, in use or no data directory, or if a cleanup step fails.
+/// Also fails if the pods are in a custom runtime, and `machine` neither has it nor names another runtime.
 pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
+    machine.backends.check_node(&machine.node)?;
+    if machine.node.runtime.is_none() {
+        let alternative = "stop its containers yourself and pass --runtime";
+        last_runtime::check_reaches_pods(&machine.data_dir, &machine.backends, alternative)?;
+    }
+
     lock_and_clean(machine, &Reporter::printing()).await
 }
 
@@ -47,7 +55,8 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
     inspected.require_ours()?;
 
     let _lock = StateDir::lock(&dir)?;
-    if rootless::has_state(&dir) && Neighbors::find(&dir).running_twin().is_none() {
+    let has_custom_pods = matches!(LastRuntime::read(&dir), Some(LastRuntime::Custom(_)));
+    if !has_custom_pods && rootless::has_state(&dir) && Neighbors::find(&dir).running_twin().is_none() {
         return rootless::clean(&dir).await;
     }
 
@@ -60,18 +69,25 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
 
 pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     let dir = machine.data_dir.canonicalize()?;
-    let neighbors = Neighbors::find(&dir).except_runtime(&machine.runtime());
+    let built_in = built_in_runtime(machine);
+    let neighbors = Neighbors::find(&dir).except_runtime(&built_in);
     let host_owner = neighbors.host_owner();
 
+    if let Some(opened) = custom_runtime::open(machine).await? {
+        remove_pods(opened.runtime, Some(own_pod_uids(&dir, host_owner.as_deref())?)).await?;
+    }
     if host_owner.is_none() || neighbors.has_own_pods {
         remove_embedded_pods(machine).await?;
     }
-    if let Runtime::Cri(socket) = machine.runtime() {
-        // Removes only this cluster's pods, because other clients may share the CRI runtime.
-        let mut uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
-        uids.retain(|uid| host_owner.iter().all(|owner| !owner.join("kubelet/pods").join(uid).exists()));
-        remove_pods(machine, Arc::new(open_cri(&socket, machine.cgroup_driver()).await?), Some(uids)).await?;
+    if let Runtime::Cri(socket) = built_in {
+        let uids = own_pod_uids(&dir, host_owner.as_deref())?;
+        let runtime = Arc::new(open_cri(&socket, machine.cgroup_driver()).await?);
+        remove_pods(machine.backends.runtime.apply(runtime), Some(uids)).await?;
     }
+    if last_runtime::is_custom(machine) {
+        last_runtime::release(&dir)?;
+    }
+
     if !privileges::is_network_admin() || host_network::is_separate() {
         return Ok(());
     }
@@ -85,15 +101,26 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     Ok(())
 }
 
+/// Returns the configured runtime or, for a program with its own, the one that ran in the directory before.
+fn built_in_runtime(machine: &MachineConfig) -> Runtime {
+    if !machine.backends.has_runtime() {
+        return machine.runtime();
+    }
+    match LastRuntime::read(&machine.data_dir) {
+        Some(LastRuntime::Known(runtime)) => runtime,
+        _ => Runtime::Fake,
+    }
+}
+
 /// Removes the embedded runtime's pods, including those from before a change to another runtime.
 async fn remove_embedded_pods(machine: &MachineConfig) -> Result<(), Failure> {
     let has_sandboxes = host::is_root() && !generated_names(&machine.data_dir, "sandboxes").is_empty();
-    let is_wrapped = machine.runtime() == Runtime::Embedded && !machine.backends.runtime.is_empty();
+    let is_wrapped = built_in_runtime(machine) == Runtime::Embedded && !machine.backends.runtime.is_empty();
     if !has_sandboxes && !is_wrapped {
         return Ok(());
     }
     let runtime = reopen_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
-    remove_pods(machine, Arc::new(runtime), None).await
+    remove_pods(machine.backends.runtime.apply(Arc::new(runtime)), None).await
 }
 
 async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result<(), Failure> {
@@ -109,6 +136,13 @@ async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result
     Ok(())
 }
 
+/// Returns the pods to remove from a runtime that other clients, or the original of a copy, may share.
+fn own_pod_uids(dir: &Path, host_owner: Option<&Path>) -> Result<BTreeSet<String>, Failure> {
+    let mut uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
+    uids.retain(|uid| host_owner.is_none_or(|owner| !owner.join("kubelet/pods").join(uid).exists()));
+    Ok(uids)
+}
+
 /// Returns the UIDs of the pods that have a directory in this cluster's kubelet root.
 fn kubelet_pod_uids(dir: &Path) -> Result<BTreeSet<String>, Failure> {
     match std::fs::read_dir(dir) {
@@ -119,12 +153,7 @@ fn kubelet_pod_uids(dir: &Path) -> Result<BTreeSet<String>, Failure> {
 }
 
 /// Stops and removes the pods with the given UIDs, or all pods for `None`.
-async fn remove_pods(
-    machine: &MachineConfig,
-    runtime: Arc<dyn Seam>,
-    uids: Option<BTreeSet<String>>,
-) -> Result<(), Failure> {
-    let runtime = machine.backends.runtime.apply(runtime);
+async fn remove_pods(runtime: Arc<dyn Seam>, uids: Option<BTreeSet<String>>) -> Result<(), Failure> {
     let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
     let is_selected = |uid: &String| uids.as_ref().is_none_or(|uids| uids.contains(uid));
     for sandbox in sandboxes.into_iter().filter(|sandbox| is_selected(&sandbox.pod.uid)) {

@@ -9,7 +9,7 @@ use kube_cluster_programs::state_dir::StateDir;
 
 use super::clean::lock_and_clean;
 use super::leave::{refuse_own_process, stop_process};
-use crate::config::{CustomBackends, MachineConfig, Runtime};
+use crate::config::{CustomBackends, MachineConfig, NodeConfig, Runtime};
 use crate::host::mounts::mount_points;
 use crate::host::neighbors::Neighbors;
 use crate::host::refusal::Refusal;
@@ -95,6 +95,8 @@ impl UninstallProcedure {
         if !self.force {
             DataDirState::read(dir)
                 .map_err(|error| Refusal::NeedsForce(format!("{error}; or use --force")))?;
+            last_runtime::check_reaches_pods(dir, &self.backends, "use --force")
+                .map_err(Refusal::NeedsForce)?;
         }
 
         // Deleting a copy takes no node out of a cluster.
@@ -132,6 +134,8 @@ impl UninstallProcedure {
     }
 
     fn machine(&self) -> Result<MachineConfig, Failure> {
+        self.backends.check_node(&NodeConfig { runtime: self.runtime.clone(), ..NodeConfig::default() })?;
+
         let dir = &self.data_dir;
         let mut machine = MachineConfig::stored(dir).unwrap_or_else(|_| MachineConfig::new(dir));
         machine.backends = self.backends.clone();

@@ -1,12 +1,12 @@
 //! Decides whether a machine can be a member of an HA control plane.
 
-use crate::config::{MachineConfig, Runtime, Store};
+use crate::config::{MachineConfig, RuntimeKind, Store};
 use crate::host::local_node::LocalNode;
 
 /// Rejects a configuration that cannot be part of an HA control plane.
 pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> Result<(), String> {
     let blockers = [
-        (node.runtime != Runtime::Embedded, "needs the embedded runtime, and so root"),
+        (node.runtime != RuntimeKind::Embedded, "needs the embedded runtime, and so root"),
         (machine.control_plane.store != Store::Embedded, "needs the embedded store"),
         (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
         (

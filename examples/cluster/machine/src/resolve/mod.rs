@@ -5,11 +5,12 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `stages`, `stored`, `ranges` | the drivers, which get records from `state` and facts from `host` |
+//! | `stages`, `stored`, `ranges`, `custom_runtime` | the drivers, which get records from `state` and facts from `host` |
 //! | `settings`, `setting_owners`, `membership`, `cluster_dns` | decisions, without I/O |
 //! | `resolved_machine`, `specs` | the result, and each component's part of it |
 
 pub(crate) mod cluster_dns;
+pub(crate) mod custom_runtime;
 pub(crate) mod membership;
 pub(crate) mod ranges;
 mod resolved_machine;

@@ -10,7 +10,7 @@ use super::resolved_machine::ResolvedMachine;
 use super::settings::SettingSources;
 use super::specs::{DataDirSpec, EncryptionSpec};
 use super::stored::{with_join_record, with_membership};
-use super::{ranges, settings};
+use super::{custom_runtime, ranges, settings};
 use crate::config::store_spec::StoreSpec;
 use crate::config::{MachineConfig, Runtime};
 use crate::host::addresses;
@@ -43,6 +43,11 @@ impl AwaitingCidrs {
         }
 
         Ok(Self { config: with_membership(config)? })
+    }
+
+    pub(crate) async fn open_custom_runtime(mut self) -> Result<Self, Failure> {
+        self.config.backends.opened_runtime = custom_runtime::open(&self.config).await?;
+        Ok(self)
     }
 
     pub(crate) fn data_dir_spec(&self) -> DataDirSpec {

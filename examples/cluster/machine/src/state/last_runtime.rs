@@ -10,9 +10,18 @@ use kube_cluster_programs::data_dir::{DataDirRecord, generated_names, is_disk_fu
 use kube_cluster_programs::host;
 
 use super::history::DataDirState;
-use crate::config::{MachineConfig, Runtime, RuntimeSelection};
+use crate::config::backends::OpenedRuntime;
+use crate::config::{CustomBackends, MachineConfig, Runtime, RuntimeSelection};
 
 const ROOTLESS: &str = "rootless";
+/// Precedes the name of a custom runtime.
+const CUSTOM_PREFIX: &str = "custom=";
+/// The fake runtime, replaced by a decorator. Its pods have files, but it is still selected as the fake one.
+const REPLACED_FAKE: &str = "replaced-fake";
+/// The pods have been removed, and any runtime may follow.
+const RELEASED: &str = "none";
+
+const CHANGE_HINT: &str = "run that with --clean before changing the runtime";
 
 /// The runtime that a data directory last ran with.
 #[derive(Debug, PartialEq)]
@@ -21,15 +30,23 @@ pub(crate) enum LastRuntime {
     Rootless,
     /// A CRI runtime, whose socket an earlier release did not record.
     UnknownCri,
+    /// A program's own runtime, by the name that it reports.
+    Custom(String),
 }
 
 impl LastRuntime {
-    /// Returns `None` if no node has run in the directory.
+    /// Returns `None` if no node has run in the directory, or none since [`release`].
     pub(crate) fn read(dir: &Path) -> Option<Self> {
         let record = DataDirRecord::read(dir).unwrap_or_default();
         let recorded = match record.runtime.as_deref() {
             Some(ROOTLESS) => Some(Self::Rootless),
-            name => name.and_then(|name| name.parse().ok()).map(Self::Known),
+            Some(REPLACED_FAKE) => return Some(Self::Known(Runtime::Fake)),
+            Some(RELEASED) => return None,
+            Some(text) => match text.strip_prefix(CUSTOM_PREFIX) {
+                Some(name) => Some(Self::Custom(name.to_owned())),
+                None => text.parse().ok().map(Self::Known),
+            },
+            None => None,
         };
 
         let is_current =
@@ -63,7 +80,7 @@ impl LastRuntime {
 /// Fills in the directory's runtime, unless the configuration names one.
 pub(crate) fn apply(mut machine: MachineConfig) -> MachineConfig {
     let node = &mut machine.node;
-    if node.runtime.is_some() || host_network::is_separate() {
+    if node.runtime.is_some() || machine.backends.has_runtime() || host_network::is_separate() {
         return machine;
     }
 
@@ -91,13 +108,61 @@ pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
         )
         .into());
     }
+    check_custom(machine)?;
     check_is_known(machine)
+}
+
+/// Whether the program has a custom runtime, or the directory's pods are in one.
+pub(crate) fn is_custom(machine: &MachineConfig) -> bool {
+    machine.backends.has_runtime() || custom_name(&machine.data_dir).is_some()
+}
+
+/// Fails if a change to or from a custom runtime would leave pods behind.
+pub(crate) fn check_custom(machine: &MachineConfig) -> Result<(), String> {
+    let dir = &machine.data_dir;
+    if !machine.backends.has_runtime() {
+        return check_reaches_pods(dir, &machine.backends, CHANGE_HINT);
+    }
+
+    let previous = match LastRuntime::read(dir) {
+        Some(LastRuntime::Known(runtime @ Runtime::Cri(_))) => runtime,
+        Some(LastRuntime::Known(_) | LastRuntime::Rootless)
+            if !generated_names(dir, "sandboxes").is_empty() =>
+        {
+            Runtime::Embedded
+        }
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "the pods of {} are in the runtime {previous}: run this program with --clean first",
+        dir.display()
+    ))
+}
+
+/// Fails if the pods are in a custom runtime, and `backends` has none. The error ends with `alternative`.
+pub(crate) fn check_reaches_pods(
+    dir: &Path,
+    backends: &CustomBackends,
+    alternative: &str,
+) -> Result<(), String> {
+    match custom_name(dir) {
+        Some(name) if !backends.has_runtime() => Err(missing_runtime(dir, &name, alternative)),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the pods are in a custom runtime of another name.
+pub(crate) fn check_custom_name(dir: &Path, name: &str) -> Result<(), String> {
+    match custom_name(dir) {
+        Some(recorded) if recorded != name => Err(missing_runtime(dir, &recorded, CHANGE_HINT)),
+        _ => Ok(()),
+    }
 }
 
 /// Fails if neither the configuration nor the directory says where the pods are.
 pub(crate) fn check_is_known(machine: &MachineConfig) -> Result<(), Failure> {
-    if machine.node.runtime.is_some() || LastRuntime::read(&machine.data_dir) != Some(LastRuntime::UnknownCri)
-    {
+    let is_configured = machine.node.runtime.is_some() || machine.backends.has_runtime();
+    if is_configured || LastRuntime::read(&machine.data_dir) != Some(LastRuntime::UnknownCri) {
         return Ok(());
     }
     Err("this machine's pods are not in the embedded runtime: pass the --runtime that it ran with".into())
@@ -111,7 +176,25 @@ pub(crate) fn save(dir: &Path, runtime: &Runtime) -> Result<(), Failure> {
     };
     let name = if host_network::is_separate() { ROOTLESS.to_owned() } else { runtime.to_string() };
     let leftover_pods = if runtime == Runtime::Fake { real_pods(dir) } else { BTreeSet::new() };
+    write(dir, name, leftover_pods)
+}
 
+/// Like [`save`], for a runtime from the caller's code.
+pub(crate) fn save_custom(dir: &Path, opened: &OpenedRuntime) -> Result<(), Failure> {
+    match &opened.name {
+        _ if opened.is_simulated => save(dir, &Runtime::Fake),
+        Some(name) => write(dir, format!("{CUSTOM_PREFIX}{name}"), BTreeSet::new()),
+        None => write(dir, REPLACED_FAKE.to_owned(), BTreeSet::new()),
+    }
+}
+
+/// Records that the pods have been removed. A full disk keeps the old record, so that an uninstall can free it.
+pub(crate) fn release(dir: &Path) -> Result<(), Failure> {
+    let written = write(dir, RELEASED.to_owned(), BTreeSet::new());
+    written.or_else(|error| if is_disk_full(&error) { Ok(()) } else { Err(error) })
+}
+
+fn write(dir: &Path, name: String, leftover_pods: BTreeSet<String>) -> Result<(), Failure> {
     let mut previous = None;
     let saved = DataDirRecord::update(dir, |record| {
         previous = record.runtime.replace(name);
@@ -121,6 +204,20 @@ pub(crate) fn save(dir: &Path, runtime: &Runtime) -> Result<(), Failure> {
     });
     // A record without a runtime misleads no later start, and so may stay as it is on a full disk.
     saved.or_else(|error| if previous.is_none() && is_disk_full(&error) { Ok(()) } else { Err(error) })
+}
+
+fn custom_name(dir: &Path) -> Option<String> {
+    match LastRuntime::read(dir)? {
+        LastRuntime::Custom(name) => Some(name),
+        _ => None,
+    }
+}
+
+fn missing_runtime(dir: &Path, name: &str, alternative: &str) -> String {
+    let dir = dir.display();
+    format!(
+        "the pods of {dir} are in the custom runtime {name:?}: use the program that has it, or {alternative}"
+    )
 }
 
 /// Returns the pods and sandboxes that have files, which simulated ones never do.
@@ -156,6 +253,30 @@ mod tests {
             machine.node.runtime_selection = selection;
             let machine = apply(machine);
             assert_eq!(rootless::runtime_name(&machine), expected);
+        }
+    }
+
+    #[test]
+    fn custom_runtime_does_not_start_over_pods_of_built_in_one() {
+        for (recorded, has_sandbox, is_allowed) in [
+            ("embedded", true, false),
+            ("embedded", false, true),
+            ("cri=/a", false, false),
+            ("fake", false, true),
+            (REPLACED_FAKE, false, true),
+            (RELEASED, false, true),
+            ("custom=vm", true, true),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            DataDir::inspect(dir.path()).unwrap().claim().unwrap();
+            DataDirRecord::update(dir.path(), |record| record.runtime = Some(recorded.into())).unwrap();
+            if has_sandbox {
+                std::fs::create_dir_all(dir.path().join("sandboxes").join("0".repeat(64))).unwrap();
+            }
+
+            let mut machine = MachineConfig::new(dir.path());
+            machine.backends = CustomBackends::default().runtime(|_| std::future::pending());
+            assert_eq!(check(&apply(machine)).is_ok(), is_allowed, "{recorded}");
         }
     }
 

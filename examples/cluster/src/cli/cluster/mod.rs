@@ -56,7 +56,7 @@ pub struct CliRunner {
 }
 
 impl CliRunner {
-    /// Creates a runner that uses `backends` for `cluster`, `cluster join` and `--clean`.
+    /// Creates a runner that uses `backends` to run the machine, and to remove its pods.
     pub fn new(backends: CustomBackends) -> Self {
         Self { backends, version: None }
     }

@@ -13,7 +13,7 @@ use kube_cluster_programs::{host, reach};
 use kube_netproxy::dns::{Config, Upstreams};
 use tokio::sync::watch;
 
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 use crate::host::helper_hook;
 use crate::resolve::cluster_dns::{address, unavailable_reason};
 use crate::resolve::specs::DnsSpec;
@@ -61,7 +61,7 @@ pub(crate) async fn add(
 
 /// Opens the server's sockets. Where pods outlive this process, a standby shares them.
 async fn bind(spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failure> {
-    if spec.node.runtime == Runtime::Fake {
+    if spec.node.runtime == RuntimeKind::Fake {
         // Simulated containers send no queries, so the port stays with the real pods of a stopped cluster.
         let port = if has_standby() { 0 } else { PORT };
         return Ok(ClusterDnsServer::bind(SocketAddr::new(spec.node.ip, port), config).await?);

@@ -17,7 +17,7 @@ use kube_node::adapter::logind::Logind;
 
 use super::disabled;
 use super::node::pod_network;
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 use crate::host::local_node::LocalNode;
 use crate::host::preflight::{disk, kernel, runtime};
 use crate::host::{firewall, standard_paths};
@@ -32,7 +32,7 @@ pub(crate) async fn start(
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let node = &spec.network.node;
-    if node.runs_pods() && node.runtime == Runtime::Embedded {
+    if node.runs_pods() && node.runtime == RuntimeKind::Embedded {
         runtime::check_host(&node.data_dir)?;
     }
 

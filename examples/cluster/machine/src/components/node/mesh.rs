@@ -7,7 +7,7 @@ use kube_cluster_programs::reach;
 use kube_node::network::mesh::{Mesh, MeshConfig, Router};
 use tokio::sync::watch;
 
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 use crate::host::pod_network::PodNetworkSpec;
 
 /// Returns the mesh configuration for this machine, under the node name `node`.
@@ -15,7 +15,8 @@ pub(crate) fn config(spec: &PodNetworkSpec, node: &str) -> MeshConfig {
     let mut config = MeshConfig::new(node);
     config.mode = spec.mode;
     config.cluster_cidrs = spec.node.ranges.cluster_cidrs();
-    config.masquerade = matches!(spec.node.runtime, Runtime::Cri(_)) || spec.cni.is_on();
+    config.masquerade =
+        matches!(spec.node.runtime, RuntimeKind::Cri(_) | RuntimeKind::Custom) || spec.cni.is_on();
     config.probes = spec.is_built_in();
     config.state_dir = Some(spec.node.data_dir.join("network"));
     config

@@ -25,7 +25,6 @@ use kube_node::server::HostPages;
 use super::health::HealthBoard;
 use super::readiness::{is_ready_in_time, wait_until_ready};
 use super::{dns, host_setup, in_process, storage};
-use crate::config::Runtime;
 use crate::resolve::cluster_dns;
 use crate::resolve::specs::{KubeletSpec, NodeSpec};
 use crate::state::pki;
@@ -161,7 +160,7 @@ fn kubelet_config(spec: &KubeletSpec, role: &ControlPlaneHosting<'_>) -> Result<
     std::fs::create_dir_all(spec.node.manifests())?;
     config.static_pod_path = Some(spec.node.manifests());
     host_setup::configure(&mut config, spec)?;
-    if spec.node.runtime == Runtime::Fake {
+    if !spec.node.has_pod_files {
         config.files = PodFilesMode::Skip;
     }
     Ok(config)

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::mesh;
 use crate::components::readiness::{is_ready_in_time, wait_until_ready};
-use crate::config::Runtime;
+use crate::config::RuntimeKind;
 use crate::host::cni_plugin;
 use crate::host::pod_network::PodNetworkSpec;
 
@@ -25,14 +25,14 @@ const READY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Decides whether a CRI runtime uses the built-in network.
 pub(crate) async fn select_network(spec: &PodNetworkSpec, progress: &Progress) -> Result<(), Failure> {
     match &spec.node.runtime {
-        Runtime::Cri(_) if spec.cni.cni_timeout.is_some() => {
+        RuntimeKind::Cri(_) if spec.cni.cni_timeout.is_some() => {
             Err("--cni-timeout is for the embedded runtime".into())
         }
-        Runtime::Cri(socket) => cni_plugin::reconcile(spec, socket, progress).await,
-        Runtime::Embedded | Runtime::Fake => Ok(()),
+        RuntimeKind::Cri(socket) => cni_plugin::reconcile(spec, socket, progress).await,
+        RuntimeKind::Embedded | RuntimeKind::Fake | RuntimeKind::Custom => Ok(()),
     }?;
 
-    let is_wrappable = matches!(spec.node.runtime, Runtime::Embedded) || spec.is_built_in();
+    let is_wrappable = matches!(spec.node.runtime, RuntimeKind::Embedded) || spec.is_built_in();
     if !is_wrappable && !spec.wrappers.is_empty() {
         return Err(
             "this program wraps the pod network, which needs the embedded runtime or the built-in network"

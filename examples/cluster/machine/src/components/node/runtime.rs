@@ -12,7 +12,8 @@ use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime as Seam, SandboxFilter};
 
 use super::pod_network;
-use crate::config::Runtime;
+use crate::config::backends::OpenedRuntime;
+use crate::config::{Runtime, RuntimeKind};
 use crate::resolve::specs::RuntimeSpec;
 use crate::state::last_runtime;
 
@@ -32,9 +33,28 @@ pub(crate) async fn open_runtime(
     let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
     let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
 
-    let runtime = open_built_in(spec, policies.as_ref(), supervisor, progress).await?;
-    last_runtime::save(&node.data_dir, &node.runtime)?;
-    Ok(NodeRuntime { runtime: spec.wrappers.apply(runtime), policies })
+    let runtime = match &spec.opened {
+        Some(opened) => attach_custom(spec, opened, supervisor, progress)?,
+        None => spec.wrappers.apply(open_built_in(spec, policies.as_ref(), supervisor, progress).await?),
+    };
+    Ok(NodeRuntime { runtime, policies })
+}
+
+fn attach_custom(
+    spec: &RuntimeSpec,
+    opened: &OpenedRuntime,
+    supervisor: &TaskSupervisor,
+    progress: &mut Progress,
+) -> Result<Arc<dyn Seam>, Failure> {
+    let node = &spec.network.node;
+    if node.runtime == RuntimeKind::Custom {
+        supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &*opened.runtime)?);
+    }
+    last_runtime::save_custom(&node.data_dir, opened)?;
+
+    let name = opened.name.as_deref().unwrap_or("this program's own runtime");
+    progress.ready("containers", if opened.is_simulated { "simulated" } else { name });
+    Ok(opened.runtime.clone())
 }
 
 async fn open_built_in(
@@ -45,7 +65,7 @@ async fn open_built_in(
 ) -> Result<Arc<dyn Seam>, Failure> {
     let node = &spec.network.node;
     Ok(match &node.runtime {
-        Runtime::Embedded => {
+        RuntimeKind::Embedded => {
             let network = pod_network::embedded(&spec.network, policies).await?;
             let (runtime, images) = spec.images.open_embedded(&node.data_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
@@ -55,13 +75,15 @@ async fn open_built_in(
 
             let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
             progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
+            last_runtime::save(&node.data_dir, &Runtime::Embedded)?;
             Arc::new(runtime)
         }
-        Runtime::Fake => {
+        RuntimeKind::Fake => {
             progress.ready("containers", "simulated");
+            last_runtime::save(&node.data_dir, &Runtime::Fake)?;
             Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))
         }
-        Runtime::Cri(socket) => {
+        RuntimeKind::Cri(socket) => {
             let runtime = open_cri(socket, spec.cgroup_driver).await?;
             let runtime = pod_network::attach_to_cri(&spec.network, runtime, policies, supervisor)?;
             supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &runtime)?);
@@ -74,7 +96,9 @@ async fn open_built_in(
                 progress
                     .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
             }
+            last_runtime::save(&node.data_dir, &Runtime::Cri(socket.clone()))?;
             Arc::new(runtime)
         }
+        RuntimeKind::Custom => return Err("this program's own runtime has not been opened".into()),
     })
 }

@@ -31,7 +31,7 @@ use super::health::HealthBoard;
 use super::node::{self, ControlPlaneHosting, pod_network};
 use super::restart::RestartRequest;
 use super::{certificates, host_setup, maintenance};
-use crate::config::{Runtime, cidrs};
+use crate::config::{RuntimeKind, cidrs};
 use crate::resolve::specs::{NodeSpec, StaticPodsSpec};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{pki, store};
@@ -54,7 +54,7 @@ pub(crate) async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
-    if spec.node.runtime != Runtime::Embedded {
+    if spec.node.runtime != RuntimeKind::Embedded {
         return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
     }
 

@@ -11,6 +11,7 @@ use kube_node_host::user_namespace;
 use super::PreflightCheckResult;
 use crate::config::{MachineConfig, Runtime};
 use crate::host::rootless::{self, Limitation};
+use crate::state::last_runtime;
 
 const MIN_KERNEL_VERSION: KernelVersion = KernelVersion(5, 13);
 /// The required kernel config options, each with the name of its module.
@@ -32,8 +33,10 @@ fn release() -> String {
 }
 
 pub(crate) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let is_simulated =
-        !host::is_root() && machine.runtime() == Runtime::Fake && !rootless::is_requested(machine);
+    let is_simulated = !host::is_root()
+        && machine.runtime() == Runtime::Fake
+        && !rootless::is_requested(machine)
+        && !last_runtime::is_custom(machine);
     let simulated = is_simulated.then(|| {
         PreflightCheckResult::warning(
             "not root: containers would be simulated",

@@ -12,6 +12,7 @@ use super::{PreflightCheckResult, disk, kernel};
 use crate::config::{MachineConfig, Runtime};
 use crate::host::rootless::{self, Limitation};
 use crate::host::severity::Severity;
+use crate::state::last_runtime;
 
 pub(crate) const MODULES_REMEDY: &str =
     "install the modules of the running kernel, or reboot if the kernel was upgraded";
@@ -39,6 +40,10 @@ pub(crate) fn check_host(dir: &Path) -> Result<(), Failure> {
 
 /// Checks the runtime that startup would use.
 pub(crate) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
+    if last_runtime::is_custom(machine) {
+        return Vec::new();
+    }
+
     let dir = disk::nearest_existing_dir(&machine.data_dir);
     if rootless::is_requested(machine) {
         return match rootless::check_options(machine).and_then(|()| rootless::survey(&machine.data_dir, dir))

@@ -20,6 +20,7 @@ fn selection(machine: &MachineConfig) -> RuntimeSelection {
 /// Returns the value of `--runtime` that has the configured effect.
 pub(crate) fn runtime_name(machine: &MachineConfig) -> String {
     match selection(machine) {
+        _ if machine.backends.has_runtime() => "custom".to_owned(),
         RuntimeSelection::Configured => machine.runtime().to_string(),
         RuntimeSelection::Auto => "auto".to_owned(),
         RuntimeSelection::Rootless => "rootless".to_owned(),

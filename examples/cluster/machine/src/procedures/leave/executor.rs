@@ -91,7 +91,10 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
                     LeaveMarker { server, keeps_data: keeps_data || self.is_still_member },
                 )?;
             }
-            LeaveStep::CleanHost => clean::clean_locked(&self.machine()?, self.reporter).await?,
+            LeaveStep::CleanHost => {
+                let machine = MachineConfig { backends: self.leave.backends.clone(), ..self.machine()? };
+                clean::clean_locked(&machine, self.reporter).await?;
+            }
             LeaveStep::SetDataAside => files::set_data_aside(dir, self.reporter)?,
             LeaveStep::RemoveFiles if self.is_still_member => {
                 files::set_data_aside(dir, self.reporter).and_then(|()| files::remove(dir, self.reporter))?

@@ -9,9 +9,12 @@ mod tests;
 
 use kube_cluster_compose::Failure;
 
+use crate::config::CustomBackends;
 use crate::host::neighbors;
+use crate::host::refusal::Refusal;
 use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
+use crate::state::last_runtime;
 use crate::state::role::PersistedJoinState;
 use executor::LeaveExecutor;
 
@@ -30,7 +33,13 @@ pub struct LeaveProcedure {
     pub force: bool,
     /// Runs the checks and prints the steps without changing anything.
     pub dry_run: bool,
+    /// The caller's custom backends.
+    pub backends: CustomBackends,
 }
+
+// The closures in `backends` would take these released auto traits away.
+impl std::panic::UnwindSafe for LeaveProcedure {}
+impl std::panic::RefUnwindSafe for LeaveProcedure {}
 
 impl LeaveProcedure {
     /// Removes the machine from its cluster.
@@ -77,6 +86,11 @@ impl LeaveProcedure {
     ) -> Result<(), Failure> {
         let records = PersistedJoinState::read(&self.data_dir)?;
         neighbors::refuse_copy(&self.data_dir, self.force)?;
+        if !self.force {
+            last_runtime::check_reaches_pods(&self.data_dir, &self.backends, "use --force")
+                .map_err(Refusal::NeedsForce)?;
+        }
+
         let facts = observe::observe(&self, &records).await;
         let steps = plan::plan(&facts)?;
 

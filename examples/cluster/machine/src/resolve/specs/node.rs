@@ -10,7 +10,7 @@ use kube_cluster_programs::role_arguments::{PROXY, ProxyOptions};
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::seam::Runtime;
 
-use crate::config::backends::CustomizeFnChain;
+use crate::config::backends::{CustomizeFnChain, OpenedRuntime};
 use crate::config::{BuiltinComponent, ClusterSettings, ComponentOptions, MachineConfig};
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
@@ -77,6 +77,7 @@ pub(crate) struct RuntimeSpec {
     pub(crate) cgroup_driver: CgroupDriver,
     pub(crate) enforces_network_policies: bool,
     pub(crate) static_pods: bool,
+    pub(crate) opened: Option<OpenedRuntime>,
     pub(crate) wrappers: CustomizeFnChain<Arc<dyn Runtime>>,
 }
 
@@ -88,6 +89,7 @@ impl RuntimeSpec {
             cgroup_driver: config.cgroup_driver(),
             enforces_network_policies: config.cluster.has(BuiltinComponent::NetworkPolicy),
             static_pods: config.control_plane.static_pods,
+            opened: config.backends.opened_runtime.clone(),
             wrappers: config.backends.runtime.clone(),
         }
     }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::CustomBackends;
 use kube_cluster_machine::procedure::LeaveProcedure;
 use kube_cluster_programs::host;
 
@@ -27,10 +28,10 @@ pub(super) struct LeaveFlags {
 }
 
 impl LeaveFlags {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let dir = self.data_dir.clone();
         let Self { data_dir, timeout, force, dry_run } = self;
-        assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run)
+        assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run, backends)
             .run_with(async || service::uninstall_for(&dir).await)
             .await
     }

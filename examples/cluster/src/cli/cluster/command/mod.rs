@@ -160,7 +160,9 @@ impl Command {
         };
         match subcommand {
             ClusterSubcommand::Join(flags) => flags.run(backends, shutdown).await,
-            ClusterSubcommand::Leave(flags) => interruptible(&shutdown, RETRY_HINT, flags.run()).await,
+            ClusterSubcommand::Leave(flags) => {
+                interruptible(&shutdown, RETRY_HINT, flags.run(backends)).await
+            }
             ClusterSubcommand::Uninstall(command) => {
                 interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
             }

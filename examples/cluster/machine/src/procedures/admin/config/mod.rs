@@ -16,7 +16,7 @@ use crate::components::maintenance::s3;
 use crate::components::node::mesh;
 use crate::components::virtual_ips;
 use crate::config::store_spec::StoreSpec;
-use crate::config::{self, JoinRequest, MachineConfig, Runtime, RuntimeSelection, Store};
+use crate::config::{self, JoinRequest, MachineConfig, RuntimeKind, RuntimeSelection, Store};
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{neighbors, rootless};
@@ -163,7 +163,7 @@ fn check_node(machine: &MachineConfig) -> Result<(), Failure> {
     if machine.node.runtime_selection == RuntimeSelection::Rootless {
         rootless::check_options(machine)?;
     }
-    if machine.runtime() == Runtime::Embedded || rootless::is_requested(machine) {
+    if machine.runtime_kind() == RuntimeKind::Embedded || rootless::is_requested(machine) {
         machine.node.images.check(&machine.data_dir)?;
         machine.node.cni.check()?;
     }
