@@ -14,6 +14,7 @@ mod shared_store;
 
 use std::fs;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
@@ -25,7 +26,7 @@ use kube_cluster::machine::procedure::{CaRotationPhase, CaRotationProcedure, Lea
 use kube_cluster::machine::{CustomBackends, Error, Machine, MachineConfig, MachineHealth, Runtime};
 use kube_store::{EmbeddedStore, Store};
 
-use fixture::MachineFixture;
+use fixture::{MachineFixture, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -55,7 +56,7 @@ async fn check_immediate_start_after_stop(backends: CustomBackends) {
     assert_eq!(host.kubectl("get node one -o jsonpath={.status.capacity.pods}").unwrap(), "50");
 
     let second = Machine::start(config.clone()).await.unwrap_err();
-    assert!(second.to_string().contains("another process uses"), "{second}");
+    assert!(matches!(&second, Error::Refused(text) if text.contains("another process uses")), "{second:?}");
 
     machine.stop().await.unwrap();
     let machine = Machine::start(config).await.unwrap();
@@ -81,16 +82,26 @@ async fn machine_closes_custom_store_on_stop() {
 #[tokio::test]
 async fn machine_restarts_in_process_for_new_ca_and_streams_health() {
     let Some(host) = MachineFixture::new().await else { return };
-    let machine = Machine::start(config(&host, "one")).await.unwrap();
+    let starts = Arc::new(AtomicUsize::new(0));
+    let counter = starts.clone();
+    let mut config = config(&host, "one");
+    config.backends = CustomBackends::default().wrap_store(move |store| {
+        counter.fetch_add(1, Ordering::SeqCst);
+        store
+    });
+
+    let machine = Machine::start(config).await.unwrap();
     let nodes = Api::<Node>::all(machine.client());
+    let starts_before = starts.load(Ordering::SeqCst);
+    // A first start records its keys just after it has become ready.
+    wait_until(|| host.shell("grep -q 'isReady.: *true' data/state.json").is_ok()).await;
 
     let keys = host.path("keys.json");
     CaRotationProcedure::write_keys(&keys).unwrap();
     let mut rotation = CaRotationProcedure::default();
     rotation.data_dir = host.path("data");
-    let restarted = wait_for_condition(machine.health_changes(), "ProcessNotReady");
-    let (report, ()) = tokio::join!(rotation.execute(CaRotationPhase::Trust(keys)), restarted);
-    report.unwrap();
+    rotation.execute(CaRotationPhase::Trust(keys)).await.unwrap();
+    assert!(starts.load(Ordering::SeqCst) > starts_before);
     nodes.get("one").await.unwrap();
     assert!(machine.is_ready());
 

@@ -21,8 +21,8 @@
 //! }
 //! ```
 //!
-//! [`run`] and [`join`] are for a program that is nothing but the machine: they print its progress, and restart it by
-//! re-executing the process.
+//! [`run`] and [`join`] are for a program that is nothing but the machine: they print its progress, and may
+//! re-execute the process.
 //!
 //! | item | purpose |
 //! |---|---|

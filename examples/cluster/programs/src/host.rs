@@ -40,6 +40,10 @@ pub fn pin_node_ip(address: IpAddr) {
     *NODE_IP.lock() = Some(address);
 }
 
+pub(crate) fn unpin_node_ip() {
+    *NODE_IP.lock() = None;
+}
+
 /// Detects the node IP. Sends no packets, because connecting a UDP socket only looks up the route.
 #[doc(hidden)]
 pub fn find_node_ip() -> IpAddr {

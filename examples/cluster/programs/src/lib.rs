@@ -36,6 +36,8 @@ pub mod logging;
 pub mod node_identity;
 pub mod node_role;
 pub mod pod_validation;
+#[doc(hidden)]
+pub mod process_state;
 pub mod progress;
 pub mod reach;
 #[doc(hidden)]

@@ -96,6 +96,11 @@ pub fn reopen(role: &str) -> io::Result<()> {
     path.map_or(Ok(()), |path| open(role, &path))
 }
 
+/// Closes the log files. Further output is buffered for the next ones.
+pub(crate) fn close() {
+    LOGS.lock().clear();
+}
+
 /// Returns the `tracing` layer that writes the per-component logs, if they are [enabled](keep).
 pub(crate) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
     let is_json = LogFlags::active().is_some_and(LogFlags::is_json);
@@ -163,5 +168,11 @@ mod tests {
         };
         assert_eq!(texts(&old), ["early", " WARN kube_sched::driver: late"]);
         assert_eq!(texts(&path), ["later"]);
+
+        close();
+        say("kube-scheduler", "restarted");
+        let next = dir.path().join("b/0.log");
+        open("kube-scheduler", &next).expect("the next run's log");
+        assert_eq!(texts(&next), ["restarted"]);
     }
 }

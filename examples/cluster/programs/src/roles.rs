@@ -9,6 +9,7 @@ use kube_cluster_compose::Failure;
 use kube_ctrl::leader;
 use kube_ctrl::leader::LeaderConfig;
 use kube_ctrl_informer::leader::LeadershipEnd;
+use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
 use crate::logging::{LogFlags, LogSetup};
@@ -56,13 +57,23 @@ where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
+    main_on(Builder::new_multi_thread(), log, role)
+}
+
+/// Like [`main_with`], but with any tokio runtime.
+#[doc(hidden)]
+pub fn main_on<F, W>(mut runtime: Builder, log: LogSetup<'_>, role: F) -> ExitCode
+where
+    F: FnOnce(CancellationToken) -> W,
+    W: Future<Output = Result<(), Failure>>,
+{
     allocator::set_purge_delay();
     state_dir::enable_hold_until_exit();
     log.install();
     host::raise_open_files();
     reach::proxy::install();
     let shutdown = CancellationToken::new();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),
     };

@@ -11,7 +11,7 @@ use kube_cluster_compose::Failure;
 use parking_lot::Mutex;
 use rustix::process::Pid;
 
-use crate::data_dir;
+use crate::data_dir::{self, DirectoryRefusal};
 
 /// Duplicates of the locks that [`StateDir::hold_until_exit`] keeps, by the lock file's path. `None` in a process that
 /// may go on after its role has ended.
@@ -50,9 +50,10 @@ impl StateDir {
         let file = file.map_err(|error| format!("{}: {error}", lock.display()))?;
         match file.try_lock() {
             Ok(()) => Ok(Self { path: lock, file }),
-            Err(fs::TryLockError::WouldBlock) => {
-                Err(format!("another process uses {}: stop it first", dir.display()).into())
-            }
+            Err(fs::TryLockError::WouldBlock) => Err(DirectoryRefusal::because(format!(
+                "another process uses {}: stop it first",
+                dir.display()
+            ))),
             Err(fs::TryLockError::Error(error)) => Err(format!("{}: {error}", lock.display()).into()),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, value_parser};
 
 use crate::logging::{LogFlags, LogFormat, LogLevel};
+use crate::process_state::note;
 
 /// The name of an ignored flag and the reason. The flag is still accepted, so that upstream's manifests work
 /// unchanged.
@@ -79,10 +80,9 @@ pub(crate) fn log_flags() -> LogFlags {
     LOG_FLAGS.get().copied().unwrap_or_default()
 }
 
-#[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
 pub(crate) fn warn_ignored(ignored: &[IgnoredFlag], matches: &clap::ArgMatches) {
     for (name, reason) in with_logging_flags(ignored).filter(|(name, _)| matches.contains_id(name)) {
-        eprintln!("note: --{name} has no effect: {reason}");
+        note(&format!("--{name} has no effect: {reason}"));
     }
 }
 
@@ -90,7 +90,6 @@ pub(crate) fn warn_ignored(ignored: &[IgnoredFlag], matches: &clap::ArgMatches) 
 ///
 /// # Errors
 /// Fails if a value is not a boolean.
-#[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
 pub fn gates(
     list: &[String],
     known: &[&str],
@@ -98,7 +97,7 @@ pub fn gates(
     let mut gates = parse_gates(list)?;
     for (name, _) in gates.extract_if(.., |name, _| !known.contains(&name.as_str())) {
         if kube_api_compat::zpages::ZPage::of_gate(&name).is_none() {
-            eprintln!("note: the feature gate {name} has no effect");
+            note(&format!("the feature gate {name} has no effect"));
         }
     }
     Ok(gates)

@@ -1,17 +1,17 @@
 //! Selects the proxy for a network.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use kube_api_dial::Dialer;
+use parking_lot::RwLock;
 
 /// The selector belongs to the process, like the proxy from `HTTPS_PROXY`. Webhook clients and node connectors are
 /// built without a server, and one that missed a per-server setting would silently bypass the proxy.
-static INSTALLED: OnceLock<EgressSelector> = OnceLock::new();
+static INSTALLED: RwLock<Option<&EgressSelector>> = RwLock::new(None);
 
 /// Whether this process has an egress selector.
 pub(super) fn is_installed() -> bool {
-    INSTALLED.get().is_some()
+    INSTALLED.read().is_some()
 }
 
 /// A network that the API server connects to.
@@ -48,19 +48,28 @@ impl EgressSelector {
     /// Fails if a selector from another configuration is installed, which stays in effect.
     pub fn install(self) -> Result<(), AlreadyInstalled> {
         let source = self.source.clone();
-        if INSTALLED.get_or_init(|| self).source == source { Ok(()) } else { Err(AlreadyInstalled) }
+        let installed = *INSTALLED.write().get_or_insert_with(|| Box::leak(Box::new(self)));
+        if installed.source == source { Ok(()) } else { Err(AlreadyInstalled) }
+    }
+
+    /// Removes the installed selector, once the API servers that need it have stopped. Its memory is not freed,
+    /// because [`EgressType::dialer`] returns static references.
+    #[doc(hidden)]
+    pub fn uninstall() {
+        *INSTALLED.write() = None;
     }
 }
 
 impl EgressType {
     /// Returns the dialer of this network's proxy in the installed selector, or `None` if connections are direct.
     pub fn dialer(self) -> Option<&'static Dialer> {
-        INSTALLED.get()?.dialers.get(&self)?.as_ref()
+        let installed = *INSTALLED.read();
+        installed?.dialers.get(&self)?.as_ref()
     }
 
     /// Whether the installed selector names this network, even if only as `Direct`.
     pub(crate) fn is_configured(self) -> bool {
-        INSTALLED.get().is_some_and(|selector| selector.dialers.contains_key(&self))
+        INSTALLED.read().is_some_and(|selector| selector.dialers.contains_key(&self))
     }
 
     pub(crate) fn parse(name: &str) -> Option<Self> {

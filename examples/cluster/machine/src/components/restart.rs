@@ -5,21 +5,22 @@ use std::fmt;
 
 use kube_cluster_compose::Failure;
 
-/// An error value that requests a restart. When startup or a watcher returns it, the components stop and the
-/// process re-executes itself.
+/// An error value that requests a restart. When startup or a watcher returns it, the components stop and
+/// start again.
 #[derive(Debug)]
 pub(crate) struct RestartRequest {
     pub(crate) reason: Option<String>,
-    pub(crate) arguments: Vec<OsString>,
+    /// The new arguments of the process, if they must change.
+    pub(crate) arguments: Option<Vec<OsString>>,
 }
 
 impl RestartRequest {
     pub(crate) fn because(reason: impl Into<String>) -> Failure {
-        Box::new(Self { reason: Some(reason.into()), arguments: std::env::args_os().skip(1).collect() })
+        Box::new(Self { reason: Some(reason.into()), arguments: None })
     }
 
     pub(crate) fn with_arguments(arguments: Vec<OsString>) -> Failure {
-        Box::new(Self { reason: None, arguments })
+        Box::new(Self { reason: None, arguments: Some(arguments) })
     }
 }
 

@@ -15,7 +15,7 @@ use super::domain;
 /// The settings that all machines of a cluster share. Fields serialize under the names of their flags.
 ///
 /// A control plane node owns the settings that its configuration sets, and removing a setting from that
-/// configuration resets it. Every machine applies a change by restarting its process; containers keep
+/// configuration resets it. Every machine applies a change by restarting its components; containers keep
 /// running.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use kube::Client;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::{host, reach};
+use kube_cluster_programs::process_state::RunGuard;
+use kube_cluster_programs::{collect_periodically, reach};
 use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::lifecycle::{Interrupted, Lifecycle, Owner};
+use super::lifecycle::{Lifecycle, Owner};
 use super::{join, start};
 use crate::components::health::{HealthBoard, Reason};
 use crate::components::restart::RestartRequest;
@@ -24,6 +26,7 @@ const STACK_BYTES: usize = 8 << 20;
 const BLOCKED_THREAD_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct Driver {
+    pub(super) owner: Owner,
     pub(super) config: MachineConfig,
     pub(super) request: Option<JoinRequest>,
     pub(super) shutdown: CancellationToken,
@@ -31,8 +34,13 @@ pub(super) struct Driver {
     pub(super) client: watch::Sender<Option<Client>>,
 }
 
+enum RunEnd {
+    Stopped,
+    Restart,
+}
+
 impl Driver {
-    /// Starts the thread, which sends its outcome once it has released the data directory.
+    /// Starts the thread, which sends its outcome once the components have stopped.
     pub(super) fn spawn(self) -> Result<oneshot::Receiver<Result<(), Failure>>, Failure> {
         let (sender, outcome) = oneshot::channel();
         let thread = std::thread::Builder::new().name("machine".into()).stack_size(STACK_BYTES);
@@ -43,16 +51,11 @@ impl Driver {
     fn run(mut self) -> Result<(), Failure> {
         let outcome = loop {
             match self.run_once() {
-                Err(error) if error.is::<Interrupted>() => break Ok(()),
-                Err(error) if error.is::<RestartRequest>() => tracing::info!("{error}"),
-                outcome => break outcome,
-            }
-            if self.shutdown.is_cancelled() {
-                break Ok(());
+                Ok(RunEnd::Restart) if !self.shutdown.is_cancelled() => {}
+                Err(error) if error.is::<RestartRequest>() && self.shutdown.is_cancelled() => break Ok(()),
+                outcome => break outcome.map(drop),
             }
 
-            // The host may have lost the address that the last run pinned.
-            host::pin_node_ip(host::find_node_ip());
             // The machine has joined by now, and the token may have expired.
             self.request = self.request.map(|_| JoinRequest::default());
         };
@@ -62,20 +65,60 @@ impl Driver {
         outcome
     }
 
-    fn run_once(&self) -> Result<(), Failure> {
+    /// Fails with a [`RestartRequest`] if the restart needs a new process.
+    fn run_once(&self) -> Result<RunEnd, Failure> {
+        let _run = RunGuard::begin();
         let runtime = Builder::new_multi_thread().enable_all().build()?;
         let cleanup_runtime = Builder::new_current_thread().enable_time().build()?;
         let lifecycle =
-            Lifecycle::new(Owner::Handle(self.client.clone()), self.shutdown.clone(), self.board.clone());
+            Lifecycle::new(self.owner, self.client.clone(), self.shutdown.clone(), self.board.clone());
 
+        let outcome = runtime.block_on(self.run_components(&lifecycle));
+        let restart = outcome.as_ref().err().and_then(|error| error.downcast_ref::<RestartRequest>());
+        if let Some(restart) = restart.filter(|it| it.reason.is_some() && !self.shutdown.is_cancelled()) {
+            self.owner.progress().say(&restart.to_string());
+        }
+
+        let needs_exec = restart.is_some_and(|restart| self.needs_exec(restart));
+        let stopping = Instant::now();
+        runtime.shutdown_timeout(if needs_exec { Duration::ZERO } else { BLOCKED_THREAD_TIMEOUT });
+        let has_blocked_threads = stopping.elapsed() >= BLOCKED_THREAD_TIMEOUT;
+
+        let is_program = matches!(self.owner, Owner::Program { .. });
+        if is_program && (restart.is_none() || needs_exec || has_blocked_threads) {
+            // A caller's store may need a runtime when it is dropped.
+            let _context = cleanup_runtime.enter();
+            lifecycle.hold_until_exit();
+            return outcome.map(|()| RunEnd::Stopped);
+        }
+
+        match cleanup_runtime.block_on(lifecycle.release()) {
+            Ok(()) if restart.is_some() => Ok(RunEnd::Restart),
+            Err(error) if restart.is_some() && !is_program => Err(error),
+            // A program keeps its request, because an exec closes the store in any case.
+            released => outcome.and(released).map(|()| RunEnd::Stopped),
+        }
+    }
+
+    async fn run_components(&self, lifecycle: &Lifecycle) -> Result<(), Failure> {
         let config = self.config.clone();
-        let outcome = match &self.request {
-            None => runtime.block_on(start::run(config, &lifecycle)),
-            Some(request) => runtime.block_on(join::run(config, request, &lifecycle)),
+        let components = async {
+            match &self.request {
+                None => Box::pin(start::run(config, lifecycle)).await,
+                Some(request) => Box::pin(join::run(config, request, lifecycle)).await,
+            }
         };
 
-        runtime.shutdown_timeout(BLOCKED_THREAD_TIMEOUT);
-        let released = cleanup_runtime.block_on(lifecycle.release());
-        outcome.and(released)
+        tokio::select! {
+            outcome = components => outcome,
+            never = collect_periodically() => match never {},
+        }
+    }
+
+    fn needs_exec(&self, restart: &RestartRequest) -> bool {
+        match self.owner {
+            Owner::Program { needs_exec } => needs_exec(&self.config, restart),
+            Owner::Embedder => false,
+        }
     }
 }

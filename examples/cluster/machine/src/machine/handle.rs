@@ -7,11 +7,12 @@ use http::Request;
 use kube::Client;
 use kube::client::Body;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::process_state;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::driver::Driver;
+use super::lifecycle::{Interrupted, Owner};
 use super::start;
 use crate::Error;
 use crate::components::health::{HealthBoard, MachineHealth};
@@ -20,6 +21,7 @@ use crate::host::{helper_hook, rootless};
 use crate::state::last_runtime;
 
 const STOPPED: &str = "the machine has stopped";
+const PANICKED: &str = "the machine's thread has panicked";
 
 /// A running machine. It logs through `tracing`, and never prints, exits or replaces the process.
 ///
@@ -65,19 +67,11 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if the data directory is in use, or if the host cannot run rootless pods and `config` allows no fallback.
-    pub async fn enter_rootless(mut config: MachineConfig) -> Result<MachineConfig, Error> {
-        if !rootless::is_requested(&last_runtime::apply(config.clone())) {
-            return Ok(config);
+    pub async fn enter_rootless(config: MachineConfig) -> Result<MachineConfig, Error> {
+        if needs_rootless_entry(&config) {
+            require_helper_hook()?;
         }
-        require_helper_hook()?;
-
-        let (remembered, dir) = start::inspect(config.clone())?;
-        let lock = dir.open()?;
-        let fallback = rootless::select_runtime(&remembered, &Progress::logged()).await;
-        lock.unlock();
-
-        config.node.runtime = fallback?;
-        Ok(config)
+        Ok(enter_rootless(Owner::Embedder, config).await?)
     }
 
     /// Returns a client with the administrator's credentials or, on a worker, the node's. Its requests wait while the
@@ -136,20 +130,38 @@ impl Machine {
     /// Returns the failure that had stopped the machine before, if any.
     pub async fn stop(self) -> Result<(), Error> {
         drop(self.shutdown);
-        let outcome = self.outcome.await.unwrap_or_else(|_| Err("the machine's thread has panicked".into()));
-        Ok(outcome?)
+        match self.outcome.await.unwrap_or_else(|_| Err(PANICKED.into())) {
+            Err(error) if error.is::<Interrupted>() => Ok(()),
+            outcome => Ok(outcome?),
+        }
+    }
+
+    /// Starts the machine's thread, without waiting for the components.
+    pub(super) fn spawn(
+        owner: Owner,
+        config: MachineConfig,
+        request: Option<JoinRequest>,
+        shutdown: &CancellationToken,
+    ) -> Result<Self, Failure> {
+        let shutdown = shutdown.child_token();
+        let board = HealthBoard::default();
+        let health = board.subscribe();
+        let (client, current) = watch::channel(None);
+
+        let outcome = Driver { owner, config, request, shutdown: shutdown.clone(), board, client }.spawn()?;
+        Ok(Self { current, health, outcome, shutdown: shutdown.drop_guard() })
+    }
+
+    /// Waits for the machine's thread, and passes on its error or its panic.
+    pub(super) async fn wait(self) -> Result<(), Failure> {
+        self.outcome.await.unwrap_or_else(|_| std::panic::resume_unwind(Box::new(PANICKED)))
     }
 
     async fn launch(config: MachineConfig, request: Option<JoinRequest>) -> Result<Self, Error> {
         check_hooks(&config)?;
+        process_state::set_embedded();
 
-        let shutdown = CancellationToken::new();
-        let board = HealthBoard::default();
-        let health = board.subscribe();
-        let (client, current) = watch::channel(None);
-        let outcome = Driver { config, request, shutdown: shutdown.clone(), board, client }.spawn()?;
-
-        let machine = Self { current, health, outcome, shutdown: shutdown.drop_guard() };
+        let machine = Self::spawn(Owner::Embedder, config, request, &CancellationToken::new())?;
         match machine.ready().await {
             Ok(()) => Ok(machine),
             Err(stopped) => machine.stop().await.and(Err(stopped)),
@@ -161,6 +173,29 @@ impl fmt::Debug for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Machine").field("is_ready", &self.is_ready()).finish_non_exhaustive()
     }
+}
+
+/// Runs on the caller's thread, because an exec from a new one would lose the parent-death signal.
+pub(super) async fn enter_rootless(
+    owner: Owner,
+    mut config: MachineConfig,
+) -> Result<MachineConfig, Failure> {
+    if !needs_rootless_entry(&config) {
+        return Ok(config);
+    }
+
+    let (remembered, dir) = start::inspect(config.clone())?;
+    let lock = dir.open()?;
+    let fallback = rootless::select_runtime(&remembered, &owner.progress()).await;
+    dir.record_created();
+    lock.unlock();
+
+    config.node.runtime = fallback?;
+    Ok(config)
+}
+
+fn needs_rootless_entry(config: &MachineConfig) -> bool {
+    rootless::is_requested(&last_runtime::apply(config.clone()))
 }
 
 async fn ready_client(mut current: watch::Receiver<Option<Client>>) -> Result<Client, Failure> {

@@ -6,7 +6,6 @@ use kube::Client;
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
-use kube_cluster_programs::systemd;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -15,21 +14,34 @@ use crate::components::health::{HealthBoard, Reason};
 use crate::components::restart::RestartRequest;
 use crate::components::store::StoreRelease;
 use crate::components::{ha, health, host_setup, maintenance, settings, static_pods};
+use crate::config::MachineConfig;
 use crate::resolve::ResolvedMachine;
 
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted while starting")]
 pub(super) struct Interrupted;
 
+#[derive(Clone, Copy)]
 pub(super) enum Owner {
-    /// The machine is the whole program, with its terminal and its systemd unit.
-    Program,
-    /// A [`Machine`](crate::Machine), which receives a client while the components are ready.
-    Handle(watch::Sender<Option<Client>>),
+    /// The machine is the whole program, with its terminal. It ends with the request if a restart `needs_exec`.
+    Program { needs_exec: fn(&MachineConfig, &RestartRequest) -> bool },
+    /// The machine is a part of another program.
+    Embedder,
+}
+
+impl Owner {
+    pub(super) fn progress(self) -> Progress {
+        match self {
+            Self::Program { .. } => Progress::new(),
+            Self::Embedder => Progress::logged(),
+        }
+    }
 }
 
 pub(super) struct Lifecycle {
     owner: Owner,
+    /// Holds a client while the components are ready.
+    client: watch::Sender<Option<Client>>,
     pub(super) shutdown: CancellationToken,
     pub(super) health: HealthBoard,
     store: OnceLock<StoreRelease>,
@@ -44,32 +56,31 @@ pub(crate) struct RunningMachine {
 }
 
 impl Lifecycle {
-    pub(super) fn new(owner: Owner, shutdown: CancellationToken, health: HealthBoard) -> Self {
-        Self { owner, shutdown, health, store: OnceLock::new(), lock: OnceLock::new() }
+    pub(super) fn new(
+        owner: Owner,
+        client: watch::Sender<Option<Client>>,
+        shutdown: CancellationToken,
+        health: HealthBoard,
+    ) -> Self {
+        Self { owner, client, shutdown, health, store: OnceLock::new(), lock: OnceLock::new() }
     }
 
     pub(super) fn progress(&self) -> Progress {
-        match self.owner {
-            Owner::Program => Progress::new(),
-            Owner::Handle(_) => Progress::logged(),
-        }
+        self.owner.progress()
     }
 
     /// Returns the command that the in-process components' pods show. Another program's arguments may be secret.
     pub(super) fn visible_command(&self) -> Vec<String> {
         let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
         match self.owner {
-            Owner::Program => words.collect(),
-            Owner::Handle(_) => words.take(1).collect(),
+            Owner::Program { .. } => words.collect(),
+            Owner::Embedder => words.take(1).collect(),
         }
     }
 
     /// Keeps the data directory locked until the components' last task has ended.
     pub(super) fn keep_lock(&self, lock: StateDir) {
-        self.lock.get_or_init(|| match self.owner {
-            Owner::Program => lock.hold_until_exit(),
-            Owner::Handle(_) => lock,
-        });
+        self.lock.get_or_init(|| lock);
     }
 
     pub(super) fn keep_store(&self, store: StoreRelease) {
@@ -85,6 +96,12 @@ impl Lifecycle {
             lock.unlock();
         }
         Ok(())
+    }
+
+    /// Leaves the lock to the end of the process, so that there is no need to wait for the store.
+    pub(super) fn hold_until_exit(self) {
+        drop(self.store);
+        drop(self.lock.into_inner().map(StateDir::hold_until_exit));
     }
 
     /// Starts the components and runs them until the shutdown. The error may be a [`RestartRequest`].
@@ -118,28 +135,23 @@ impl Lifecycle {
         let has_failed = supervisor.shutdown().is_cancelled();
         match (supervisor.stop().await, ended) {
             (Err(failure), _) if has_failed => Err(failure.into()),
-            (_, Some(error)) if error.is::<RestartRequest>() && self.shutdown.is_cancelled() => Ok(()),
             (_, ended) => Err(ended.unwrap_or_else(|| "a component has stopped the cluster".into())),
         }
     }
 
     fn report_ready(&self, RunningMachine { machine, assembly, .. }: &RunningMachine) {
-        let Owner::Handle(current) = &self.owner else { return systemd::notify("READY=1") };
-
         // With the in-process client, a watch that the caller keeps would hold the store open.
         let client = match assembly.is_control_plane() {
             true => static_pods::admin_client(&machine.control_plane.certificates),
             false => assembly.admin_without_retries(),
         };
         self.health.announce(Vec::new());
-        current.send_replace(Some(client));
+        self.client.send_replace(Some(client));
     }
 
     fn report_stopping(&self) {
-        if let Owner::Handle(current) = &self.owner {
-            current.send_replace(None);
-            self.health.reset(vec![Reason::ProcessNotReady.because("the machine is stopping or restarting")]);
-        }
+        self.client.send_replace(None);
+        self.health.reset(vec![Reason::ProcessNotReady.because("the machine is stopping or restarting")]);
     }
 }
 

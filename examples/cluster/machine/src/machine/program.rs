@@ -1,21 +1,25 @@
-//! A machine that is the whole program: it prints its progress, and restarts by re-executing the process.
+//! A machine that is the whole program: it prints its progress, notifies systemd, and may re-execute the process.
 
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
-use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::{binaries, demo, role_logs, roles};
+use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
+use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
-use super::lifecycle::{Lifecycle, Owner};
-use super::{rootless_entry, start};
+use super::handle::{Machine, enter_rootless};
+use super::lifecycle::Owner;
+use super::rootless_entry;
 use crate::components::dns::standby;
-use crate::components::health::HealthBoard;
 use crate::components::restart::RestartRequest;
 use crate::config::{JoinRequest, MachineConfig};
 use crate::host::{cni_plugin, helper_hook};
+
+const PROGRAM: Owner = Owner::Program { needs_exec };
 
 /// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
 /// that SIGINT and SIGTERM cancel.
@@ -24,12 +28,12 @@ use crate::host::{cni_plugin, helper_hook};
 /// the holder of a rootless node's namespaces, the demo image's binaries and the static pods' binaries; in those
 /// cases `run` is not called.
 pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
-    main_with(|| (LogSetup::server(LogFlags::default()), run))
+    main_with(|| (Builder::new_multi_thread(), LogSetup::server(LogFlags::default()), run))
 }
 
-/// Like [`main`], but `prepare` first chooses how to log, for example from the command line.
+/// Like [`main`], but `prepare` first chooses the runtime and how to log, for example from the command line.
 #[doc(hidden)]
-pub fn main_with<R, F>(prepare: impl FnOnce() -> (LogSetup<'static>, R)) -> ExitCode
+pub fn main_with<R, F>(prepare: impl FnOnce() -> (Builder, LogSetup<'static>, R)) -> ExitCode
 where
     R: FnOnce(CancellationToken) -> F,
     F: Future<Output = Result<(), Failure>>,
@@ -39,8 +43,8 @@ where
     }
 
     role_logs::keep();
-    let (log, run) = prepare();
-    roles::main_with(log, run)
+    let (runtime, log, run) = prepare();
+    roles::main_on(runtime, log, run)
 }
 
 /// Runs the helper role for which a machine has started this executable, such as a pod's shim, and returns its exit
@@ -62,11 +66,14 @@ pub fn run_helper() -> Option<ExitCode> {
 /// Creates a cluster in the data directory, or resumes the existing one, and runs it until `shutdown`.
 /// Containers keep running after shutdown.
 ///
+/// The machine restarts in process, as a [`Machine`] does. It re-executes the process instead if it is rootless or has
+/// custom backends, if the executable has been replaced, or if a component does not stop.
+///
 /// # Errors
 /// Fails if the configuration is invalid, or if a component fails to start or fails later.
 pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
-    let lifecycle = Lifecycle::new(Owner::Program, shutdown, HealthBoard::default());
-    restart_if_requested(start::run(machine, &lifecycle).await).await
+    let config = enter_rootless(PROGRAM, machine).await?;
+    supervise(Machine::spawn(PROGRAM, config, None, &shutdown)?).await
 }
 
 /// Joins this machine to a cluster as a node, or resumes an earlier join, and runs until `shutdown`.
@@ -85,31 +92,49 @@ pub async fn join(
     request: JoinRequest,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
-    let lifecycle = Lifecycle::new(Owner::Program, shutdown, HealthBoard::default());
-    restart_if_requested(super::join::run(machine, &request, &lifecycle).await).await
+    supervise(Machine::spawn(PROGRAM, machine, Some(request), &shutdown)?).await
 }
 
-async fn restart_if_requested(outcome: Result<(), Failure>) -> Result<(), Failure> {
-    let Err(error) = outcome else { return Ok(()) };
-    let restart = error.downcast::<RestartRequest>()?;
-    if restart.reason.is_some() {
-        Progress::new().say(&restart.to_string());
+async fn supervise(machine: Machine) -> Result<(), Failure> {
+    if machine.ready().await.is_ok() {
+        systemd::notify("READY=1");
     }
 
+    let Err(error) = machine.wait().await else { return Ok(()) };
+    let restart = error.downcast::<RestartRequest>()?;
+
     // A rootless process could not return to the host's network namespace from any other thread.
-    let error = kube_api_dial::host_network::run(async move { Ok(restart.exec()) }).await?;
+    let error = host_network::run(async move { Ok(exec(*restart)) }).await?;
     Err(format!("{error}: start it again by hand").into())
 }
 
-impl RestartRequest {
-    /// Re-executes the process. Returns only on failure.
-    fn exec(&self) -> std::io::Error {
-        let name = std::env::args_os().next().unwrap_or_default();
-        // Fall back to `argv[0]`, because the executable may have been replaced since the process started.
-        let program = std::env::current_exe().ok().filter(|program| program.exists());
-        std::process::Command::new(program.unwrap_or_else(|| (&name).into()))
-            .arg0(name)
-            .args(&self.arguments)
-            .exec()
-    }
+/// Whether a restart needs a new process.
+fn needs_exec(config: &MachineConfig, restart: &RestartRequest) -> bool {
+    let hides_token = restart.arguments.is_some();
+    let is_upgraded = current_executable().is_none();
+    // A rootless node reads the host's networks only before it enters its namespaces.
+    let is_rootless = host_network::is_separate();
+
+    // An existing program's backends may work only once per process.
+    let backends = &config.backends;
+    let has_stock_node =
+        backends.runtime.is_empty() && backends.network.is_empty() && backends.node.is_empty();
+    let has_custom_backends = backends.changes_control_plane() || !has_stock_node;
+
+    hides_token || is_upgraded || is_rootless || has_custom_backends
+}
+
+/// Re-executes the process. Returns only on failure.
+fn exec(restart: RestartRequest) -> std::io::Error {
+    let mut words = std::env::args_os();
+    let name = words.next().unwrap_or_default();
+    let arguments = restart.arguments.unwrap_or_else(|| words.collect());
+
+    let program = current_executable().unwrap_or_else(|| (&name).into());
+    std::process::Command::new(program).arg0(name).args(arguments).exec()
+}
+
+/// Returns `None` if the executable has been replaced since the process started.
+fn current_executable() -> Option<PathBuf> {
+    std::env::current_exe().ok().filter(|program| program.exists())
 }

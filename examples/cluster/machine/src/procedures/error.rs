@@ -1,6 +1,7 @@
 //! The error of the functions that return values.
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DirectoryRefusal;
 
 use crate::host::refusal::Refusal;
 
@@ -26,6 +27,7 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure.downcast::<Self>() {
             Ok(error) => *error,
+            Err(other) if other.is::<DirectoryRefusal>() => Self::Refused(other.to_string()),
             Err(other) => {
                 other.downcast::<Refusal>().map_or_else(Self::Failed, |refusal| Self::from(*refusal))
             }
@@ -44,7 +46,27 @@ impl From<Refusal> for Error {
 
 #[cfg(test)]
 mod tests {
+    use kube_cluster_programs::data_dir::DataDir;
+    use kube_cluster_programs::state_dir::StateDir;
+
     use super::*;
+    use crate::state::role::{MachineRole, refuse_joined};
+
+    #[test]
+    fn foreign_locked_or_joined_directory_is_refused() {
+        let foreign = tempfile::tempdir().unwrap();
+        let joined = MachineRole::Worker.example_dir();
+        let _lock = StateDir::lock(joined.path()).unwrap();
+
+        for outcome in [
+            DataDir::inspect(foreign.path()).unwrap().require_ours(),
+            StateDir::lock(joined.path()).map(drop),
+            refuse_joined(joined.path()),
+        ] {
+            let error = Error::from(outcome.unwrap_err());
+            assert!(matches!(error, Error::Refused(_)), "{error:?}");
+        }
+    }
 
     #[test]
     fn boxed_error_keeps_its_variant() {

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::data_dir::DirectoryRefusal;
 use serde::{Deserialize, Serialize};
 
 use super::former_join;
@@ -108,7 +109,9 @@ pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
         let dir = dir.display();
         format!("{dir} belongs to the node {node_name} of {server}: `cluster join` runs it, `cluster leave` ends that")
     });
-    role.interruption_message(dir).or(belongs).map_or(Ok(()), |refusal| Err(refusal.into()))
+    role.interruption_message(dir)
+        .or(belongs)
+        .map_or(Ok(()), |refusal| Err(DirectoryRefusal::because(refusal)))
 }
 
 #[cfg(test)]

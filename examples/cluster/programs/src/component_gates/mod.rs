@@ -10,7 +10,7 @@ use kube_cluster_compose::Failure;
 use serde_json::{Map, Value};
 
 use crate::health::zpages;
-use crate::stock_flags;
+use crate::{process_state, stock_flags};
 use table::{Effect, GATES};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,11 +40,10 @@ impl Component {
 
     /// Parses `Name=bool` settings, and returns those that the component honors. Each of the others gets a warning,
     /// even a malformed one, because earlier releases started with any list.
-    #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
     pub(crate) fn gates(self, list: &[String]) -> BTreeMap<String, bool> {
         let (honored, warnings) = self.partition(list);
         for warning in warnings {
-            eprintln!("note: {warning}");
+            process_state::note(&warning);
         }
         for (gate, _) in honored.iter().filter(|(_, is_on)| !**is_on) {
             zpages::record_disabled_gate(self.name(), gate);

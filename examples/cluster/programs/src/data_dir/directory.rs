@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_store::engine::Format;
 
 use super::listing::{Listing, generated_names, lockout_error, names};
-use super::{DataDirRecord, layout};
+use super::{DataDirRecord, DirectoryRefusal, layout};
 use crate::state_dir::{StateDir, is_accessible_to_others, restrict};
 
 /// A data directory as a command found it, before the command changed anything.
@@ -44,19 +44,19 @@ impl DataDir {
             return Ok(());
         }
         let path = self.path.display();
-        Err(format!("{path} is not the data directory of a cluster; nothing was changed").into())
+        let cause = format!("{path} is not the data directory of a cluster; nothing was changed");
+        Err(DirectoryRefusal::because(cause))
     }
 
     /// Fails if a first start would endanger foreign files, or lock other users out of them.
     pub fn check(&self) -> Result<(), Failure> {
         let Some(listing) = &self.unclaimed else { return Ok(()) };
         if let Some(other) = listing.collision(&self.path) {
-            return Err(format!(
+            return Err(DirectoryRefusal::because(format!(
                 "{} contains an unrelated file ({other}) where the cluster keeps its own; nothing was changed: use a \
                  dedicated directory, such as a new one below it",
                 self.path.display()
-            )
-            .into());
+            )));
         }
 
         match listing.unrelated(&self.path).first() {

@@ -9,6 +9,7 @@
 //! | `removal` | deletes the cluster's files, and no others |
 
 mod directory;
+mod error;
 mod layout;
 mod listing;
 mod record;
@@ -17,6 +18,7 @@ mod removal;
 mod tests;
 
 pub use directory::{DataDir, is_disk_full};
+pub use error::DirectoryRefusal;
 pub(crate) use listing::check_component_dir;
 pub use listing::generated_names;
 pub use record::DataDirRecord;

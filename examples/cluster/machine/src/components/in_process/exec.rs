@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use futures::FutureExt;
-use kube_cluster_programs::{binaries, etcd_member, etcdctl};
+use kube_cluster_programs::{binaries, etcd_member, etcdctl, process_state};
 use kube_node::seam::{ExecRequest, ExecSession, OutputStream};
 use kube_node::{Error, Result};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -56,7 +56,8 @@ fn resolve_tool(command: &[String]) -> Result<&str> {
 /// Runs a tool as a child process, which is killed when the exec session is dropped.
 pub(super) fn run(request: &ExecRequest, environment: &[(String, String)]) -> Result<ExecSession> {
     let name = resolve_tool(&request.command)?;
-    if !helper_hook::is_installed() {
+    // A program that calls `machine::run` may dispatch on `argv[0]` without the hook.
+    if process_state::is_embedded() && !helper_hook::is_installed() {
         return Err(Error::Failed(helper_hook::MISSING.to_owned()));
     }
 

@@ -174,6 +174,9 @@ impl VersionUpgradeProcedure {
     /// # Errors
     /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
     pub async fn execute(self) -> Result<Report, Error> {
+        // The check of the feature gates would print notes.
+        kube_cluster_programs::process_state::set_embedded();
+
         let reporter = Reporter::logged();
         self.perform(&reporter).await?;
         Ok(reporter.finish())

@@ -29,6 +29,7 @@ use flags::ApiServerFlags;
 
 #[doc(hidden)]
 pub use egress::install_egress_selector;
+pub(crate) use egress::uninstall_egress_selector;
 #[doc(hidden)]
 pub use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
