@@ -108,3 +108,30 @@ impl EmbeddedStore {
 }
 
 crate::driver::delegate!(EmbeddedStore);
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt, StreamExt};
+
+    use super::*;
+    use crate::StoreExt;
+
+    #[tokio::test]
+    async fn raised_revision_is_durable_and_keeps_write_in_flight() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = async || EmbeddedStore::open(dir.path(), Config::default()).await.unwrap();
+        let store = open().await;
+        store.put("deleted", "1").await.unwrap();
+        store.delete("deleted").await.unwrap();
+        let mut watch = store.watch(WatchRequest::prefix("idle")).await.unwrap();
+
+        let (written, raised) = tokio::join!(store.put("kept", "1"), store.raise_revision(1000));
+        assert_eq!((written.unwrap(), raised.unwrap()), (4, true));
+        assert!(matches!(watch.next().now_or_never(), Some(Some(Err(Error::Compacted { compacted: 1000 })))));
+        drop(store);
+
+        assert_eq!(open().await.put("later", "1").await.unwrap(), 1001);
+        let kvs = open().await.list("").await.unwrap().kvs;
+        assert_eq!(Vec::from_iter(kvs.into_iter().map(|kv| kv.key)), ["kept", "later"]);
+    }
+}

@@ -183,6 +183,10 @@ impl<S: Store + ?Sized> Store for Arc<S> {
         (**self).places(revision).await
     }
 
+    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+        (**self).raise_revision(revision).await
+    }
+
     async fn defragment(&self) -> Result<()> {
         (**self).defragment().await
     }

@@ -129,6 +129,11 @@ impl Store for RootedStore {
         Ok(response)
     }
 
+    /// Raises the revision of the whole underlying store.
+    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+        self.inner.raise_revision(revision).await
+    }
+
     async fn defragment(&self) -> Result<()> {
         self.inner.defragment().await
     }

@@ -13,8 +13,9 @@ use crate::{
 
 /// A versioned, watchable key-value store.
 ///
-/// - **Total order.** Every transaction that changes something gets the next revision; there are no gaps. Operations
-///   are linearizable: every call sees the effects of all calls that completed before it.
+/// - **Total order.** Every transaction that changes something gets the next revision; only
+///   [`raise_revision`](Self::raise_revision) leaves a gap. Operations are linearizable:
+///   every call sees the effects of all calls that completed before it.
 /// - **Durability.** An acknowledged write survives a crash, if the store is persistent at all. Nothing is readable or
 ///   reported to a watcher before it is durable.
 /// - **Watches** report each matching change exactly once, in order of revisions, all events of a revision together.
@@ -69,6 +70,18 @@ pub trait Store: Send + Sync + Debug + 'static {
     #[doc(alias = "sub_revisions")]
     async fn places(&self, _revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
         Ok(None)
+    }
+
+    /// Raises the current revision to `revision` and compacts the history before it. Keys and leases are unchanged.
+    /// A restore calls this while nothing else uses the store, so that no revision of the original store is reused.
+    /// The new revision is durable once this returns.
+    ///
+    /// Returns whether the store supports this; the default does not. A `revision` at or below the current one
+    /// changes nothing, so `raise_revision(0)` only asks for support.
+    #[doc(alias = "bump-revision")]
+    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+        let _ = revision;
+        Ok(false)
     }
 
     /// Reclaims unused disk space without blocking other operations. The stores of this crate rewrite their files, so that none

@@ -204,6 +204,22 @@ impl MvccDriverState {
         Ok(())
     }
 
+    /// Returns `false` while writes are in flight, because their commit needs the history that this discards.
+    fn try_raise_revision(&self, state: &mut MvccState, revision: Revision) -> Result<bool> {
+        let head = state.head();
+        if revision <= head {
+            return Ok(true);
+        }
+        if state.visible() < head {
+            return Ok(false);
+        }
+
+        state.raise_revision(revision)?;
+        let woken = self.watchers.lock().rewind(head + 1);
+        woken.into_iter().for_each(std::task::Waker::wake);
+        Ok(true)
+    }
+
     /// Reads a range in steps, releasing the lock in between. A read at the current revision restarts if
     /// compaction overtakes it.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
@@ -330,6 +346,12 @@ impl Store for MvccDriver {
         self.shared.sub_revisions(revision).await.map(Some)
     }
 
+    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+        // An attempt that finds writes in flight waits for their commit.
+        while !self.shared.write(|state| self.shared.try_raise_revision(state, revision)).await? {}
+        Ok(true)
+    }
+
     async fn defragment(&self) -> Result<()> {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
         loop {
@@ -424,6 +446,10 @@ macro_rules! delegate {
                 revision: Revision,
             ) -> Result<Option<std::collections::BTreeMap<bytes::Bytes, u32>>> {
                 self.0.places(revision).await
+            }
+
+            async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+                self.0.raise_revision(revision).await
             }
 
             async fn defragment(&self) -> Result<()> {

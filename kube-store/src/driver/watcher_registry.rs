@@ -173,7 +173,6 @@ impl WatcherRegistry {
     }
 
     /// Makes every watcher reread the history from `revision`, so that it detects a gap there.
-    #[cfg(feature = "raft")]
     pub(crate) fn rewind(&mut self, revision: Revision) -> Vec<Waker> {
         let mut woken = Vec::new();
         self.slots.values_mut().for_each(|slot| slot.mark_pending(revision.max(slot.start), &mut woken));

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::history::KeyHistory;
-use super::log::EventLogEntry;
+use super::log::{EventLog, EventLogEntry};
 use super::{MvccChange, MvccState};
 use crate::{Error, Result, Revision};
 
@@ -25,6 +25,24 @@ impl MvccState {
         }
         self.compacted = revision;
         self.queue_change(MvccChange::Compact { revision });
+        Ok(())
+    }
+
+    /// Skips ahead to `revision` and frees all history. Every write so far must be visible.
+    pub(crate) fn raise_revision(&mut self, revision: Revision) -> Result<()> {
+        if revision >= Revision::MAX / 2 {
+            return Err(Error::FutureRevision { requested: revision, current: self.head });
+        }
+
+        self.compacted = revision;
+        self.queue_change(MvccChange::Compact { revision });
+        self.sweep(usize::MAX);
+
+        self.log = EventLog::starting_at(revision);
+        self.log.push_reduced(Box::default());
+        self.head = revision;
+        self.visible = revision;
+        self.staged_revision = revision;
         Ok(())
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct StoredKeyVersion {
     unpacked_len: u32,
     pub(crate) sub: u32,
     pub(crate) revision: Revision,
-    pub(super) lease: i64,
+    pub(crate) lease: i64,
     created: Revision,
     number: i64,
 }

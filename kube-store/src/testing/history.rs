@@ -1,6 +1,6 @@
 //! Conformance checks for reads at old revisions and for compaction.
 
-use crate::{DeleteRequest, Error, RangeRequest, Store, StoreExt, TxnRequest};
+use crate::{DeleteRequest, Error, RangeRequest, Store, StoreExt, TxnRequest, WatchRequest};
 
 async fn value_at(store: &impl Store, key: &'static str, revision: i64) -> Result<Option<String>, Error> {
     let kv = store.range(RangeRequest::key(key).at_revision(revision)).await?.kvs.pop();
@@ -53,4 +53,27 @@ pub(super) async fn compaction_names_its_revision(store: &impl Store) {
     assert!(matches!(ahead, Error::FutureRevision { .. }), "{ahead}");
     let reported = store.status().await.unwrap().compacted;
     assert!(reported == at || reported == 0, "the status says {reported}");
+}
+
+pub(super) async fn raised_revision_keeps_keys_and_compacts(store: &impl Store) {
+    let written = store.put("a", "1").await.unwrap();
+    let is_supported = store.raise_revision(0).await.unwrap();
+    assert_eq!(store.revision().await.unwrap(), written, "a revision is never lowered");
+
+    // A restore raises the revision to the time in microseconds.
+    let raised = written + 1_800_000_000_000_000;
+    assert_eq!(store.raise_revision(raised).await.unwrap(), is_supported);
+    assert_eq!(store.revision().await.unwrap(), if is_supported { raised } else { written });
+    if !is_supported {
+        return;
+    }
+
+    assert_eq!(store.get("a").await.unwrap().unwrap().mod_revision, written);
+    let skipped = value_at(store, "a", raised - 1).await.unwrap_err();
+    assert!(matches!(skipped, Error::Compacted { compacted } if compacted == raised), "{skipped}");
+
+    assert_eq!(store.put("a", "2").await.unwrap(), raised + 1);
+    assert_eq!(value_at(store, "a", raised).await.unwrap().as_deref(), Some("1"));
+    let mut watch = store.watch(WatchRequest::prefix("a").from_revision(raised)).await.unwrap();
+    assert_eq!(super::next_events(&mut watch).await.revision, raised + 1);
 }

@@ -67,6 +67,7 @@ pub fn checks() -> Suite<Arc<dyn Store>> {
         txns::compare_and_swap_loses_no_update,
         history::old_revisions_stay_until_compacted,
         history::compaction_names_its_revision,
+        history::raised_revision_keeps_keys_and_compacts,
         watches::reports_in_order,
         watches::starts_where_told,
         watches::one_revision_is_one_response,

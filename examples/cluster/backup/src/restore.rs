@@ -150,11 +150,24 @@ impl Restore {
     ///
     /// # Errors
     /// Returns [`Error::Io`] if a file cannot be moved. The restore can then be retried.
-    pub fn install(mut self, outdated: &[&str]) -> Result<Option<PathBuf>> {
+    pub fn install(self, outdated: &[&str]) -> Result<Option<PathBuf>> {
+        self.install_entries(Some(STORE_DIR), &[outdated, &["rocksdb"]].concat())
+    }
+
+    /// Like [`install`](Self::install), but moves no store in or out. It is for a caller that has copied the
+    /// staged objects to another store.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if a file cannot be moved.
+    pub fn install_without_store(self) -> Result<Option<PathBuf>> {
+        self.install_entries(None, &[])
+    }
+
+    fn install_entries(mut self, store: Option<&str>, outdated: &[&str]) -> Result<Option<PathBuf>> {
         let others = SETTINGS_FILES.into_iter().chain(["pki"]).filter(|name| self.dir().join(name).exists());
-        let new: Vec<&str> = others.chain([STORE_DIR]).collect();
+        let new: Vec<&str> = others.chain(store).collect();
         // If the backup has no `ranges.json`, the CIDRs are read from the restored store.
-        let old = new.iter().rev().chain(outdated).chain(&["ranges.json", "rocksdb"]);
+        let old = new.iter().rev().chain(outdated).chain(&["ranges.json"]);
         self.set_aside(&Vec::from_iter(old.copied()))?;
         new.iter().try_for_each(|name| move_durably(&self.dir().join(name), &self.data_dir.join(name)))?;
         Ok(self.replaced)

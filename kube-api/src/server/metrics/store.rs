@@ -168,6 +168,10 @@ impl Store for InstrumentedStore {
         self.inner.lease(request).await
     }
 
+    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+        self.inner.raise_revision(revision).await
+    }
+
     async fn defragment(&self) -> Result<()> {
         self.inner.defragment().await
     }

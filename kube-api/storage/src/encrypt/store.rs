@@ -205,6 +205,10 @@ impl Store for EncryptedStore {
         self.inner.lease(request).await
     }
 
+    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
+        self.inner.raise_revision(revision).await
+    }
+
     async fn defragment(&self) -> Result<()> {
         self.inner.defragment().await
     }

@@ -3,7 +3,7 @@
 //! It uses only the `Store` trait, so it works on every store: a range read at the compaction revision,
 //! followed by a watch from there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Seek, Write};
 
 use bytes::Bytes;
@@ -16,8 +16,8 @@ use super::convert;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::StoredKeyVersion;
 use crate::{
-    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision,
-    Store, ValueCompressor, WatchRequest,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Precondition, RangeRequest, RangeResponse,
+    Result, Revision, Store, ValueCompressor, WatchRequest,
 };
 
 /// The name of etcd's bucket of key revisions.
@@ -37,6 +37,8 @@ const REQUIRED_BUCKETS: [&str; 8] =
 
 /// The page size for range reads, which bounds how many values are decompressed at once.
 const PAGE_SIZE: usize = 1024;
+/// How often a read of the current keys starts over after a compaction has overtaken it.
+const MAX_RESTARTS: usize = 5;
 
 /// The retained history up to one revision, with compressed values.
 #[derive(Debug)]
@@ -63,6 +65,38 @@ impl MvccHistorySnapshot {
                 read => return read,
             }
         }
+    }
+
+    /// Reads the keys at the current revision, without history.
+    pub(super) async fn read_current(store: &dyn Store) -> Result<Self> {
+        let mut restarts = 0;
+        loop {
+            // A read is linearizable, whereas the status may come from a member that lags.
+            let revision = store.range(RangeRequest::key("/").count_only()).await?.revision;
+            match Self::read_between(store, revision, revision).await {
+                Err(Error::Compacted { .. }) if restarts < MAX_RESTARTS => restarts += 1,
+                read => return read,
+            }
+        }
+    }
+
+    /// Reads the leases of the keys that existed at the compaction revision.
+    pub(super) async fn attached_leases(&self, store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
+        let mut ids = BTreeSet::from_iter(self.base.iter().map(|(_, version)| version.lease));
+        ids.remove(&0);
+
+        let mut leases = Vec::with_capacity(ids.len());
+        for id in ids {
+            let ttl = match store.lease(LeaseRequest::TimeToLive { id }).await {
+                Ok(LeaseResponse::TimeToLive { granted, .. }) => granted.as_secs(),
+                Ok(_) => return Err(Error::corrupt("store response does not match the lease request")),
+                // The lease has ended since the read. Without a record, its keys would never expire.
+                Err(Error::Precondition(Precondition::LeaseNotFound(_))) => 1,
+                Err(error) => return Err(error),
+            };
+            leases.push(pb::LeaseRecord { id, ttl: ttl.try_into().unwrap_or(i64::MAX), remaining_ttl: 0 });
+        }
+        Ok(leases)
     }
 
     async fn read_between(store: &dyn Store, compacted: Revision, revision: Revision) -> Result<Self> {

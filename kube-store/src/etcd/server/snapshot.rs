@@ -1,10 +1,12 @@
-//! Offline snapshots in etcd's format, of stores that are not running.
+//! Snapshots in etcd's format, taken without an etcd server.
 //! [`EmbeddedStore::restore`](crate::EmbeddedStore::restore) restores them.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::Path;
 
+use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -12,6 +14,7 @@ use super::history::{self, MvccHistorySnapshot};
 use super::restore::checked_length;
 use crate::driver::MvccDriver;
 use crate::engine::{Batch, Engine, has_prefix};
+use crate::etcd::r#gen::etcdserverpb::LeaseRecord;
 use crate::mvcc::{MvccChange, MvccState};
 use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
 
@@ -39,6 +42,26 @@ pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
     let history = MvccHistorySnapshot::read(&store, None).await?;
     let leases = history::leases(&store).await?;
     let records = store.records(Vec::new()).await?;
+    write_file(file, history, leases, records).await
+}
+
+/// Writes the keys of any `store` at one revision, with their leases, to an empty file that is open for reading and
+/// writing. Returns the revision. The store may be in use. History and metadata records are left out.
+///
+/// # Errors
+/// [`Error::Compacted`] if compactions keep overtaking the read, which starts over five times.
+pub async fn save_current(store: &dyn Store, file: File) -> Result<Revision> {
+    let current = MvccHistorySnapshot::read_current(store).await?;
+    let leases = current.attached_leases(store).await?;
+    write_file(file, current, leases, BTreeMap::new()).await
+}
+
+async fn write_file(
+    file: File,
+    history: MvccHistorySnapshot,
+    leases: Vec<LeaseRecord>,
+    records: BTreeMap<Bytes, Bytes>,
+) -> Result<Revision> {
     let revision = history.revision;
     let write =
         move || append_checksum(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);

@@ -19,6 +19,7 @@ wrapper! {
         fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>>;
         fn swap_records(&self, expected: (Bytes, Option<Bytes>), changes: Vec<(Bytes, Option<Bytes>)>) -> Result<bool>;
         fn places(&self, revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>>;
+        fn raise_revision(&self, revision: Revision) -> Result<bool>;
         fn defragment(&self) -> Result<()>;
         fn head(&self) -> Result<Revision>;
         fn status(&self) -> Result<StoreStatus>;

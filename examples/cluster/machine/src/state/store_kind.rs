@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDirRecord;
 
 use super::history::{self, DataDirState};
-use super::store::{exists, peek};
+use super::store::{exists, peek, refuse_unfinished_restore};
 use crate::config::Store;
 use crate::config::store_spec::StoreSpec;
 
@@ -21,6 +21,7 @@ pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<Option<Arc<dyn kube
     let Some(opening) = spec.open_custom() else { return Ok(None) };
 
     let store = opening.await?;
+    refuse_unfinished_restore(&*store).await?;
     if peek(&*store, "core/namespaces/default").await?.is_null() {
         return Err(format!(
             "this program's own store is empty, and the cluster in {} has its objects in another store: copy them \
@@ -47,6 +48,11 @@ fn previous_store(dir: &Path) -> Result<Option<PathBuf>, Failure> {
         _ => "store",
     };
     Ok(Some(dir.join(entry)))
+}
+
+/// Whether the last start is known to have used an external etcd.
+pub(crate) fn was_etcd(dir: &Path) -> bool {
+    DataDirRecord::read(dir).is_some_and(|record| record.store.as_deref() == Some(ETCD))
 }
 
 /// Records the kind of store, once it has opened. `state.json` guards the store even if this fails.

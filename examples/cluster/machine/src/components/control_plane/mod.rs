@@ -49,7 +49,9 @@ pub(crate) async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(ControlPlaneHandle, Cluster), Failure> {
-    if !spec.store.is_external {
+    if spec.store.is_external {
+        server::serve_for_backups(&spec.node.data_dir, store.inner, supervisor).await;
+    } else {
         let quota_bytes = spec.store.quota_bytes();
         let serving =
             server::serve(&spec.node, store.inner, quota_bytes, supervisor.shutdown(), progress).await?;

@@ -98,7 +98,11 @@ fn backups(spec: &HealthSpec) -> Option<BackupFacts> {
     let data_dir = &spec.data_dir;
     let schedule = spec.maintenance.schedule();
     let state = DataDirState::read(data_dir).ok()?;
-    if !state.has_store || state.external_store || !spec.has_store_on_disk {
+    let takes_backups = match state.external_store {
+        true => spec.maintenance.requests_backups(),
+        false => state.has_store && spec.has_store_on_disk,
+    };
+    if !takes_backups {
         return None;
     }
 

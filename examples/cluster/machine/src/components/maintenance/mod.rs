@@ -92,6 +92,7 @@ pub(crate) async fn run(spec: &MaintenanceSpec, health: &HealthBoard) -> Result<
     let mut state = DataDirState::read(dir)?;
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && spec.has_store_on_disk;
+    let takes_backups = on_disk || (state.external_store && spec.backups.requests_backups());
     state.is_ready = true;
     state.has_store = state.has_store || on_disk;
     if state.keys.is_some() {
@@ -106,7 +107,7 @@ pub(crate) async fn run(spec: &MaintenanceSpec, health: &HealthBoard) -> Result<
         reason = renewal::run(spec, health, state.keys.as_deref()) => Ok(reason),
         reason = ca_rotation::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
         never = trusted_keys::publish(&spec.certificates), if state.keys.is_some() => match never {},
-        never = backups::run_scheduled(spec, health), if on_disk => match never {},
+        never = backups::run_scheduled(spec, health), if takes_backups => match never {},
         removed = wait_for_member_removal(dir), if on_disk => Err(removed),
     }
 }

@@ -34,6 +34,12 @@ impl StoreSocket {
         Ok(Self(File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?))
     }
 
+    pub(crate) async fn open_if_served(dir: &Path) -> Option<Self> {
+        let socket = Self::open(dir).ok()?;
+        tokio::net::UnixStream::connect(socket.url().trim_start_matches("unix://")).await.ok()?;
+        Some(socket)
+    }
+
     pub(crate) fn url(&self) -> String {
         format!("unix:///proc/self/fd/{}/etcd.sock", self.0.as_raw_fd())
     }
@@ -82,12 +88,7 @@ pub(crate) async fn has_quorum(dir: &Path) -> bool {
 
 /// Saves a snapshot of the store, whether or not it is running.
 pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
-    let is_running = async |socket: &StoreSocket| {
-        tokio::net::UnixStream::connect(socket.url().trim_start_matches("unix://")).await.is_ok()
-    };
-    if let Ok(socket) = StoreSocket::open(dir)
-        && is_running(&socket).await
-    {
+    if let Some(socket) = StoreSocket::open_if_served(dir).await {
         if let Some(engine) = read_member_without_quorum(dir).await {
             return Ok(snapshot::save(engine, file).await.map(drop)?);
         }

@@ -17,7 +17,7 @@ use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 
 use crate::config::Store;
 use crate::config::store_spec::StoreSpec;
-use crate::state::store::check;
+use crate::state::store::{check, refuse_unfinished_restore};
 
 pub(crate) use release::StoreRelease;
 
@@ -35,6 +35,7 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
         Some(opening) => (opening.await?, "this program's own".to_owned()),
         None => open_built_in(spec).await?,
     };
+    refuse_unfinished_restore(&*inner).await?;
     progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
     let release = StoreRelease::new(&inner);
     Ok(OpenedStore { release, wrapped: spec.wrappers.apply(inner.clone()), inner })

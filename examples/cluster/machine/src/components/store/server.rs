@@ -1,9 +1,10 @@
 //! Serves the in-process store over the etcd API, for `etcdctl` and backups.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use kube_cluster_compose::Failure;
-use kube_cluster_programs::etcd_member::{self, MAX_REQUEST_BYTES};
+use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::etcd_member::{self, BoundListener, MAX_REQUEST_BYTES};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 use kube_store::{EtcdServer, Member, ServerConfig, Store};
@@ -55,4 +56,31 @@ pub(crate) async fn serve(
         }
         etcd_member::serve(&EtcdServer::with_config(store, config), listeners, Vec::new(), shutdown).await
     })
+}
+
+/// Serves an external or custom store on the Unix socket, for backups. It takes no port, which may be etcd's own.
+pub(crate) async fn serve_for_backups(dir: &Path, store: Arc<dyn Store>, supervisor: &TaskSupervisor) {
+    let listener = match bind_socket(dir).await {
+        Ok(listener) => listener,
+        Err(error) => {
+            tracing::warn!(%error, "backups cannot connect to this store");
+            return;
+        }
+    };
+
+    let server = EtcdServer::with_config(store, ServerConfig::default());
+    let shutdown = supervisor.shutdown();
+    supervisor.spawn("store socket", async move {
+        etcd_member::serve(&server, vec![listener], Vec::new(), shutdown).await
+    });
+}
+
+async fn bind_socket(dir: &Path) -> Result<BoundListener, Failure> {
+    let socket_dir = dir.join("etcd");
+    if !socket_dir.exists() {
+        make_private(&socket_dir)?;
+    }
+
+    let socket = StoreSocket::open(dir)?;
+    etcd_member::listen(&socket.url(), None).await
 }

@@ -6,10 +6,10 @@ use kube_cluster_backup::{BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
-use crate::components::maintenance::{backups, s3};
-use crate::config::BackupTarget;
+use crate::components::maintenance::backups::{self, SnapshotSource};
+use crate::components::maintenance::s3;
+use crate::config::{BackupTarget, CustomBackends};
 use crate::procedures::error::Error;
-use crate::state::store;
 
 /// The result of [`take_backup`].
 #[derive(Clone, Debug)]
@@ -35,9 +35,20 @@ pub struct BackupFiles {
 /// settings of the machine's last start.
 ///
 /// # Errors
-/// Returns an error if the machine has no local store, or the backup cannot be written or uploaded.
+/// Returns an error if the machine has no store, if it is stopped and has an external or custom one, or if the
+/// backup cannot be written or uploaded.
 pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
-    take_and_upload(dir, target, file, &Progress::new()).await.map(drop)
+    backup_with(dir, target, file, CustomBackends::default()).await
+}
+
+/// Like [`backup`], but opens the custom store of `backends` if the machine is stopped.
+pub async fn backup_with(
+    dir: &Path,
+    target: BackupTarget,
+    file: Option<PathBuf>,
+    backends: CustomBackends,
+) -> Result<(), Failure> {
+    take_and_upload(dir, target, file, backends, &Progress::new()).await.map(drop)
 }
 
 /// Like [`backup`], but returns the paths and prints nothing.
@@ -46,18 +57,29 @@ pub async fn take_backup(
     target: BackupTarget,
     file: Option<PathBuf>,
 ) -> Result<TakenBackup, Error> {
-    Ok(take_and_upload(dir, target, file, &Progress::logged()).await?)
+    take_backup_with(dir, target, file, CustomBackends::default()).await
+}
+
+/// Like [`take_backup`], but opens the custom store of `backends` if the machine is stopped.
+pub async fn take_backup_with(
+    dir: &Path,
+    target: BackupTarget,
+    file: Option<PathBuf>,
+    backends: CustomBackends,
+) -> Result<TakenBackup, Error> {
+    Ok(take_and_upload(dir, target, file, backends, &Progress::logged()).await?)
 }
 
 async fn take_and_upload(
     dir: &Path,
     target: BackupTarget,
     file: Option<PathBuf>,
+    backends: CustomBackends,
     progress: &Progress,
 ) -> Result<TakenBackup, Failure> {
     let config = target.or_stored(dir)?;
-    store::refuse_external(dir)?;
-    let (name, file) = backups::take(dir, &config, BackupReason::Manual, file, progress).await?;
+    let source = SnapshotSource::of(dir, backends)?;
+    let (name, file) = backups::take_from(source, dir, &config, BackupReason::Manual, file, progress).await?;
     progress.say(&format!("{} is written and verified", file.display()));
 
     let _activity = progress.activity("uploading the backup to S3");

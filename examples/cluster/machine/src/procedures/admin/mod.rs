@@ -10,7 +10,9 @@ mod token;
 mod user;
 
 pub use crate::components::health::facts::{MemberFacts, MemberState, StoreFacts};
-pub use backup::{BackupFiles, TakenBackup, backup, backup_files, list_backups, take_backup};
+pub use backup::{
+    BackupFiles, TakenBackup, backup, backup_files, backup_with, list_backups, take_backup, take_backup_with,
+};
 pub use certificate::{check_certificates, rotate_certificates};
 pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};

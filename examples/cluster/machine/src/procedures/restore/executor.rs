@@ -1,19 +1,24 @@
 //! Executes the steps of a restore.
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use kube_cluster_backup::Restore as Staged;
 use kube_cluster_compose::Failure;
+use kube_store::{Config, EmbeddedStore, Store};
 
 use super::config_file;
 use super::facts::NODE_FILE;
 use super::plan::RestoreStep;
+use super::store_import::StoreImport;
 use crate::components::control_plane::version;
 use crate::components::static_pods::ROLES;
 use crate::config::MachineConfig;
+use crate::config::store_spec::StoreSpec;
 use crate::procedures::recover::stop_static_pods;
 use crate::procedures::report::Reporter;
 use crate::state::history::{self, DataDirState};
-use crate::state::{fence, former_join, node_name, settings};
+use crate::state::{fence, former_join, node_name, settings, store_kind};
 
 /// The files that tie the machine to its former cluster. `joined.json` is moved first, because without the HA
 /// membership record it would mark the machine as a worker.
@@ -24,11 +29,14 @@ pub(super) struct RestoreExecutor {
     machine: MachineConfig,
     /// The staged backup. `None` once it is installed.
     staged: Option<Staged>,
+    custom_store: Option<Arc<dyn Store>>,
+    /// The import into the custom store, once that is filled.
+    import: Option<StoreImport>,
 }
 
 impl RestoreExecutor {
-    pub(super) fn new(machine: MachineConfig, staged: Staged) -> Self {
-        Self { machine, staged: Some(staged) }
+    pub(super) fn new(machine: MachineConfig, staged: Staged, custom_store: Option<Arc<dyn Store>>) -> Self {
+        Self { machine, staged: Some(staged), custom_store, import: None }
     }
 
     pub(super) async fn apply(&mut self, step: RestoreStep, reporter: &Reporter) -> Result<(), Failure> {
@@ -54,17 +62,51 @@ impl RestoreExecutor {
             }
             RestoreStep::SetDamagedAside(files) => staged?.set_aside(&files)?,
             RestoreStep::AdvanceEpoch => advance_epoch(machine, staged?)?,
-            RestoreStep::Install => {
-                if let Some(kept) =
-                    self.staged.take().map(|staged| staged.install(&[])).transpose()?.flatten()
-                {
-                    reporter.say(&format!("what it replaces is in {}", kept.display()));
-                }
-            }
+            RestoreStep::Install => self.install(reporter)?,
             RestoreStep::ResetState => reset_state(machine)?,
+            RestoreStep::FillCustomStore => {
+                let store = self.custom_store.clone().ok_or("the custom store is not open")?;
+                self.import = Some(fill_custom_store(store, staged?).await?);
+            }
+            RestoreStep::RecordCustomStore => record_custom_store(machine)?,
+            RestoreStep::ReleaseCustomStore => {
+                self.import.take().ok_or("the custom store is not filled")?.finish().await?;
+            }
         }
         Ok(())
     }
+
+    fn install(&mut self, reporter: &Reporter) -> Result<(), Failure> {
+        let Some(staged) = self.staged.take() else { return Ok(()) };
+        let kept = match self.custom_store {
+            Some(_) => staged.install_without_store()?,
+            None => staged.install(&[])?,
+        };
+        if let Some(kept) = kept {
+            reporter.say(&format!("what it replaces is in {}", kept.display()));
+        }
+        Ok(())
+    }
+}
+
+async fn fill_custom_store(store: Arc<dyn Store>, staged: &Staged) -> Result<StoreImport, Failure> {
+    let source = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
+    let mut import = StoreImport::begin(store).await?;
+    import.copy_from(&source).await.map_err(|error| {
+        format!("failed to fill the store, and no machine starts on it until a restore completes: {error}")
+    })?;
+    Ok(import)
+}
+
+/// Makes a start on a built-in store fail, since that store would not match the restored files.
+fn record_custom_store(machine: &MachineConfig) -> Result<(), Failure> {
+    let mut state = DataDirState::default();
+    state.external_store = true;
+    state.had_external_store = true;
+    state.write(&machine.data_dir)?;
+
+    store_kind::save(&StoreSpec::new(machine));
+    Ok(())
 }
 
 /// Records that a store is expected, so that a start without one fails. An unreadable state file is left as

@@ -7,11 +7,14 @@ use std::path::Path;
 use kube_cluster_backup::Restore as Staged;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
-use kube_store::Store;
+use kube_store::{Store, StoreExt};
 use serde_json::Value;
 
 use super::config_file::ConfigFileSummary;
-use super::plan::{BackupMetadata, PreflightResults, RestorePlanInput, RestoreTargetKind, StoreKind};
+use super::plan::{
+    BackupMetadata, CustomStoreFacts, PreflightResults, RestorePlanInput, RestoreTargetKind, StoreContents,
+    StoreKind,
+};
 use crate::components::bootstrap::epochs;
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::ha::peers::{ControlPlanePeer, PeerState};
@@ -55,11 +58,13 @@ pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force:
         config: ConfigFileSummary::read(staged.dir(), dir),
         has_addons: staged.dir().join("addons").exists(),
     });
+    let unopened = CustomStoreFacts { contents: StoreContents::Unknown, can_raise_revision: false };
     RestorePlanInput {
         role,
         node_name: machine.node.name.clone().filter(|_| is_node),
         host_name: host::host_name(),
-        store: store_kind(machine),
+        store: store_kind(dir),
+        custom_store: machine.backends.has_store().then_some(unopened),
         has_ca: own_ca.is_some(),
         ca_differs: own_ca.zip(restored_ca).is_some_and(|(own, restored)| own != restored),
         config: ConfigFileSummary::read(dir, dir),
@@ -79,9 +84,19 @@ fn role(dir: &Path) -> RestoreTargetKind {
     }
 }
 
-fn store_kind(machine: &MachineConfig) -> StoreKind {
-    match DataDirState::read(&machine.data_dir).is_ok_and(|state| state.external_store) {
-        _ if machine.backends.has_store() => StoreKind::Custom,
+pub(super) async fn inspect_custom_store(custom: &dyn Store) -> Result<CustomStoreFacts, Failure> {
+    let contents = if custom.get(store::RESTORE_MARKER_KEY).await?.is_some() {
+        StoreContents::UnfinishedRestore
+    } else if store::is_empty(custom).await? {
+        StoreContents::Empty
+    } else {
+        StoreContents::Keys
+    };
+    Ok(CustomStoreFacts { contents, can_raise_revision: custom.raise_revision(0).await? })
+}
+
+fn store_kind(dir: &Path) -> StoreKind {
+    match DataDirState::read(dir).is_ok_and(|state| state.external_store) {
         true => StoreKind::External,
         false => StoreKind::Local,
     }
@@ -133,8 +148,9 @@ pub(super) async fn preflight(
 }
 
 async fn probe_members(dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
+    let has_member = store_kind(dir) == StoreKind::Local && store::exists(dir);
     match ControlPlaneMembership::read(dir)? {
-        Some(membership) if store::exists(dir) && dir.join("pki/etcd/ca.crt").exists() => {
+        Some(membership) if has_member && dir.join("pki/etcd/ca.crt").exists() => {
             EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await
         }
         _ => Ok(Vec::new()),

@@ -5,6 +5,7 @@
 //! | `facts` | inspects the machine, its peers and the staged backup |
 //! | `plan` | computes the steps, or refuses the restore |
 //! | `executor` | applies the steps |
+//! | `store_import` | copies the objects into a custom store |
 //! | `config_file` | adapts a `config.yaml` to the restored machine |
 //! | `report` | lists the nodes and volumes that need attention after the restore |
 
@@ -13,10 +14,12 @@ mod executor;
 mod facts;
 mod plan;
 mod report;
+mod store_import;
 #[cfg(test)]
 mod tests;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ipnet::IpNet;
 use jiff::Timestamp;
@@ -24,9 +27,10 @@ use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, Removal};
 use kube_cluster_programs::state_dir::{StateDir, holder};
-use kube_store::{Config, EmbeddedStore};
+use kube_store::{Config, EmbeddedStore, Store, StoreExt};
 
 use crate::components::maintenance::{backups, s3};
+use crate::config::store_spec::StoreSpec;
 use crate::config::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig};
 use crate::host::neighbors;
 use crate::host::refusal::Refusal;
@@ -34,6 +38,7 @@ use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::resolve::ranges;
 use crate::state::history;
+use crate::state::store::RESTORE_MARKER_KEY;
 use executor::RestoreExecutor;
 use plan::{RestorePlanInput, plan};
 use report::NodeAndVolumeInventory;
@@ -49,8 +54,8 @@ pub struct Restore {
     /// Validates the file and prints the steps, or the reason why the restore would be refused. The cluster
     /// may be running.
     pub dry_run: bool,
-    /// Restores even if this machine is a worker, other control plane nodes are running or unreachable, or a
-    /// CIDR overlaps a host network.
+    /// Restores even if this machine is a worker, other control plane nodes are running or unreachable, a
+    /// CIDR overlaps a host network, or a custom store lacks [`Store::raise_revision`].
     pub force: bool,
     /// The Service CIDR, for a snapshot that does not record one.
     pub service_cidr: Option<IpNet>,
@@ -60,7 +65,8 @@ pub struct Restore {
     pub data_dir: PathBuf,
     /// The S3 location from which `s3:NAME` is downloaded.
     pub target: BackupTarget,
-    /// The caller's custom backends. The restore is refused if they include a custom store.
+    /// The caller's custom backends. If they include a store, the objects are restored into it. It must be empty,
+    /// or left by an interrupted restore. A dry run opens it too, unless the machine is running.
     pub backends: CustomBackends,
 }
 
@@ -107,7 +113,10 @@ impl Restore {
         };
         if is_new && !dir.join(history::FILE).exists() {
             Removal::all(dir).run()?;
-            std::fs::remove_dir(dir)?;
+            // Opening a custom store may have created its files here.
+            if dir.read_dir()?.next().is_none() {
+                std::fs::remove_dir(dir)?;
+            }
         }
         outcome
     }
@@ -170,13 +179,34 @@ impl Restore {
             ..facts::read_config_best_effort(&self.data_dir)
         };
         let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
+        if store.get(RESTORE_MARKER_KEY).await?.is_some() {
+            return Err("the file was saved during an unfinished restore; nothing was changed".into());
+        }
+
         let restored = self.resolve_ranges(&machine, &staged, &store, reporter).await?;
         let mut facts = facts::gather_from_files(&machine, &staged, self.force);
         if !self.force {
             facts.preflight = facts::preflight(&machine, &restored, &store).await;
         }
         let inventory = NodeAndVolumeInventory::read(&machine.data_dir, &store).await?;
-        Ok(PreparedRestore { executor: RestoreExecutor::new(machine, staged), facts, inventory })
+
+        let custom_store = self.open_custom_store(&machine).await?;
+        if let Some(custom) = &custom_store {
+            facts.custom_store = Some(facts::inspect_custom_store(&**custom).await?);
+        }
+        Ok(PreparedRestore {
+            executor: RestoreExecutor::new(machine, staged, custom_store),
+            facts,
+            inventory,
+        })
+    }
+
+    async fn open_custom_store(&self, machine: &MachineConfig) -> Result<Option<Arc<dyn Store>>, Failure> {
+        if self.dry_run && holder(&self.data_dir).is_some() {
+            return Ok(None);
+        }
+        let Some(opening) = StoreSpec::new(machine).open_custom() else { return Ok(None) };
+        opening.await.map(Some)
     }
 
     /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the configuration of the restored cluster.

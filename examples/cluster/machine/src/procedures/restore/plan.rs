@@ -13,6 +13,8 @@ pub(super) struct RestorePlanInput {
     pub(super) node_name: Option<String>,
     pub(super) host_name: String,
     pub(super) store: StoreKind,
+    /// The state of this program's own store, if it has one. The objects are then restored there.
+    pub(super) custom_store: Option<CustomStoreFacts>,
     /// Whether the machine has a CA. `ca_differs` tells whether that CA differs from the backup's.
     pub(super) has_ca: bool,
     pub(super) ca_differs: bool,
@@ -43,9 +45,26 @@ pub(super) enum StoreKind {
     Local,
     /// The last start used an external etcd, or a binary with a custom store.
     External,
-    /// This binary uses a custom store backend.
-    Custom,
 }
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CustomStoreFacts {
+    pub(super) contents: StoreContents,
+    pub(super) can_raise_revision: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum StoreContents {
+    Empty,
+    UnfinishedRestore,
+    Keys,
+    /// A dry run does not open the store beside a running machine.
+    Unknown,
+}
+
+pub(super) const REVISION_RISK: &str = "this program's own store cannot raise its revision, so resourceVersions may \
+    repeat, and a client from before the restore may miss changes or overwrite newer objects: restart every node and \
+    every pod that uses the API";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct BackupMetadata {
@@ -84,29 +103,52 @@ pub(super) enum RestoreStep {
     AdvanceEpoch,
     Install,
     ResetState,
+    FillCustomStore,
+    RecordCustomStore,
+    ReleaseCustomStore,
 }
 
 /// Plans a restore that is safe to interrupt. Until the store is moved aside, the machine starts unchanged.
 /// From then until the backup is installed, it refuses to start.
+///
+/// A custom store is filled first, so that a failure there leaves the data directory unchanged. No machine starts on
+/// it until the last step. `store/` stays in place then, because it may be the custom store's directory.
 pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, Refusal> {
-    if facts.store == StoreKind::Custom {
-        return Err(Refusal::Final("this program keeps the cluster's objects in its own store, which a restore cannot write; nothing was changed: \
-            restore that store with its own tools, and take pki/ from the backup with `tar -xf`"
-            .into()));
+    if let Some(custom) = facts.custom_store {
+        check_empty(custom.contents)?;
     }
     if !facts.force {
         check(facts)?;
     }
-    let mut steps = vec![RestoreStep::ExpectStore];
+
+    let [begin, retire_old_store, finish] = match facts.custom_store {
+        Some(_) => {
+            [RestoreStep::FillCustomStore, RestoreStep::RecordCustomStore, RestoreStep::ReleaseCustomStore]
+        }
+        None => [RestoreStep::ExpectStore, RestoreStep::SetStoreAside, RestoreStep::ResetState],
+    };
+    let mut steps = vec![begin];
     steps.extend(facts.node_name.clone().map(RestoreStep::KeepNodeName));
     steps.extend((facts.role != RestoreTargetKind::Founder).then_some(RestoreStep::KeepJoinSettings));
     steps.extend(config_steps(facts));
-    steps.extend([RestoreStep::StopStaticPods, RestoreStep::SetStoreAside, RestoreStep::SetMembershipAside]);
+    steps.extend([RestoreStep::StopStaticPods, retire_old_store, RestoreStep::SetMembershipAside]);
     steps.extend((!facts.damaged.is_empty()).then(|| RestoreStep::SetDamagedAside(facts.damaged.clone())));
     // Without a CA no fencing is needed: the first start creates a new CA, which no former node has.
     steps.extend(facts.will_have_ca().then_some(RestoreStep::AdvanceEpoch));
-    steps.extend([RestoreStep::Install, RestoreStep::ResetState]);
+    steps.extend([RestoreStep::Install, finish]);
     Ok(steps)
+}
+
+fn check_empty(contents: StoreContents) -> Result<(), Refusal> {
+    let cause = match contents {
+        StoreContents::Empty | StoreContents::UnfinishedRestore => return Ok(()),
+        StoreContents::Keys => "is not empty",
+        StoreContents::Unknown => "may be in use",
+    };
+    Err(Refusal::Final(format!(
+        "this program's own store {cause}; nothing was changed: stop every machine that uses it, and give the \
+         program an empty store"
+    )))
 }
 
 fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
@@ -116,7 +158,9 @@ fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
             restore on a control plane node, or run `cluster leave --force` first, or use --force"
             .into()));
     }
-    if facts.store == StoreKind::External && facts.ca_differs {
+    let is_repeated =
+        facts.custom_store.is_some_and(|custom| custom.contents == StoreContents::UnfinishedRestore);
+    if facts.store == StoreKind::External && facts.ca_differs && !is_repeated {
         return Err(Refusal::NeedsForce("this cluster's objects are in an external etcd or another program's store, and the backup would replace its CA; \
             nothing was changed: restore into another --data-dir, or use --force"
             .into()));
@@ -129,6 +173,9 @@ fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
         ))),
         (_, Some(conflict)) => Err(Refusal::NeedsForce(format!(
             "{conflict}; nothing was changed: restore on another network, or use --force"
+        ))),
+        (None, None) if facts.may_repeat_revisions() => Err(Refusal::NeedsForce(format!(
+            "{REVISION_RISK}; nothing was changed: implement Store::raise_revision, or use --force"
         ))),
         (None, None) => Ok(()),
     }
@@ -151,6 +198,10 @@ fn config_steps(facts: &RestorePlanInput) -> Vec<RestoreStep> {
 }
 
 impl RestorePlanInput {
+    pub(super) fn may_repeat_revisions(&self) -> bool {
+        self.custom_store.is_some_and(|custom| !custom.can_raise_revision)
+    }
+
     pub(super) fn will_have_ca(&self) -> bool {
         self.has_ca || self.backup.is_some()
     }
@@ -195,6 +246,11 @@ impl fmt::Display for RestoreStep {
             Self::AdvanceEpoch => f.write_str("fence off the former control plane nodes"),
             Self::Install => f.write_str("install the restored files"),
             Self::ResetState => f.write_str("record that the store is in the data directory"),
+            Self::FillCustomStore => {
+                f.write_str("mark this program's own store as unfinished, and copy the objects there")
+            }
+            Self::RecordCustomStore => f.write_str("record that the objects are in this program's own store"),
+            Self::ReleaseCustomStore => f.write_str("mark the store as complete"),
         }
     }
 }

@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_store::{RangeRequest, Store};
 use serde_json::Value;
 
-use super::plan::{RestorePlanInput, RestoreTargetKind, StoreKind};
+use super::plan::{REVISION_RISK, RestorePlanInput, RestoreTargetKind, StoreKind};
 use crate::components::ha;
 use crate::state::store::peek;
 
@@ -70,6 +70,7 @@ async fn list(
 
 pub(super) fn how_to_start(facts: &RestorePlanInput) -> String {
     let start = match facts.store {
+        _ if facts.custom_store.is_some() => "start this program",
         StoreKind::External => {
             "start `cluster` without --store, since no external etcd or other program's store was changed"
         }
@@ -94,7 +95,8 @@ pub(super) fn notes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInventory
     let others = (!others.is_empty()).then(|| {
         format!("no longer control plane nodes: {others}; on one that still exists, run `cluster leave --force` and join again")
     });
-    addons.into_iter().chain(others).chain(volumes(facts, inventory)).collect()
+    let risk = facts.may_repeat_revisions().then(|| REVISION_RISK.to_owned());
+    addons.into_iter().chain(others).chain(volumes(facts, inventory)).chain(risk).collect()
 }
 
 fn former_control_plane<'a>(

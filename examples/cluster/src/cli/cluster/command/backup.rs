@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin;
+use kube_cluster_machine::{CustomBackends, admin};
 
 use super::DataDirFlag;
 use crate::cli::cluster::flags::BackupFlags;
@@ -32,7 +32,7 @@ pub(super) struct BackupCommand {
 }
 
 impl BackupCommand {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let word = self.file.as_deref().and_then(Path::to_str).unwrap_or_default().to_lowercase();
         if SUBCOMMAND_LIKE_WORDS.contains(&word.as_str()) {
             return Err(format!("`cluster backup` has no subcommand {word}: see --help, or write ./{word} for a file of that name").into());
@@ -40,6 +40,6 @@ impl BackupCommand {
         if self.list || ["list", "ls"].contains(&word.as_str()) {
             return admin::list_backups(&self.of.data_dir, self.flags.into()).await;
         }
-        admin::backup(&self.of.data_dir, self.flags.into(), self.file).await
+        admin::backup_with(&self.of.data_dir, self.flags.into(), self.file, backends).await
     }
 }

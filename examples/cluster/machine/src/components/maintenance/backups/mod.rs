@@ -1,5 +1,6 @@
 //! Takes on-demand and scheduled backups.
 
+mod source;
 mod staging;
 
 use std::convert::Infallible;
@@ -17,18 +18,31 @@ use tokio::time::{sleep, timeout};
 use super::s3;
 use crate::components::addons;
 use crate::components::health::{HealthBoard, Reason};
-use crate::components::store::local_store;
-use crate::config::MaintenanceConfig;
+use crate::config::{CustomBackends, MaintenanceConfig};
 use crate::resolve::specs::MaintenanceSpec;
 use crate::state::node_name;
+
+pub(crate) use source::SnapshotSource;
 
 /// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Backs up the built-in store with [`take_from`].
+pub(crate) async fn take(
+    dir: &Path,
+    config: &MaintenanceConfig,
+    reason: BackupReason,
+    file: Option<PathBuf>,
+    progress: &Progress,
+) -> Result<(BackupFileName, PathBuf), Failure> {
+    take_from(SnapshotSource::BuiltIn, dir, config, reason, file, progress).await
+}
+
 /// Writes a backup to `file` or, by default, to the backup directory, then deletes expired backups from that
 /// directory.
-pub(crate) async fn take(
+pub(crate) async fn take_from(
+    source: SnapshotSource,
     dir: &Path,
     config: &MaintenanceConfig,
     reason: BackupReason,
@@ -50,7 +64,7 @@ pub(crate) async fn take(
     let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
     let staging_dir = staging::directory(dir, &file, name.encrypted);
     let snapshot = create_temp_file(&staging_dir)?;
-    save_snapshot(dir, &snapshot, progress)
+    save_snapshot(source, dir, &snapshot, progress)
         .await
         .map_err(|error| staging::with_remedy(error, &staging_dir))?;
     let _activity = progress.activity("compressing and verifying the backup");
@@ -67,9 +81,14 @@ pub(crate) async fn take(
     Ok((name, file))
 }
 
-async fn save_snapshot(dir: &Path, snapshot: &PartialFile, progress: &Progress) -> Result<(), Failure> {
+async fn save_snapshot(
+    source: SnapshotSource,
+    dir: &Path,
+    snapshot: &PartialFile,
+    progress: &Progress,
+) -> Result<(), Failure> {
     let activity = progress.activity("saving a snapshot of the store");
-    let mut saving = std::pin::pin!(local_store::save(dir, snapshot.as_file().try_clone()?));
+    let mut saving = Box::pin(source.save(dir, snapshot.as_file().try_clone()?));
     loop {
         match timeout(PROGRESS_INTERVAL, &mut saving).await {
             Ok(saved) => return saved,
@@ -130,7 +149,9 @@ async fn take_if_due(spec: &MaintenanceSpec) -> Result<Option<(BackupFileName, P
     if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
         return Ok(None);
     }
-    take(dir, config, BackupReason::Scheduled, None, &Progress::logged()).await.map(Some)
+
+    let source = SnapshotSource::of(dir, CustomBackends::default())?;
+    take_from(source, dir, config, BackupReason::Scheduled, None, &Progress::logged()).await.map(Some)
 }
 
 /// Uploads the pending backup, if there is one, and then deletes expired ones. The backup stays pending only if its

@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::{StateDir, make_private};
-use kube_store::{Config, EmbeddedStore, StoreExt};
+use kube_store::{Config, EmbeddedStore, MemoryStore, Store, StoreExt};
 use tempfile::TempDir;
 
 use crate::components::certificates::write_all;
 use crate::components::maintenance::{self, backups};
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{CustomBackends, MachineConfig, Runtime};
 use crate::procedures::report::Reporter;
 use crate::procedures::restore::plan::plan;
 use crate::procedures::restore::{PreparedRestore, Restore};
@@ -169,6 +170,33 @@ async fn interrupted_restore_never_starts_inconsistent_and_resumes() {
                 break;
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn interrupted_restore_into_custom_store_blocks_starts_and_resumes() {
+    let root = with_backup().await;
+    for count in 1.. {
+        let dir = root.path().join(count.to_string());
+        create(&dir, MachineKind::First, "two").await;
+        let own_ca = ca(&dir);
+        let custom: Arc<dyn Store> = Arc::new(MemoryStore::new());
+        let opened = custom.clone();
+        let backends = CustomBackends::default().store(move |_| std::future::ready(Ok(opened.clone())));
+        let restore = Restore { backends, ..restore(&root, &dir) };
+
+        if !interrupt(&restore, count).await {
+            break;
+        }
+        assert!(store::refuse_unfinished_restore(&*custom).await.is_err(), "after {count} steps");
+        if let Some(name) = starts_as(&dir).await {
+            assert_eq!((name.as_str(), ca(&dir)), ("two", own_ca), "after {count} steps");
+        }
+
+        restore.execute().await.unwrap();
+        store::refuse_unfinished_restore(&*custom).await.unwrap();
+        assert_eq!(custom.get(KEY).await.unwrap().unwrap().value, "one");
+        assert_eq!((starts_as(&dir).await, ca(&dir)), (None, ca(&root.path().join("one"))));
     }
 }
 

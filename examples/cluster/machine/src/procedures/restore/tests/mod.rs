@@ -1,9 +1,13 @@
 mod interruption;
+mod store_import;
 
 use serde_json::{Value, json};
 
 use super::config_file::ConfigFileSummary;
-use super::plan::{BackupMetadata, PreflightResults, RestoreStep, RestoreTargetKind, StoreKind};
+use super::plan::{
+    BackupMetadata, CustomStoreFacts, PreflightResults, RestoreStep, RestoreTargetKind, StoreContents,
+    StoreKind,
+};
 use super::*;
 use crate::components::ha::peers::example;
 
@@ -53,12 +57,24 @@ fn restore_requires_force_unless_other_control_planes_are_stopped() {
 }
 
 #[test]
-fn restore_refuses_custom_store_and_external_ca_change() {
-    for (store, ca_differs, plain, forced) in [
-        (StoreKind::Custom, false, "its own store", "its own store"),
-        (StoreKind::External, true, "would replace its CA", ""),
-        (StoreKind::External, false, "", ""),
+fn restore_needs_custom_store_that_is_empty_and_raises_revision() {
+    for (contents, can_raise_revision, expected) in [
+        (StoreContents::Empty, true, ""),
+        (StoreContents::UnfinishedRestore, true, ""),
+        (StoreContents::Empty, false, "may miss changes"),
+        (StoreContents::Keys, true, "is not empty"),
+        (StoreContents::Unknown, false, "may be in use"),
     ] {
+        let custom_store = Some(CustomStoreFacts { contents, can_raise_revision });
+        check(&RestorePlanInput { custom_store, ..facts(None) }, expected);
+    }
+}
+
+#[test]
+fn restore_refuses_external_ca_change() {
+    for (store, ca_differs, plain, forced) in
+        [(StoreKind::External, true, "would replace its CA", ""), (StoreKind::External, false, "", "")]
+    {
         let facts = RestorePlanInput { store, ca_differs, ..facts(Some(RestoreTargetKind::Founder)) };
         check(&facts, plain);
         check(&RestorePlanInput { force: true, ..facts }, forced);

@@ -1,0 +1,69 @@
+//! Reads the snapshot for a backup from the machine's kind of store.
+
+use std::fs::File;
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::state_dir::StateDir;
+use kube_store::{EtcdConfig, EtcdStore, Store, snapshot};
+
+use crate::components::store::local_store::{self, StoreSocket};
+use crate::config::store_spec::StoreSpec;
+use crate::config::{CustomBackends, MachineConfig};
+use crate::host::refusal::Refusal;
+use crate::state::history::DataDirState;
+use crate::state::{store, store_kind};
+
+/// The store that holds a cluster's objects.
+pub(crate) enum SnapshotSource {
+    BuiltIn,
+    /// An external etcd or a custom store. The backends open the latter if the machine is stopped.
+    External(CustomBackends),
+}
+
+impl SnapshotSource {
+    /// Returns the store of the last start. Any other is stale or not yet filled.
+    pub(crate) fn of(dir: &Path, backends: CustomBackends) -> Result<Self, Failure> {
+        Ok(if DataDirState::read(dir)?.external_store { Self::External(backends) } else { Self::BuiltIn })
+    }
+
+    pub(super) async fn save(self, dir: &Path, file: File) -> Result<(), Failure> {
+        let Self::External(backends) = self else { return local_store::save(dir, file).await };
+        let Some(socket) = StoreSocket::open_if_served(dir).await else {
+            return save_stopped(dir, backends, file).await;
+        };
+
+        let store = EtcdStore::open(EtcdConfig::new([socket.url()])).await?;
+        save_cluster(&store, file).await
+    }
+}
+
+async fn save_stopped(dir: &Path, backends: CustomBackends, file: File) -> Result<(), Failure> {
+    if store_kind::was_etcd(dir) {
+        return Err(Refusal::Final(
+            "this cluster's objects are in an external etcd: back that up with etcdctl, and copy pki/; or start \
+             this machine first".into()).into());
+    }
+
+    let _lock = StateDir::lock(dir)?;
+    let spec = StoreSpec::new(&MachineConfig { backends, ..MachineConfig::new(dir) });
+    let Some(opening) = spec.open_custom() else {
+        return Err(Refusal::Final(
+            "this cluster's objects are in an external etcd or another program's store: start this machine first, \
+             or take the backup with that program's backends".into()).into());
+    };
+    let store = opening.await?;
+    save_cluster(&*store, file).await
+}
+
+async fn save_cluster(store: &dyn Store, file: File) -> Result<(), Failure> {
+    store::refuse_unfinished_restore(store).await?;
+    if store::is_empty(store).await? {
+        return Err(Refusal::Final("the store is empty, so there is nothing to back up".into()).into());
+    }
+
+    snapshot::save_current(store, file)
+        .await
+        .map_err(|error| format!("failed to save a snapshot of the store: {error}"))?;
+    Ok(())
+}
