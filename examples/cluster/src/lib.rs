@@ -66,8 +66,7 @@
 //! # Limits
 //! - Service account tokens need a signing key ([`kube_api::Config::service_account_key`]), and CSRs need a
 //!   signer ([`Builder::controller_manager`]).
-//! - With a custom store or a customized control plane, worker nodes can join the cluster, but additional
-//!   control plane nodes cannot.
+//! - A customized control plane or a custom runtime is highly available only over an external or a custom store.
 
 #[cfg(feature = "cli")]
 pub mod cli;

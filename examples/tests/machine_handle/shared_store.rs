@@ -1,1 +1,77 @@
+//! Two control plane nodes over one custom store.
 
+use std::os::fd::AsRawFd;
+
+use kube_store::{MemoryStore, RangeRequest, StoreExt};
+
+use super::fixture::wait_until;
+use super::*;
+
+fn config_with_store(
+    host: &MachineFixture,
+    name: &str,
+    last_octet: u8,
+    store: &Arc<dyn Store>,
+) -> MachineConfig {
+    let store = store.clone();
+    let mut config = config(host, name);
+    config.node.ip = Some([192, 0, 2, last_octet].into());
+    config.backends = CustomBackends::default().store(move |_| std::future::ready(Ok(store.clone())));
+    config
+}
+
+/// Moves this thread to a new host at the other end of the current one's link.
+async fn enter_second_host() -> MachineFixture {
+    let first = fs::File::open("/proc/thread-self/ns/net").unwrap();
+    let first = format!("/proc/{}/fd/{}", std::process::id(), first.as_raw_fd());
+
+    let host = MachineFixture::new().await.unwrap();
+    host.shell(&format!(
+        "ip link del eth0 && nsenter --net={first} ip link set eth1 netns $$ && ip link set eth1 up \
+         && ip address add 192.0.2.11/24 dev eth1 && ip route add default via 192.0.2.1"
+    ))
+    .unwrap();
+    host
+}
+
+async fn copy_of(store: &dyn Store) -> Arc<dyn Store> {
+    let copy = MemoryStore::new();
+    for entry in store.range(RangeRequest::prefix("/")).await.unwrap().kvs {
+        copy.put(entry.key, entry.value).await.unwrap();
+    }
+    Arc::new(copy)
+}
+
+#[track_caller]
+fn assert_refused(started: Result<Machine, Error>, cause: &str) {
+    assert!(matches!(&started, Err(Error::Refused(text)) if text.contains(cause)), "{started:?}");
+}
+
+#[tokio::test]
+async fn control_plane_joins_only_over_same_store_and_takes_over() {
+    let Some(first_host) = MachineFixture::new().await else { return };
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    let first = Machine::start(config_with_store(&first_host, "one", 10, &store)).await.unwrap();
+    let access = ClusterAdminAccess::new(first_host.path("data"), None);
+    let token =
+        access.issue_token(JoinRole::ControlPlane, SignedDuration::from_hours(1), None).await.unwrap();
+
+    let host = enter_second_host().await;
+    let second_config = |store| config_with_store(&host, "two", 11, store);
+    let copy = copy_of(&*store).await;
+    assert_refused(Machine::start(second_config(&store)).await, "another API server");
+    assert_refused(Machine::join(second_config(&copy), token.request.clone()).await, "does not see");
+    assert!(!host.path("data/pki/ca.key").exists());
+
+    let second = Machine::join(second_config(&store), token.request).await.unwrap();
+    first.stop().await.unwrap();
+    host.kubectl("create deployment web --image=web").unwrap();
+    wait_until(|| !host.kubectl("get pods -o jsonpath={..nodeName}").unwrap().is_empty()).await;
+    let holders =
+        "get -n kube-system leases kube-controller-manager kube-scheduler -o jsonpath={..holderIdentity}";
+    assert_eq!(host.kubectl(holders).unwrap(), "two two");
+
+    second.stop().await.unwrap();
+    let empty: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    assert_refused(Machine::join(second_config(&empty), Default::default()).await, "does not hold");
+}

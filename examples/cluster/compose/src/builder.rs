@@ -1,5 +1,6 @@
 //! The builder that configures a cluster's components.
 
+mod election;
 mod startup;
 
 use std::fmt;
@@ -44,6 +45,7 @@ pub struct Builder {
     no_controllers: bool,
     scheduler: kube_sched::Config,
     no_scheduler: bool,
+    candidate: Option<election::Candidate>,
     nodes: Vec<Node>,
     simulated_node_count: usize,
     /// The simulated nodes on which PVCs are dynamically provisioned.
@@ -254,6 +256,17 @@ impl Builder {
     /// of on drop.
     pub fn supervisor(self, supervisor: TaskSupervisor) -> Self {
         Self { supervisor: Some(supervisor), ..self }
+    }
+
+    /// Runs the controller manager and the scheduler only while `identity` holds their Leases. Each term takes
+    /// their settings from a new builder that `configure` returns, and the start does not wait for them.
+    #[doc(hidden)]
+    pub fn leader_election(
+        self,
+        identity: String,
+        configure: impl Fn() -> BoxFuture<'static, Result<Self, Failure>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { candidate: Some(election::Candidate { identity, configure: Arc::new(configure) }), ..self }
     }
 
     /// Starts all components and waits until they are ready. Must be called within a tokio runtime.

@@ -32,6 +32,11 @@ impl TaskSupervisor {
         Self { shutdown: parent.child_token(), ..Self::default() }
     }
 
+    /// Returns a supervisor for tasks that may stop before this one's do, and that run on the same threads.
+    pub(crate) fn child(&self) -> Self {
+        Self { background: self.background.clone(), ..Self::new(&self.shutdown) }
+    }
+
     /// Returns a supervisor of the same tasks that runs the controllers and the scheduler on `runtime`.
     #[doc(hidden)]
     #[must_use]

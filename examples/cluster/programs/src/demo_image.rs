@@ -16,7 +16,7 @@ pub const ROLES: &str = "localhost/cluster";
 /// # Errors
 /// Fails if the executable or one of its libraries cannot be read or linked.
 pub async fn build(images: &ImageStore) -> Result<(), Failure> {
-    build_image(images, NAME, "demo", crate::demo::names()).await
+    build_image(images, NAME, "demo", files("demo", crate::demo::names())?).await
 }
 
 /// Builds the control plane image, [`ROLES`].
@@ -24,20 +24,18 @@ pub async fn build(images: &ImageStore) -> Result<(), Failure> {
 /// # Errors
 /// Fails if the executable or one of its libraries cannot be read or linked.
 pub async fn build_roles(images: &ImageStore) -> Result<(), Failure> {
-    build_image(images, ROLES, "cluster", crate::binaries::names()).await
+    build_image(images, ROLES, "cluster", role_files()?).await
 }
 
-/// Builds an image with this executable as the default command `/bin/<command>`, and symlinks to it for `names`.
-async fn build_image(
-    images: &ImageStore,
-    image: &str,
-    command: &str,
-    names: impl Iterator<Item = &'static str>,
-) -> Result<(), Failure> {
+pub(crate) fn role_files() -> std::io::Result<Vec<ImageFile>> {
+    files("cluster", crate::binaries::names())
+}
+
+/// Returns an image's files: this executable as `/bin/<command>`, its libraries, and symlinks to it for `names`.
+fn files(command: &str, names: impl Iterator<Item = &'static str>) -> std::io::Result<Vec<ImageFile>> {
     let program = std::env::current_exe()?;
     let path = format!("/bin/{command}");
-    let mut files =
-        vec![ImageFile { path: path.clone().into(), source: Source::Host(program.clone()), mode: 0o755 }];
+    let mut files = vec![ImageFile { path: path.into(), source: Source::Host(program.clone()), mode: 0o755 }];
     for (path, real) in program_files(&program)? {
         files.push(ImageFile { path, source: Source::Host(real), mode: 0o755 });
     }
@@ -51,9 +49,18 @@ async fn build_image(
     for keep_file in ["/tmp/.keep", "/etc/.keep"] {
         files.push(ImageFile { path: keep_file.into(), source: Source::Bytes(Vec::new()), mode: 0o644 });
     }
+    Ok(files)
+}
+
+async fn build_image(
+    images: &ImageStore,
+    image: &str,
+    command: &str,
+    files: Vec<ImageFile>,
+) -> Result<(), Failure> {
     let config = ImageConfig {
         entrypoint: Vec::new(),
-        cmd: vec![path],
+        cmd: vec![format!("/bin/{command}")],
         env: vec!["PATH=/bin".into()],
         working_dir: "/".into(),
         ..ImageConfig::default()

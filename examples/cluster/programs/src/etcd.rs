@@ -11,6 +11,7 @@ use kube_api_dial::Dialer;
 use kube_cluster_compose::Failure;
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
 use kube_store_diagnostics::Outage;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// How long to wait for etcd at startup.
@@ -23,7 +24,8 @@ const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_PREFIX: &str = "/registry";
 
 /// The etcd client flags other than the endpoints: TLS, key prefix and compaction.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 pub struct EtcdFlags {
     /// The CA that verifies etcd's certificates, PEM [default: the system's CAs].
     #[arg(long, value_name = "FILE")]
@@ -42,6 +44,7 @@ pub struct EtcdFlags {
     #[arg(long, default_value = "5m", value_parser = duration::parse_setting, value_name = "DURATION")]
     etcd_compaction_interval: SignedDuration,
     #[arg(skip)]
+    #[serde(skip)]
     dialer: Option<Dialer>,
 }
 
@@ -58,6 +61,13 @@ impl Default for EtcdFlags {
     }
 }
 
+/// Compares the flags, and not the dialer.
+impl PartialEq for EtcdFlags {
+    fn eq(&self, other: &Self) -> bool {
+        serde_json::to_value(self).ok() == serde_json::to_value(other).ok()
+    }
+}
+
 fn read(path: &Path) -> Result<String, Failure> {
     kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
@@ -68,6 +78,35 @@ impl EtcdFlags {
     #[must_use]
     pub fn with_dialer(&self, dialer: Option<Dialer>) -> Self {
         Self { dialer, ..self.clone() }
+    }
+
+    /// Returns these flags, with those that have their defaults taken from `earlier`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or(&self, earlier: Self) -> Self {
+        let mut merged = self.clone();
+        merged.etcd_cafile = merged.etcd_cafile.or(earlier.etcd_cafile);
+        merged.etcd_certfile = merged.etcd_certfile.or(earlier.etcd_certfile);
+        merged.etcd_keyfile = merged.etcd_keyfile.or(earlier.etcd_keyfile);
+
+        if self.etcd_prefix == DEFAULT_PREFIX {
+            merged.etcd_prefix = earlier.etcd_prefix;
+        }
+        if self.etcd_compaction_interval == Self::default().etcd_compaction_interval {
+            merged.etcd_compaction_interval = earlier.etcd_compaction_interval;
+        }
+        merged
+    }
+
+    /// Returns these flags in a form that does not depend on the working directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_absolute_paths(&self) -> Self {
+        let mut flags = self.clone();
+        for path in [&mut flags.etcd_cafile, &mut flags.etcd_certfile, &mut flags.etcd_keyfile] {
+            *path = path.take().map(|path| std::path::absolute(&path).unwrap_or(path));
+        }
+        flags
     }
 
     fn config(&self, urls: &[String]) -> Result<EtcdConfig, Failure> {
@@ -139,7 +178,8 @@ impl EtcdFlags {
     }
 
     /// Waits without a timeout until etcd serves a linearizable read, then opens the store.
-    pub(crate) async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
+    #[doc(hidden)]
+    pub async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
         let config = self.config(urls)?;
         let mut outage = Outage::default();
         let read = async || {

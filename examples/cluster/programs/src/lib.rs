@@ -16,6 +16,8 @@ pub mod binaries;
 pub mod client;
 mod component_gates;
 #[doc(hidden)]
+pub mod containerd;
+#[doc(hidden)]
 pub mod corruption;
 #[doc(hidden)]
 pub mod data_dir;

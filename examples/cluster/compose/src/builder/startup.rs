@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Builder;
+use super::election::ElectedComponent;
 use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
 use crate::cluster::NodeDefaults;
 use crate::component_status::ComponentStatuses;
@@ -39,8 +40,9 @@ impl StartingCluster {
         builder.api.seed = seed;
         let kubelets = Arc::new(KubeletConnector::new(RemoteKubeletConnector(builder.connector.take())));
         let roles = ComponentStatuses::default();
-        let api =
-            roles.register(api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone()));
+        let api = api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone());
+        // The API server reads the health of elected components from their Leases.
+        let api = if builder.candidate.is_some() { api } else { roles.register(api) };
         let api = api.build().await.map_err(Error::for_component("kube-apiserver"))?;
 
         let supervisor = builder.supervisor.clone().unwrap_or_default();
@@ -78,7 +80,11 @@ impl StartingCluster {
         if let Some(store) = builder.store.take().filter(|_| !interval.is_zero()) {
             cluster.assembly.supervisor.spawn_until_shutdown("compaction", compaction::run(store, interval));
         }
-        Ok(Self { cluster, remaining: builder, spawned_scheduler: None })
+        Ok(Self::resume(cluster, builder))
+    }
+
+    pub(super) fn resume(cluster: Cluster, remaining: Builder) -> Self {
+        Self { cluster, remaining, spawned_scheduler: None }
     }
 
     /// Returns the partially started cluster.
@@ -135,11 +141,23 @@ impl StartingCluster {
         Ok(())
     }
 
+    fn start_elections(&mut self) {
+        let Some(candidate) = self.remaining.candidate.take() else { return };
+
+        if !replace(&mut self.remaining.no_controllers, true) {
+            candidate.spawn(ElectedComponent::Controllers, &self.cluster);
+        }
+        if !replace(&mut self.remaining.no_scheduler, true) {
+            candidate.spawn(ElectedComponent::Scheduler, &self.cluster);
+        }
+    }
+
     /// Starts all remaining components.
     ///
     /// # Errors
     /// Returns [`Error::Component`] for a component that failed to start.
     pub async fn finish(mut self) -> Result<Cluster> {
+        self.start_elections();
         self.start_controllers(|manager| manager).await?;
         self.start_scheduler().await?;
         let Self { cluster, remaining: mut builder, .. } = self;

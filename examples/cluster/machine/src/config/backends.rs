@@ -18,8 +18,8 @@ type RuntimeFactory =
 
 /// Custom backends and customizations for a machine. Customizations apply in the order in which they are added.
 ///
-/// Store and cluster customizations need an in-process control plane, so they exclude static pods and
-/// additional control plane nodes. Worker nodes can still join.
+/// Store and cluster customizations need an in-process control plane, so they exclude static pods. Further
+/// control plane nodes can then join if all share the store: an external etcd, or a custom store that they all reach.
 ///
 /// A machine applies changed settings by restarting, and opens a custom store again then, so the store must keep its data.
 #[derive(Clone, Default)]
@@ -37,7 +37,7 @@ pub struct CustomBackends {
 }
 
 impl CustomBackends {
-    /// Uses the store that `open` returns for the data directory. The caller is then responsible for backups.
+    /// Uses the store that `open` returns for the data directory. Scheduled backups then need a backup setting.
     /// A start is refused if this store is empty while the directory's cluster has its objects in another one.
     pub fn store<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
     where
@@ -57,6 +57,9 @@ impl CustomBackends {
 
     /// Customizes the control plane, for example its kinds, admission plugins, controllers or scheduler
     /// plugins. The machine's store and supervisor cannot be replaced this way.
+    ///
+    /// With several control plane nodes, `change` is also called each time this one is elected to run the controllers
+    /// or the scheduler.
     pub fn cluster(mut self, change: impl Fn(Builder) -> Builder + Send + Sync + 'static) -> Self {
         self.cluster.0.push(Arc::new(change));
         self
@@ -142,7 +145,7 @@ impl CustomBackends {
         }
         if self.has_runtime() && control_plane.static_pods {
             return Err(
-                "--static-pods needs the embedded runtime: this program has a runtime of its own".into()
+                "--static-pods needs the embedded runtime or containerd: this program has a runtime of its own".into()
             );
         }
         match self.has_store() && control_plane.store != super::Store::Embedded {

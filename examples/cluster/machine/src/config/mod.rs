@@ -49,7 +49,8 @@ pub struct MachineConfig {
     pub data_dir: PathBuf,
     /// The configuration of this machine's node.
     pub node: NodeConfig,
-    /// The store and API server configuration. A joining machine gets it from the cluster.
+    /// The store and API server configuration. A joining machine gets it from the cluster, but may reach an
+    /// external etcd with its own `store` and `etcd` settings.
     pub control_plane: ControlPlaneConfig,
     /// The node's labels and taints, and the extra arguments of each component.
     pub roles: ComponentOptions,

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd::EtcdFlags;
+use tokio::sync::OnceCell;
 
 use super::backends::{CustomizeFnChain, StoreFactory};
-use super::{MachineConfig, Store, store_quota};
+use super::{CustomBackends, MachineConfig, Store, store_quota};
 
 type SharedStore = Arc<dyn kube_store::Store>;
 
@@ -21,6 +22,8 @@ pub(crate) struct StoreSpec {
     pub(crate) custom: Option<StoreFactory>,
     pub(crate) wrappers: CustomizeFnChain<SharedStore>,
     pub(crate) is_external: bool,
+    /// Whether the caller replaces or wraps the store, or changes the control plane.
+    pub(crate) is_customized: bool,
     pub(crate) etcd: EtcdFlags,
     pub(crate) egress_selector_file: Option<PathBuf>,
     pub(crate) quota: Option<u64>,
@@ -34,6 +37,7 @@ impl StoreSpec {
             custom: config.backends.open_store.clone(),
             wrappers: config.backends.store.clone(),
             is_external: config.has_external_store(),
+            is_customized: config.backends.changes_control_plane(),
             etcd: config.control_plane.etcd.clone(),
             egress_selector_file: config.roles.egress_selector_file().map(PathBuf::from),
             quota: config.roles.store_quota,
@@ -46,5 +50,19 @@ impl StoreSpec {
 
     pub(crate) fn open_custom(&self) -> Option<BoxFuture<'static, Result<SharedStore, Failure>>> {
         self.custom.as_ref().map(|open| open(self.data_dir.clone()))
+    }
+}
+
+impl CustomBackends {
+    /// Lets the checks before a start and the start itself share the custom store, which may not open twice.
+    pub(crate) fn opening_store_once(self) -> Self {
+        let Some(open) = self.open_store.clone() else { return self };
+        let opened = Arc::new(OnceCell::new());
+
+        self.store(move |dir| {
+            let open = open.clone();
+            let opened = opened.clone();
+            async move { opened.get_or_try_init(|| open(dir)).await.cloned() }
+        })
     }
 }

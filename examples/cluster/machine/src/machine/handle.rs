@@ -40,7 +40,8 @@ impl Machine {
     /// Creates a cluster in the data directory, or resumes the existing one, and returns once it is ready.
     ///
     /// # Errors
-    /// [`Error::MissingHook`] if containers are real and the program has not called [`run_helper`](crate::run_helper),
+    /// [`Error::MissingHook`] if containers run in the embedded or a CRI runtime,
+    /// and the program has not called [`run_helper`](crate::run_helper),
     /// or are rootless and it has not called [`enter_rootless`](Self::enter_rootless). Also fails if the
     /// configuration is invalid, or if a component fails to start.
     pub async fn start(config: MachineConfig) -> Result<Self, Error> {
@@ -210,7 +211,9 @@ fn check_hooks(config: &MachineConfig) -> Result<(), Error> {
             "a rootless node needs `Machine::enter_rootless` before `Machine::start`",
         ));
     }
-    if config.runtime() == Runtime::Fake { Ok(()) } else { require_helper_hook() }
+
+    let needs_helper = !config.backends.has_runtime() && config.runtime() != Runtime::Fake;
+    if needs_helper { require_helper_hook() } else { Ok(()) }
 }
 
 fn require_helper_hook() -> Result<(), Error> {

@@ -2,13 +2,14 @@
 
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::etcd::EtcdFlags;
 use kube_cluster_programs::progress::Progress;
 
 use super::lifecycle::{Interrupted, Lifecycle, RunningMachine};
 use super::{start, worker};
 use crate::components::restart::RestartRequest;
 use crate::components::{encryption, maintenance};
-use crate::config::{JoinRequest, MachineConfig};
+use crate::config::{ControlPlaneConfig, JoinRequest, MachineConfig, Store};
 use crate::host::neighbors;
 use crate::procedures::join::{self, JoinOutcome};
 use crate::resolve::{AwaitingSettings, custom_runtime};
@@ -32,7 +33,9 @@ pub(super) async fn run(
     let machine = if has_joined(&dir) { machine } else { last_runtime::apply(machine) };
     let machine = machine.normalized()?;
     last_runtime::check_custom(&machine)?;
-    let machine = MachineConfig { maintenance: machine.maintenance.or_stored(&dir)?, ..machine };
+
+    let maintenance = machine.maintenance.or_stored(&dir)?;
+    let machine = MachineConfig { maintenance, backends: machine.backends.opening_store_once(), ..machine };
 
     let next = lifecycle
         .shutdown
@@ -67,18 +70,30 @@ async fn start(
     let server = joined.server.clone();
     let dir = requested.data_dir.clone();
 
-    let (machine, assembly) = match ControlPlaneMembership::read(&dir)? {
+    let membership = ControlPlaneMembership::read(&dir)?;
+    let shares_store = membership.as_ref().is_some_and(|membership| membership.shared_store.is_some());
+    let ControlPlaneConfig { store, etcd, .. } = &requested.control_plane;
+    if !shares_store && (*store != Store::Embedded || *etcd != EtcdFlags::default()) {
+        tracing::warn!("--store and --etcd-* have no effect: this node does not use an external etcd");
+    }
+
+    let (machine, assembly) = match membership {
         Some(membership) => {
             request.hide_token()?;
-            let pending = AwaitingSettings::joined(requested, &joined)?;
+            let pending = AwaitingSettings::joined(requested, &joined, &membership)?;
             maintenance::prepare(&pending.data_dir_spec(), progress).await?;
             if !membership.votes {
                 let admin = pki::admin_client(&dir, &joined.server).await?;
                 encryption::fetch(&pending.encryption(), &admin).await?;
             }
 
+            let node = pending.provisional_node();
+            let store = match shares_store {
+                true => Some(start::open_store(&pending.store(), &node, lifecycle, progress).await?),
+                false => None,
+            };
             let (machine, control_plane) =
-                start::start_control_plane(pending, None, lifecycle, supervisor, progress).await?;
+                start::start_control_plane(pending, store, lifecycle, supervisor, progress).await?;
             let kubeconfig = &machine.control_plane.certificates.admin_kubeconfig;
             progress.say(&format!("\n  export KUBECONFIG={}", kubeconfig.display()));
             (machine, control_plane.assembly)

@@ -6,10 +6,13 @@ use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
 
-use super::lifecycle::{Lifecycle, RunningMachine};
+use super::lifecycle::{Interrupted, Lifecycle, RunningMachine};
 use super::{self_check, summary};
 use crate::components::bootstrap::rbac;
-use crate::components::control_plane::{self, ControlPlaneHandle, api_server_names, metrics_api, version};
+use crate::components::control_plane::{
+    self, ControlPlaneHandle, api_server_names, machine_controllers, metrics_api, version,
+};
+use crate::components::ha::shared_store;
 use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting, mesh, simulated};
 use crate::components::store::{self, OpenedStore};
@@ -19,10 +22,12 @@ use crate::components::{
 };
 use crate::config::MachineConfig;
 use crate::config::store_spec::StoreSpec;
+use crate::host::local_node::LocalNode;
 use crate::host::{neighbors, rootless};
 use crate::resolve::specs::CertificatesSpec;
 use crate::resolve::{AwaitingCidrs, AwaitingSettings, ResolvedMachine, StartupFacts, ranges};
 use crate::state::history::DataDirState;
+use crate::state::membership::ControlPlaneMembership;
 use crate::state::{former_join, last_runtime, node_name, role, store_kind};
 
 /// Checks the configuration and the data directory without writing, and adds the settings that it remembers.
@@ -47,7 +52,12 @@ pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result
     lifecycle.keep_lock(dir.open()?);
 
     let fallback_runtime = rootless::select_runtime(&machine, &lifecycle.progress()).await?;
-    let custom_store = store_kind::check_custom(&StoreSpec::new(&machine)).await?;
+    let store_spec = StoreSpec::new(&machine);
+    let custom_store = tokio::select! {
+        biased;
+        checked = store_kind::check_custom(&store_spec) => checked?,
+        () = lifecycle.shutdown.cancelled() => return Err(Interrupted.into()),
+    };
     let node_name = node_name::resolve_and_save(&machine)?;
     let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime, custom_store })?;
     maintenance::prepare(&pending.data_dir_spec(), &lifecycle.progress()).await?;
@@ -98,9 +108,7 @@ async fn start(
         None => None,
         Some(spec) => {
             static_pods::stop(&node, &static_pods::generated_roles(&node.manifests())).await?;
-            let store = store::open(spec, progress).await?;
-            lifecycle.keep_store(store.release.clone());
-            Some(store)
+            Some(open_store(spec, &node, lifecycle, progress).await?)
         }
     };
     let (pending, is_first_start) =
@@ -115,6 +123,21 @@ async fn start(
     progress.say(&summary::summary(&machine, &admin).await?);
     let stop_message = format!("stopping{}", summary::shutdown_note(&machine));
     Ok(RunningMachine { machine, assembly: control_plane.assembly, stop_message })
+}
+
+pub(super) async fn open_store(
+    spec: &StoreSpec,
+    node: &LocalNode,
+    lifecycle: &Lifecycle,
+    progress: &mut Progress,
+) -> Result<OpenedStore, Failure> {
+    let store = store::open(spec, progress).await?;
+    lifecycle.keep_store(store.release.clone());
+
+    if spec.is_external {
+        shared_store::check(&*store.wrapped, node).await?;
+    }
+    Ok(store)
 }
 
 /// Starts a control plane node, whether it created the cluster or joined it. Without a `store`, the
@@ -143,12 +166,16 @@ pub(super) async fn start_control_plane(
     let health = &lifecycle.health;
     let handle = match store {
         Some(store) => {
+            shared_store::record(&machine.control_plane, &*store.wrapped).await?;
             let (handle, cluster) =
                 control_plane::start(&machine.control_plane, store, supervisor, progress).await?;
             let hosting =
                 ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
             node::start_and_wait(&machine.node, &handle.assembly, hosting, health, progress).await?;
             simulated::start(&machine.simulated_nodes, cluster, progress).await?;
+            if ControlPlaneMembership::read(&machine.control_plane.node.data_dir)?.is_some() {
+                machine_controllers::start(&machine.control_plane, &handle).await?;
+            }
             handle
         }
         None => static_pods::start(&machine.static_pods, &machine.node, health, supervisor, progress).await?,

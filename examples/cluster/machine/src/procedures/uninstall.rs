@@ -204,10 +204,9 @@ fn delete_files(dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> {
         |point: &PathBuf| paths.iter().any(|path| point.starts_with(path) || path.starts_with(point));
     if let Some(point) = points.find(overlaps) {
         let point = point.display();
-        return Err(format!(
-            "{point} is a mount point, so no data was deleted: unmount it, and run this again"
-        )
-        .into());
+        let cause =
+            format!("{point} is a mount point, so no data was deleted: unmount it, and run this again");
+        return Err(Refusal::Final(cause).into());
     }
 
     let targets = paths.iter().filter(|path| path.is_symlink()).filter_map(|link| link.canonicalize().ok());

@@ -29,7 +29,9 @@ pub(crate) async fn open(config: &MachineConfig) -> Result<Option<OpenedRuntime>
         None => return Ok(None),
     };
 
-    let is_simulated = runtime.is_simulated();
+    // A decorator that predates `is_simulated` does not forward it, but does forward the name.
+    let is_decorated_fake = name.is_none() && runtime.info().await.is_ok_and(|info| info.name == "fake");
+    let is_simulated = runtime.is_simulated() || is_decorated_fake;
     Ok(Some(OpenedRuntime { runtime, name, is_simulated }))
 }
 

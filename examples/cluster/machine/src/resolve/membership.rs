@@ -1,18 +1,29 @@
 //! Decides whether a machine can be a member of an HA control plane.
 
+use kube_api_dial::host_network;
+
 use crate::config::{MachineConfig, RuntimeKind, Store};
 use crate::host::local_node::LocalNode;
+use crate::state::membership::ControlPlaneMembership;
 
 /// Rejects a configuration that cannot be part of an HA control plane.
 pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> Result<(), String> {
+    let needs_static_pods = !machine.has_external_store();
     let blockers = [
-        (node.runtime != RuntimeKind::Embedded, "needs the embedded runtime, and so root"),
-        (machine.control_plane.store != Store::Embedded, "needs the embedded store"),
-        (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
         (
-            machine.backends.changes_control_plane(),
-            "would run without this program's own store and control plane changes",
+            needs_static_pods && machine.control_plane.store != Store::Embedded,
+            "needs the embedded store or an external etcd",
         ),
+        (
+            needs_static_pods && matches!(node.runtime, RuntimeKind::Fake | RuntimeKind::Custom),
+            "needs the embedded runtime or containerd, and so root; or else an external etcd",
+        ),
+        (
+            needs_static_pods && machine.backends.changes_control_plane(),
+            "would run without this program's own store and control plane changes, unless the store is external",
+        ),
+        (host_network::is_separate(), "cannot be rootless"),
+        (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
         (
             machine.control_plane.advertise_address.unwrap_or(node.ip).is_loopback(),
             "needs an address that the other machines can reach: set --node-ip",
@@ -20,4 +31,26 @@ pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> R
     ];
     let blocker = blockers.iter().find(|(applies, _)| *applies);
     blocker.map_or(Ok(()), |(_, reason)| Err(format!("a control plane on several machines {reason}")))
+}
+
+/// Rejects a member that would not use the same kind of store as the others. `machine` has the record applied.
+pub(crate) fn check_store_kind(
+    machine: &MachineConfig,
+    record: &ControlPlaneMembership,
+) -> Result<(), &'static str> {
+    match &record.shared_store {
+        None if machine.has_external_store() => {
+            Err("this cluster's control plane nodes use the embedded store")
+        }
+        Some(shared)
+            if shared.is_customized && !record.votes && !machine.backends.changes_control_plane() =>
+        {
+            Err("this cluster's program has its own store or control plane changes: use that program")
+        }
+        Some(_) if !machine.has_external_store() => {
+            Err("this cluster's control plane nodes share an external etcd or their program's own store")
+        }
+        Some(_) if machine.control_plane.static_pods => Err("--static-pods needs the embedded store"),
+        _ => Ok(()),
+    }
 }

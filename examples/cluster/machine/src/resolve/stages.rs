@@ -9,7 +9,7 @@ use kube_store::Store;
 use super::resolved_machine::ResolvedMachine;
 use super::settings::SettingSources;
 use super::specs::{DataDirSpec, EncryptionSpec};
-use super::stored::{with_join_record, with_membership};
+use super::stored::{as_member, with_join_record, with_membership};
 use super::{custom_runtime, ranges, settings};
 use crate::config::store_spec::StoreSpec;
 use crate::config::{MachineConfig, Runtime};
@@ -17,6 +17,7 @@ use crate::host::addresses;
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::state::joined::JoinRecord;
+use crate::state::membership::ControlPlaneMembership;
 use crate::state::settings::{PublishedSettings, read_latest};
 
 /// The results of the checks that follow the locking of the data directory.
@@ -83,8 +84,12 @@ pub(crate) struct AwaitingSettings {
 
 impl AwaitingSettings {
     /// Begins the resolution of a joined control plane node, whose CIDRs are in its record.
-    pub(crate) fn joined(requested: MachineConfig, joined: &JoinRecord) -> Result<Self, Failure> {
-        let config = with_membership(with_join_record(requested, joined))?;
+    pub(crate) fn joined(
+        requested: MachineConfig,
+        joined: &JoinRecord,
+        membership: &ControlPlaneMembership,
+    ) -> Result<Self, Failure> {
+        let config = as_member(with_join_record(requested, joined, Some(membership)), membership)?;
         Ok(Self { config, inherited: Some(joined.settings.clone()) })
     }
 
@@ -94,6 +99,10 @@ impl AwaitingSettings {
 
     pub(crate) fn store(&self) -> StoreSpec {
         StoreSpec::new(&self.config)
+    }
+
+    pub(crate) fn provisional_node(&self) -> LocalNode {
+        LocalNode::detect(&self.config)
     }
 
     pub(crate) fn encryption(&self) -> EncryptionSpec {

@@ -27,7 +27,10 @@ impl MachineConfig {
             machine.cluster = published.settings();
         }
 
-        let machine = with_membership(node_name::apply(machine))?;
+        machine = node_name::apply(machine);
+        if let Some(record) = ControlPlaneMembership::read(data_dir)? {
+            machine = record.apply(machine)?;
+        }
         Ok(last_runtime::apply(machine))
     }
 }
@@ -35,15 +38,34 @@ impl MachineConfig {
 /// Applies the machine's HA membership to its configuration, if it has one.
 pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, Failure> {
     let Some(record) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(machine) };
+    as_member(machine, &record)
+}
+
+/// Applies a membership, and rejects a configuration that cannot run with it.
+pub(crate) fn as_member(
+    machine: MachineConfig,
+    record: &ControlPlaneMembership,
+) -> Result<MachineConfig, Failure> {
     let machine = record.apply(machine)?;
+    membership::check_store_kind(&machine, record)?;
     membership::check_ha_supported(&machine, &LocalNode::detect(&machine))?;
     Ok(machine)
 }
 
 /// Applies a joined machine's record. Cluster-wide settings keep their requested values until they are merged.
-pub(crate) fn with_join_record(requested: MachineConfig, joined: &JoinRecord) -> MachineConfig {
-    let cluster = requested.cluster.clone();
-    MachineConfig { cluster, ..joined.apply(requested) }
+pub(crate) fn with_join_record(
+    requested: MachineConfig,
+    joined: &JoinRecord,
+    membership: Option<&ControlPlaneMembership>,
+) -> MachineConfig {
+    let mut machine = joined.apply(requested.clone());
+    machine.cluster = requested.cluster;
+
+    if membership.is_some_and(|membership| membership.shared_store.is_some()) {
+        machine.control_plane.store = requested.control_plane.store;
+        machine.control_plane.etcd = requested.control_plane.etcd;
+    }
+    machine
 }
 
 /// Returns the node that a join record describes.

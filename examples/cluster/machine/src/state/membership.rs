@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history;
 use super::role::LeaveMarker;
+use super::shared_store::SharedStore;
 use crate::config::MachineConfig;
 
 const FILE: &str = "control-plane.json";
@@ -30,7 +31,7 @@ pub(crate) struct ControlPlaneMembership {
     pub(crate) is_node_ip: bool,
     /// The existing control plane node through which this one joins. `None` on the first node.
     pub(crate) sponsor: Option<IpAddr>,
-    /// Whether this node's etcd member has been promoted to a voter.
+    /// Whether this node's etcd member has been promoted to a voter. With a shared store, whether it has started.
     pub(crate) votes: bool,
     /// The etcd cluster token. Distinguishes this cluster from an earlier one at the same address, whose
     /// members may come back.
@@ -40,6 +41,9 @@ pub(crate) struct ControlPlaneMembership {
     authorization_mode: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) departure: Option<LeaveMarker>,
+    /// `None` if the node runs static pods, and among them an etcd member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shared_store: Option<SharedStore>,
 }
 
 pub(crate) fn url(address: IpAddr, port: u16) -> String {
@@ -58,6 +62,7 @@ impl ControlPlaneMembership {
             secure_port: api_server.port(),
             authorization_mode: modes.iter().map(ToString::to_string).collect(),
             departure: None,
+            shared_store: None,
         }
     }
 
@@ -68,6 +73,11 @@ impl ControlPlaneMembership {
 
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
         json_file::read(&dir.join(FILE))
+    }
+
+    /// Like [`read`](Self::read), but returns `None` for a node that runs no etcd member.
+    pub(crate) fn read_etcd_member(dir: &Path) -> Result<Option<Self>, Failure> {
+        Ok(Self::read(dir)?.filter(|membership| membership.shared_store.is_none()))
     }
 
     pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
@@ -84,11 +94,18 @@ impl ControlPlaneMembership {
         let config = &mut machine.control_plane;
         config.authorization_modes =
             self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
-        config.static_pods = true;
         config.secure_port = self.secure_port;
-        machine.explicit.extend(config.advertise_address.map(|_| ADVERTISE_ADDRESS.to_owned()));
-        config.advertise_address.get_or_insert(self.address);
         machine.node.name = Some(self.node.clone());
+
+        match &self.shared_store {
+            Some(SharedStore { etcd: Some(etcd), .. }) if !machine.backends.has_store() => etcd.apply(config),
+            Some(_) => {}
+            None => {
+                config.static_pods = true;
+                machine.explicit.extend(config.advertise_address.map(|_| ADVERTISE_ADDRESS.to_owned()));
+                config.advertise_address.get_or_insert(self.address);
+            }
+        }
         Ok(machine)
     }
 

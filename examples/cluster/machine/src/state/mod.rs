@@ -16,6 +16,7 @@ pub(crate) mod pki;
 pub(crate) mod role;
 pub(crate) mod settings;
 pub(crate) mod shared_keys;
+pub(crate) mod shared_store;
 pub(crate) mod store;
 pub(crate) mod store_kind;
 pub(crate) mod stored_cidrs;

@@ -23,7 +23,8 @@ pub(crate) enum MachineRole {
     Worker,
     /// The machine's control plane join was interrupted before all its state was saved.
     Enrolling,
-    /// The machine has joined as a control plane node, and its etcd member is still a learner.
+    /// The machine has joined as a control plane node, and its etcd member is still a learner. With a shared
+    /// store, it has yet to start.
     Learner,
     /// The machine has joined as a control plane node.
     ControlPlane,
@@ -61,7 +62,7 @@ impl PersistedJoinState {
             |membership: &ControlPlaneMembership| membership.sponsor.is_some() && !membership.votes;
         records.role = match (&records.joined, &records.membership) {
             _ if records.departure().is_some() => MachineRole::Leaving,
-            (Some(_), Some(own)) if is_learner(own) && SharedKeys::exist(dir) => MachineRole::Learner,
+            (Some(_), Some(own)) if is_learner(own) && SharedKeys::exist(dir, own) => MachineRole::Learner,
             (_, Some(own)) if is_learner(own) => MachineRole::Enrolling,
             (Some(_), Some(_)) => MachineRole::ControlPlane,
             (None, Some(_)) => MachineRole::FirstMember,
@@ -132,7 +133,7 @@ impl MachineRole {
             membership = membership.for_joining_node("two", [192, 0, 2, 2].into());
         }
         if matches!(self, Self::First | Self::FirstMember | Self::Learner | Self::ControlPlane) {
-            SharedKeys::default().write(dir.path()).unwrap();
+            SharedKeys::default().write(dir.path(), &membership).unwrap();
             write(&[
                 "store/00000001.log",
                 "admin.kubeconfig",

@@ -9,6 +9,8 @@ use kube_cluster_programs::state_dir::make_private;
 use serde::{Deserialize, Serialize};
 
 use super::ca_pair::CaPair;
+use super::history::DataDirState;
+use super::membership::ControlPlaneMembership;
 
 /// The shared files, relative to `pki`. Each control plane node signs its own certificates with them.
 const FILES: [&str; 7] =
@@ -26,8 +28,9 @@ impl SharedKeys {
                     .into(),
             );
         }
+
         let mut keys = Self::default();
-        for (file, text) in FILES.iter().zip(&mut keys.0) {
+        for (file, text) in files(DataDirState::read(dir)?.external_store).zip(&mut keys.0) {
             let path = dir.join("pki").join(file);
             let missing = |error| format!("{}: {error}. Is this a control plane node?", path.display());
             *text = std::fs::read_to_string(&path).map_err(missing)?;
@@ -36,8 +39,8 @@ impl SharedKeys {
     }
 
     /// Whether the data directory contains all the shared files.
-    pub(crate) fn exist(dir: &Path) -> bool {
-        FILES.iter().all(|file| dir.join("pki").join(file).exists())
+    pub(crate) fn exist(dir: &Path, membership: &ControlPlaneMembership) -> bool {
+        files(membership.shared_store.is_some()).all(|file| dir.join("pki").join(file).exists())
     }
 
     pub(crate) fn etcd_ca(&self) -> CaPair {
@@ -45,12 +48,17 @@ impl SharedKeys {
         CaPair { cert_pem, key_pem }
     }
 
-    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
-        for (file, text) in FILES.iter().zip(&self.0) {
+    pub(crate) fn write(&self, dir: &Path, membership: &ControlPlaneMembership) -> Result<(), Failure> {
+        for (file, text) in files(membership.shared_store.is_some()).zip(&self.0) {
             let path = dir.join("pki").join(file);
             path.parent().map_or(Ok(()), make_private)?;
             kubeconfig::replace(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
         }
         Ok(())
     }
+}
+
+/// Leaves out etcd's CA if the store is not ours.
+fn files(is_store_external: bool) -> impl Iterator<Item = &'static str> {
+    FILES.into_iter().take_while(move |file| !(is_store_external && file.starts_with("etcd/")))
 }

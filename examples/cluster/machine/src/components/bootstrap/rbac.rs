@@ -9,6 +9,7 @@ use kube_node::identity::ClusterInfo;
 use serde_json::{Value, json};
 
 use crate::components::control_plane::{ControlPlaneHandle, api_server_names};
+use crate::components::ha;
 use crate::resolve::specs::ControlPlaneSpec;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
@@ -57,6 +58,12 @@ pub(crate) async fn allow_joining(
     Ok(())
 }
 
+/// Lets a joining control plane node read the Lease that it compares with its store.
+pub(crate) async fn allow_store_check(client: &Client) -> Result<(), Failure> {
+    let lease = ("coordination.k8s.io", "leases", ha::LEASE);
+    grant_get(client, "kube-system", "cluster:store-check", lease, &[("Group", BOOTSTRAPPERS)]).await
+}
+
 /// Publishes the API server's address and CA in the anonymously readable `cluster-info` ConfigMap.
 pub(crate) async fn publish_cluster_info(client: &Client, info: &ClusterInfo) -> Result<(), Failure> {
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": info.to_data(),
@@ -65,7 +72,7 @@ pub(crate) async fn publish_cluster_info(client: &Client, info: &ClusterInfo) ->
 }
 
 async fn apply_join_objects(client: &Client, cluster_info: Option<&ClusterInfo>) -> Result<(), Failure> {
-    let map = |name| ("configmaps", name);
+    let map = |name| ("", "configmaps", name);
     let anonymous = [("User", "system:anonymous")];
     let nodes = [("Group", BOOTSTRAPPERS), ("Group", NODES)];
     grant_get(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", map("cluster-info"), &anonymous)
@@ -73,8 +80,14 @@ async fn apply_join_objects(client: &Client, cluster_info: Option<&ClusterInfo>)
     grant_get(client, "kube-system", "kubeadm:nodes-kubeadm-config", map("kubeadm-config"), &nodes).await?;
     grant_get(client, "kube-system", "kubeadm:kubelet-config", map("kubelet-config"), &nodes).await?;
     grant_get(client, "kube-system", "kube-proxy", map("kube-proxy"), &nodes[..1]).await?;
-    grant_get(client, "kube-system", "kubeadm:kubeadm-certs", ("secrets", SharedKeys::SECRET), &nodes[..1])
-        .await?;
+    grant_get(
+        client,
+        "kube-system",
+        "kubeadm:kubeadm-certs",
+        ("", "secrets", SharedKeys::SECRET),
+        &nodes[..1],
+    )
+    .await?;
     for (name, role, group) in BINDINGS {
         bind(client, name, role, json!({"kind": "Group", "apiGroup": RBAC, "name": group})).await?;
     }
@@ -126,13 +139,13 @@ async fn grant_get(
     client: &Client,
     namespace: &str,
     name: &str,
-    (resource, object): (&str, &str),
+    (group, resource, object): (&str, &str, &str),
     readers: &[(&str, &str)],
 ) -> Result<(), Failure> {
     let version = format!("{RBAC}/v1");
     let metadata = json!({"name": name, "namespace": namespace});
     let rule =
-        json!({"verbs": ["get"], "apiGroups": [""], "resources": [resource], "resourceNames": [object]});
+        json!({"verbs": ["get"], "apiGroups": [group], "resources": [resource], "resourceNames": [object]});
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [rule]});
     apply(&objects::namespaced::<Role>(client, namespace), &role).await?;
     let subjects = readers.iter().map(|(kind, name)| json!({"kind": kind, "apiGroup": RBAC, "name": name}));

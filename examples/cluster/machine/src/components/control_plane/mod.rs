@@ -2,6 +2,8 @@
 //! the static pod control plane.
 
 pub(crate) mod api_server_names;
+mod controllers;
+pub(crate) mod machine_controllers;
 pub(crate) mod metrics_api;
 mod options;
 pub(crate) mod version;
@@ -12,21 +14,19 @@ use kube_api::auth::RequestHeaders;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_cluster_compose::{
-    BackgroundRuntime, Builder, Cluster, ComponentAssembler, Failure, StartingCluster, TaskSupervisor, rbac,
+    BackgroundRuntime, Builder, Cluster, ComponentAssembler, Failure, TaskSupervisor, rbac,
 };
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::scheduler;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
-use prometheus_client::registry::Registry;
 use rustix::process::{getpriority_process, setpriority_process};
 
-use super::readiness::is_ready_in_time;
 use super::store::{OpenedStore, quota, server};
-use super::{bootstrap, certificates, health_endpoint, storage};
+use super::{bootstrap, certificates, storage};
 use crate::resolve::specs::{ControlPlaneSpec, ControllersSpec, StorageSpec};
 use crate::state::pki;
+use controllers::InProcessControllers;
 
 /// A handle to this machine's API server (in-process or static pod) and the cluster CA.
 pub(crate) struct ControlPlaneHandle {
@@ -59,11 +59,10 @@ pub(crate) async fn start(
     }
 
     let pki = pki::open(&spec.node.data_dir)?;
-    let mut scheduler_metrics = Registry::default();
+    let controllers = InProcessControllers::new(spec)?;
     let (proxies, builder) =
         with_api_server(Cluster::builder().store(store.wrapped.clone()), spec, &pki, supervisor)?;
-    let builder =
-        with_scheduler(with_controllers(builder, spec, &pki)?, spec, &mut scheduler_metrics).await?;
+    let builder = controllers.configure(builder).await?;
     let builder = if spec.arguments.has_metrics_api { builder.metrics_api() } else { builder };
     // The built-in stores and an external etcd have their own compaction settings.
     let builder = if spec.store.custom.is_some() {
@@ -84,21 +83,22 @@ pub(crate) async fn start(
     progress.ready("kube-apiserver", &spec.endpoint.url());
 
     install_objects(spec, &control_plane.assembly).await;
-    startup.spawn_scheduler()?;
-    start_controllers(&mut startup, &control_plane, progress).await?;
-    if let Some(ready) = startup.start_scheduler().await? {
-        health_endpoint::serve(
-            ("kube-scheduler", scheduler::PORT),
-            ready,
-            scheduler_metrics,
-            &control_plane.assembly,
-            control_plane.pki.ca_pem(),
-        );
-        progress.ready("kube-scheduler", "default-scheduler");
+    controllers.start(&mut startup, &control_plane, progress).await?;
+    if controllers.is_elected {
+        drain_on_shutdown(startup.cluster().api().clone(), supervisor);
     }
 
     let cluster = startup.finish().await?;
     Ok((control_plane, cluster))
+}
+
+/// Takes a stopping API server out of the `kubernetes` Service, so that pods use the others at once.
+fn drain_on_shutdown(api: kube_api::ApiServer, supervisor: &TaskSupervisor) {
+    let shutdown = supervisor.shutdown();
+    supervisor.spawn_infallible("API server endpoint", async move {
+        shutdown.cancelled().await;
+        api.drain(std::time::Duration::ZERO).await;
+    });
 }
 
 /// Gives the controllers and the scheduler threads that get about a quarter of the CPU time while the API server
@@ -150,34 +150,6 @@ fn with_api_server(
     Ok((proxies, builder.node_connector(Arc::new(pki::kubelet_connector(pki)?))))
 }
 
-fn with_controllers(builder: Builder, spec: &ControlPlaneSpec, pki: &Pki) -> Result<Builder, Failure> {
-    let settings = spec.arguments.controller_options()?.settings;
-    let config = kube_ctrl::Config { root_ca: pki.ca_pem().into(), ..settings.config()? };
-    let signer = pki::signer(pki)?;
-    let rates = settings.rates();
-    let extra = spec.controllers.clone();
-
-    Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(move |manager| {
-        let manager = with_local_provisioners(&extra.storage, with_cluster_controllers(&extra, manager))
-            .evicting(rates);
-        signer.into_iter().fold(manager, ControllerManager::signing)
-    }))
-}
-
-async fn with_scheduler(
-    builder: Builder,
-    spec: &ControlPlaneSpec,
-    metrics: &mut Registry,
-) -> Result<Builder, Failure> {
-    let settings = spec.arguments.roles.scheduler()?.settings(Default::default())?;
-    let mut config = settings.scheduler;
-    for extender in settings.extenders {
-        config.extenders.push(kube_sched::Extender::connect(extender).await?);
-    }
-    config.metrics.register(metrics);
-    Ok(builder.scheduler_config(|scheduler| *scheduler = config))
-}
-
 /// Serves the API over TLS and writes the admin kubeconfig.
 async fn listen(
     spec: &ControlPlaneSpec,
@@ -213,30 +185,6 @@ async fn install_objects(spec: &ControlPlaneSpec, assembly: &ComponentAssembler)
             .await;
     }
     ensure_storage_classes(&spec.controllers.storage, assembly).await;
-}
-
-async fn start_controllers(
-    startup: &mut StartingCluster,
-    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
-    progress: &mut Progress,
-) -> Result<(), Failure> {
-    let controller_metrics = kube_ctrl::Metrics::default();
-    let mut metrics = Registry::default();
-    controller_metrics.register(&mut metrics);
-    let observe = |manager: ControllerManager| {
-        health_endpoint::serve(
-            ("kube-controller-manager", 10257),
-            manager.ready(),
-            metrics,
-            assembly,
-            pki.ca_pem(),
-        );
-        manager.counting(controller_metrics)
-    };
-    if is_ready_in_time("kube-controller-manager", startup.start_controllers(observe)).await? {
-        progress.ready("kube-controllers", &format!("{} controllers", kube_ctrl::controllers().len()));
-    }
-    Ok(())
 }
 
 /// Adds the cluster-wide controllers that a cluster without a cloud provider needs: load balancer IP

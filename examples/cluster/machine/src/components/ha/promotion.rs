@@ -12,16 +12,18 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::{json_file, kubeconfig};
+use kube_cluster_programs::{containerd, json_file, kubeconfig};
 
 use super::{LABEL, retry};
+use crate::config::RuntimeKind;
+use crate::host::local_node::LocalNode;
 use crate::resolve::specs::PromotionSpec;
 use crate::state::membership::ControlPlaneMembership;
 
 const REQUEST_FILE: &str = "control-plane.wish";
 
-/// Returns the HA membership record of the machine with this data directory, once its static pods are
-/// working. If there is no record yet, asks the running process to convert its control plane to HA.
+/// Returns the HA membership record of the machine with this data directory, once it runs as a
+/// member. If there is no record yet, asks the running process to convert its control plane to HA.
 pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<ControlPlaneMembership, Failure> {
     // Fail fast if the cluster is not running.
     admin.apiserver_version().await?;
@@ -34,10 +36,12 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
         node.labels()
             .get(LABEL)
             .map(drop)
-            .ok_or_else(|| format!("the static pods of {} are not working", membership.node).into())
+            .ok_or_else(|| format!("the control plane of {} has not restarted", membership.node).into())
     })
     .await?;
-    Ok(membership)
+
+    // The start has completed the record.
+    Ok(ControlPlaneMembership::read(dir)?.unwrap_or(membership))
 }
 
 async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
@@ -56,26 +60,46 @@ async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
 /// Waits for a request to convert the control plane to HA, then saves this machine's HA membership record,
 /// which takes effect at the next start.
 pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure> {
-    let request = spec.data_dir.join(REQUEST_FILE);
+    let request = spec.node.data_dir.join(REQUEST_FILE);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
-            || ControlPlaneMembership::read(&spec.data_dir)?.is_some()
+            || ControlPlaneMembership::read(&spec.node.data_dir)?.is_some()
         {
             continue;
         }
 
-        if let Some(reason) = &spec.refusal {
-            kubeconfig::replace(&request, reason)?;
+        if let Err(reason) = check(spec).await {
+            kubeconfig::replace(&request, &reason.to_string())?;
             continue;
         }
 
-        let membership = ControlPlaneMembership::first(
-            spec.node_name.clone(),
+        let mut membership = ControlPlaneMembership::first(
+            spec.node.name.clone(),
             spec.endpoint.address,
             &spec.authorization_modes,
         );
-        return membership.write(&spec.data_dir);
+        membership.shared_store.clone_from(&spec.shared_store);
+        return membership.write(&spec.node.data_dir);
+    }
+}
+
+async fn check(spec: &PromotionSpec) -> Result<(), Failure> {
+    match (&spec.refusal, &spec.shared_store) {
+        (Some(reason), _) => Err(reason.clone().into()),
+        (None, Some(_)) => Ok(()),
+        (None, None) => check_static_pod_runtime(&spec.node).await,
+    }
+}
+
+/// Checks that the node's runtime can be given the image of the control plane's static pods.
+pub(crate) async fn check_static_pod_runtime(node: &LocalNode) -> Result<(), Failure> {
+    match &node.runtime {
+        RuntimeKind::Embedded => Ok(()),
+        RuntimeKind::Cri(socket) => containerd::check(socket).await,
+        RuntimeKind::Fake | RuntimeKind::Custom => {
+            Err("--static-pods needs the embedded runtime or containerd, and so root".into())
+        }
     }
 }
 
@@ -83,7 +107,6 @@ pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure>
 mod tests {
     use super::*;
     use crate::config::{CustomBackends, MachineConfig, Runtime, Store};
-    use crate::host::local_node::LocalNode;
 
     type MachineConfigMutator = fn(&mut MachineConfig);
 

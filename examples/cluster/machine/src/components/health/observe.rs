@@ -176,7 +176,8 @@ async fn api(spec: &HealthSpec, client: &Client, members: &[MemberFacts]) -> Res
         facts.failed_checks = failed.map(str::to_owned).collect();
         facts.components = components(client, &name).await?;
     }
-    if members.len() > 1 {
+    let shares_store = ControlPlaneMembership::read(dir)?.is_some_and(|own| own.shared_store.is_some());
+    if members.len() > 1 || shares_store {
         (facts.builds, facts.versions) = (builds(client).await?, versions(dir, members).await?);
     }
     Ok(facts)

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
-use kube_cluster_programs::demo_image;
 use kube_cluster_programs::node_role::open_cri;
 use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::{containerd, demo_image};
 use kube_netproxy::Nftables;
 use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
@@ -87,6 +87,9 @@ async fn open_built_in(
             let runtime = open_cri(socket, spec.cgroup_driver).await?;
             let runtime = pod_network::attach_to_cri(&spec.network, runtime, policies, supervisor)?;
             supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &runtime)?);
+            if spec.static_pods {
+                containerd::import_roles(socket, &*runtime.images()).await?;
+            }
 
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));

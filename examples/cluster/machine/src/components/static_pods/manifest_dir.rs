@@ -10,12 +10,14 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::open_embedded;
-use kube_node::runtime::embedded::EmbeddedRuntime;
+use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::manifests::{ManifestParams, with_build_annotation};
 use super::{PROGRAM, ROLES, manifest_patch, revision};
+use crate::config;
 use crate::host::local_node::LocalNode;
+use crate::state::last_runtime::LastRuntime;
 
 /// The termination grace period of a control plane container.
 const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -123,15 +125,20 @@ pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, 
         return Ok(!roles.is_empty());
     }
 
-    let runtime = open_embedded(&node.data_dir, &[node.ranges.pods]).await?;
+    let runtime: Box<dyn Runtime> = match LastRuntime::read(&node.data_dir) {
+        Some(LastRuntime::Known(config::Runtime::Cri(socket))) => {
+            Box::new(CriRuntime::connect(&socket).await?)
+        }
+        _ => Box::new(open_embedded(&node.data_dir, &[node.ranges.pods]).await?),
+    };
     for role in roles {
-        stop_pod(&runtime, role, &node.name).await?;
+        stop_pod(&*runtime, role, &node.name).await?;
     }
     Ok(true)
 }
 
 /// Stops and removes this component's pod in `kube-system`, if there is one, even if the node had a different name.
-async fn stop_pod(runtime: &EmbeddedRuntime, role: &str, node: &str) -> Result<(), Failure> {
+async fn stop_pod(runtime: &dyn Runtime, role: &str, node: &str) -> Result<(), Failure> {
     for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
         let is_component_pod = sandbox.pod.name == format!("{role}-{node}")
             || (sandbox.pod.name.starts_with(role) && sandbox.annotations.contains_key(PROGRAM));

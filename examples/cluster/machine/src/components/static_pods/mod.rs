@@ -6,7 +6,6 @@
 //! two modes at its next start.
 
 mod admin;
-mod controllers;
 mod crashes;
 mod manifest_dir;
 mod manifest_patch;
@@ -25,13 +24,13 @@ use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{demo_image, etcd_member};
 use kube_node::seam::Runtime as Seam;
 
-use super::control_plane::ControlPlaneHandle;
+use super::control_plane::{ControlPlaneHandle, machine_controllers};
 use super::ha::{EtcdMembershipClient, address_change};
 use super::health::HealthBoard;
 use super::node::{self, ControlPlaneHosting, pod_network};
 use super::restart::RestartRequest;
 use super::{certificates, host_setup, maintenance};
-use crate::config::{RuntimeKind, cidrs};
+use crate::config::cidrs;
 use crate::resolve::specs::{NodeSpec, StaticPodsSpec};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{pki, store};
@@ -54,10 +53,7 @@ pub(crate) async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
-    if spec.node.runtime != RuntimeKind::Embedded {
-        return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
-    }
-
+    super::ha::check_static_pod_runtime(&spec.node).await?;
     address_change::reconcile_address(spec, progress).await?;
     tokio::select! {
         started = Box::pin(start_at_address(spec, node_spec, health, supervisor, progress)) => started,
@@ -81,14 +77,17 @@ async fn start_at_address(
     }
 
     let host = spec.node.name.clone();
-    certificates::write_all(&spec.certificates)?;
-    etcd_member::identity(&spec.node.data_dir.join("pki"), &host, spec.endpoint.address.ip())?;
+    certificates::write_all(&spec.control_plane.certificates)?;
+    etcd_member::identity(&spec.node.data_dir.join("pki"), &host, spec.control_plane.endpoint.address.ip())?;
     // Create the directories for the store and for the socket through which the API server reaches it.
     for dir in ["store", "etcd"] {
         make_private(&spec.node.data_dir.join(dir))?;
     }
 
-    let assembly = ComponentAssembler::impersonating(admin::client(&spec.certificates), supervisor.clone());
+    let assembly = ComponentAssembler::impersonating(
+        admin::client(&spec.control_plane.certificates),
+        supervisor.clone(),
+    );
     let control_plane = ControlPlaneHandle { assembly, pki: pki::open(&spec.node.data_dir)? };
     let node = start_node(spec, &control_plane, node_spec, health, progress).await?;
     progress.ready(
@@ -97,7 +96,7 @@ async fn start_at_address(
     );
 
     node::wait_for_network(node_spec, &node, progress).await?;
-    controllers::start(spec, &control_plane).await?;
+    machine_controllers::start(&spec.control_plane, &control_plane).await?;
     revision::wait_for_rollout(&spec.node.data_dir, &control_plane.assembly.admin(), &host).await;
     Ok(control_plane)
 }
@@ -116,7 +115,7 @@ async fn start_node(
     let membership = ControlPlaneMembership::read(&spec.node.data_dir)?;
     let program = build_id(&*runtime).await?;
 
-    let api_ready = until_api_is_ready(assembly.clone(), spec.has_rbac).boxed().shared();
+    let api_ready = until_api_is_ready(assembly.clone(), spec.control_plane.has_rbac).boxed().shared();
     let started = async {
         let node = node::start(
             node_spec,
@@ -215,18 +214,19 @@ fn manifest_params<'a>(
     membership: Option<&'a ControlPlaneMembership>,
     program: &'a str,
 ) -> ManifestParams<'a> {
-    let modes: Vec<String> = spec.arguments.authorization_modes.iter().map(ToString::to_string).collect();
+    let modes: Vec<String> =
+        spec.control_plane.arguments.authorization_modes.iter().map(ToString::to_string).collect();
     ManifestParams {
         data_dir: &spec.node.data_dir,
         node: host,
         membership,
-        advertise_address: spec.endpoint.address.ip(),
-        secure_port: spec.endpoint.address.port(),
+        advertise_address: spec.control_plane.endpoint.address.ip(),
+        secure_port: spec.control_plane.endpoint.address.port(),
         cluster_cidr: cidrs::comma_separated(&spec.node.ranges.cluster_cidrs()),
         service_cidr: cidrs::comma_separated(&spec.node.ranges.service_cidrs()),
         cluster_domain: &spec.cluster_domain,
         authorization_mode: modes.join(","),
-        options: manifest_patch::manifest_patches(&spec.arguments),
+        options: manifest_patch::manifest_patches(&spec.control_plane.arguments),
         program,
     }
 }

@@ -17,6 +17,7 @@ use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 
 use crate::config::Store;
 use crate::config::store_spec::StoreSpec;
+use crate::state::membership::ControlPlaneMembership;
 use crate::state::store::{check, refuse_unfinished_restore};
 
 pub(crate) use release::StoreRelease;
@@ -62,7 +63,13 @@ async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), F
         }
         Store::Etcd(urls) => {
             let dialer = install_egress_selector(spec.egress_selector_file.as_deref())?;
-            (spec.etcd.with_dialer(dialer).open(urls).await?, format!("etcd at {}", urls.join(", ")))
+            let flags = spec.etcd.with_dialer(dialer);
+            // After a power failure, the machines of the other etcd members may come back at any time.
+            let store = match ControlPlaneMembership::read(&spec.data_dir)? {
+                Some(membership) if membership.votes => flags.open_with_quorum(urls).await?,
+                _ => flags.open(urls).await?,
+            };
+            (store, format!("etcd at {}", urls.join(", ")))
         }
         Store::RocksDb => rocksdb(&spec.data_dir.join("rocksdb"), config).await?,
     })

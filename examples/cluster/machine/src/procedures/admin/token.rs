@@ -15,12 +15,10 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::identity::{BootstrapToken, ClusterInfo, KeyHash};
 use serde_json::{Value, json};
 
-use crate::components::bootstrap::rbac::BOOTSTRAPPERS;
+use crate::components::bootstrap::rbac::{self, BOOTSTRAPPERS};
 use crate::components::ha;
 use crate::config::{CertificateKey, JoinRequest};
-use crate::host::refusal::Refusal;
 use crate::procedures::error::Error;
-use crate::state::history::DataDirState;
 use crate::state::shared_keys::SharedKeys;
 
 const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
@@ -39,7 +37,7 @@ pub enum TokenOutputFormat {
     /// Prints the `cluster join` command for a worker node.
     JoinCommand,
     /// Prints the `cluster join` command for a control plane node. The first time, this machine restarts its
-    /// control plane as static pods.
+    /// control plane.
     ControlPlaneJoinCommand,
 }
 
@@ -49,7 +47,7 @@ pub enum TokenOutputFormat {
 pub enum JoinRole {
     /// A worker node.
     Worker,
-    /// A control plane node. The first such token restarts this machine's control plane as static pods.
+    /// A control plane node. The first such token restarts this machine's control plane.
     ControlPlane,
 }
 
@@ -291,14 +289,12 @@ async fn create_control_plane_token(
     ttl: SignedDuration,
     description: Option<String>,
 ) -> Result<SignedToken, Failure> {
-    if DataDirState::read(&administrator.data_dir)?.external_store {
-        return Err(
-            Refusal::Final("a control plane on several machines needs the embedded store".into()).into()
-        );
-    }
     let client = administrator.client().await?;
     let keys = SharedKeys::read(&administrator.data_dir)?;
     let membership = ha::request_promotion(&administrator.data_dir, &client).await?;
+    if membership.shared_store.is_some() {
+        rbac::allow_store_check(&client).await?;
+    }
 
     let signed = create_signed_token(&client, ttl, description).await?;
     let key =

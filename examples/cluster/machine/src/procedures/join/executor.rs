@@ -5,14 +5,17 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::Removal;
 use kube_cluster_programs::json_file;
+use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 
 use super::plan::JoinStep;
+use crate::components;
 use crate::components::bootstrap::discover;
 use crate::components::control_plane::version;
-use crate::components::ha::EtcdMembershipClient;
+use crate::components::ha::{EtcdMembershipClient, shared_store};
 use crate::config::{JoinRequest, MachineConfig};
 use crate::procedures::report::Reporter;
+use crate::resolve::AwaitingSettings;
 use crate::state::fence::{self, RecoveryEpoch};
 use crate::state::former_join::FORMER_JOIN_FILE;
 use crate::state::joined::JoinRecord;
@@ -56,6 +59,7 @@ impl JoinExecutor<'_> {
                 discover::request_certificate(&self.enrollment.joined, dir, token).await
             }
             JoinStep::RemoveMember { id, name } => self.remove_member(&id, &name, reporter).await,
+            JoinStep::VerifyStore => self.verify_store().await,
             JoinStep::WriteMembership => self.control_plane()?.membership.write(dir),
             JoinStep::WriteKeys => self.write_keys(dir),
             JoinStep::Save => self.save(dir),
@@ -71,6 +75,18 @@ impl JoinExecutor<'_> {
         Ok(self.enrollment.control_plane.as_ref().ok_or("the cluster's keys were not downloaded")?)
     }
 
+    /// This is a step and not an observation, because a custom store may write to the data directory as it opens.
+    async fn verify_store(&self) -> Result<(), Failure> {
+        let joined = &self.enrollment.joined;
+        let token = self.request.token.as_ref().ok_or("a certificate key needs a token")?;
+        let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
+
+        let pending =
+            AwaitingSettings::joined(self.machine.clone(), joined, &self.control_plane()?.membership)?;
+        let opened = components::store::open(&pending.store(), &mut Progress::logged()).await?;
+        shared_store::prove_same(&*opened.wrapped, &client).await
+    }
+
     async fn remove_member(&self, id: &str, name: &str, reporter: &Reporter) -> Result<(), Failure> {
         let ControlPlaneJoinData { keys, membership, .. } = self.control_plane()?;
         let sponsor = membership.sponsor.unwrap_or(membership.address);
@@ -82,10 +98,10 @@ impl JoinExecutor<'_> {
     /// Writes the recovery epochs (fencing timestamps), and then the shared CA and service account keys. The
     /// keys come last, because their presence marks a control plane join as complete.
     fn write_keys(&self, dir: &Path) -> Result<(), Failure> {
-        let ControlPlaneJoinData { keys, epochs, .. } = self.control_plane()?;
+        let ControlPlaneJoinData { keys, membership, epochs } = self.control_plane()?;
         make_private(&dir.join("pki"))?;
         fence::add_epochs(dir, epochs.clone())?;
-        keys.write(dir)
+        keys.write(dir, membership)
     }
 
     fn save(&self, dir: &Path) -> Result<(), Failure> {

@@ -15,18 +15,19 @@ use super::plan::{
 };
 use crate::components::bootstrap::discover::{self, DiscoveredCluster};
 use crate::components::bootstrap::epochs;
-use crate::components::ha::{EtcdMember, EtcdMembershipClient};
+use crate::components::ha::{EtcdMember, EtcdMembershipClient, check_static_pod_runtime};
 use crate::components::maintenance::s3;
-use crate::config::{CertificateKey, JoinRequest, MachineConfig};
+use crate::config::store_spec::StoreSpec;
+use crate::config::{CertificateKey, JoinRequest, MachineConfig, Store};
 use crate::host::addresses;
 use crate::host::local_node::LocalNode;
-use crate::resolve::membership::check_ha_supported;
-use crate::resolve::{ranges, settings};
+use crate::resolve::{AwaitingSettings, ranges, settings};
 use crate::state::joined::JoinRecord;
 use crate::state::keys::{TRUSTED_CAS, short_hash, split_certificates};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::role::{MachineRole, PersistedJoinState};
 use crate::state::shared_keys::SharedKeys;
+use crate::state::shared_store::SharedStore;
 use crate::state::{node_name, store};
 
 /// Returns the input for planning the join, and the cluster details to save. The details are `None` only if
@@ -67,9 +68,9 @@ pub(super) async fn observe(
     let mut enrollment = DiscoveredJoinData { joined, control_plane: None };
     if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
         match observe_control_plane(&machine, &enrollment.joined, request, key).await {
-            Ok((found, conflicts)) => {
+            Ok((found, outcome)) => {
                 enrollment.control_plane = Some(found);
-                facts.control_plane = ControlPlaneJoinOutcome::Available(conflicts);
+                facts.control_plane = outcome;
             }
             Err(error) => facts.control_plane = ControlPlaneJoinOutcome::Failed(reach::explained(&*error)),
         }
@@ -203,27 +204,40 @@ async fn observe_control_plane(
     joined: &JoinRecord,
     request: &JoinRequest,
     key: &CertificateKey,
-) -> Result<(ControlPlaneJoinData, Vec<ConflictingEtcdMember>), Failure> {
+) -> Result<(ControlPlaneJoinData, ControlPlaneJoinOutcome), Failure> {
     let token = request.token.as_ref().ok_or("a certificate key needs a token")?;
     let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
 
-    let config = joined.apply(machine.clone());
-    let node = LocalNode::detect(&config);
-    check_ha_supported(&config, &node)?;
-    let (keys, membership) = SharedKeys::download(&client, key, &node).await?;
+    let node = LocalNode::detect(&joined.apply(machine.clone()));
+    let (keys, mut membership) = SharedKeys::download(&client, key, &node).await?;
+    let store = AwaitingSettings::joined(machine.clone(), joined, &membership)?.store();
 
     let sponsor = membership.sponsor.unwrap_or(membership.address);
     let server = membership.server(sponsor);
     let epochs = epochs::fetch_epochs(server.trim_start_matches("https://"), &joined.ca).await;
     let epochs = epochs.map_err(|error| format!("the API server at {server}: {error}"))?;
 
+    if let Some(shared) = &mut membership.shared_store {
+        check_etcd_files(&store)?;
+        shared.etcd = SharedStore::new(&store).and_then(|own| own.etcd);
+        return Ok((ControlPlaneJoinData { keys, membership, epochs }, ControlPlaneJoinOutcome::SharedStore));
+    }
+
+    check_static_pod_runtime(&node).await?;
     let members =
         EtcdMembershipClient::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
     let mut conflicts = Vec::new();
     for member in &members {
         conflicts.extend(find_conflict(&client, member, &membership).await?);
     }
-    Ok((ControlPlaneJoinData { keys, membership, epochs }, conflicts))
+    Ok((ControlPlaneJoinData { keys, membership, epochs }, ControlPlaneJoinOutcome::Available(conflicts)))
+}
+
+fn check_etcd_files(store: &StoreSpec) -> Result<(), String> {
+    let Store::Etcd(urls) = &store.kind else { return Ok(()) };
+    store.etcd.check(urls).map_err(|error| {
+        format!("{error}: name this machine's files with --etcd-cafile, --etcd-certfile and --etcd-keyfile")
+    })
 }
 
 /// Returns the conflict if an etcd member has this machine's name or address. An unnamed member has never run

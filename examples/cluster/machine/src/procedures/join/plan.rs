@@ -54,6 +54,8 @@ pub(super) enum ControlPlaneJoinOutcome {
     Failed(String),
     /// The shared keys were decrypted. Holds the etcd members that have this machine's name or address.
     Available(Vec<ConflictingEtcdMember>),
+    /// The shared keys were decrypted, and the cluster has an external or a custom store.
+    SharedStore,
 }
 
 pub(super) struct ConflictingEtcdMember {
@@ -71,6 +73,7 @@ pub(super) enum JoinStep {
     RemoveLeftovers,
     RequestCertificate,
     RemoveMember { id: String, name: String },
+    VerifyStore,
     WriteMembership,
     WriteKeys,
     Save,
@@ -91,6 +94,7 @@ impl fmt::Display for JoinStep {
             Self::RemoveMember { name, .. } => {
                 return write!(f, "remove the etcd member {name}, which this machine replaces");
             }
+            Self::VerifyStore => "check that this machine sees the cluster's store",
             Self::WriteMembership => "record that this machine is a control plane node",
             Self::WriteKeys => "save the cluster's keys",
             Self::Save => "save the cluster's address and CA, and the node's settings",
@@ -130,6 +134,7 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         MachineRole::ControlPlane => JoinStep::StartControlPlane,
         MachineRole::Learner => JoinStep::StartLearner,
         _ if promotion.is_empty() => JoinStep::StartWorker,
+        _ if promotion.contains(&JoinStep::VerifyStore) => JoinStep::StartControlPlane,
         _ => JoinStep::StartLearner,
     };
     // A control plane node signs its own certificates.
@@ -213,6 +218,9 @@ fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         }
         ControlPlaneJoinOutcome::NotRequested => return Ok(Vec::new()),
         ControlPlaneJoinOutcome::Failed(reason) => return Err(Error::Failed(reason.clone().into())),
+        ControlPlaneJoinOutcome::SharedStore => {
+            return Ok(vec![JoinStep::VerifyStore, JoinStep::WriteMembership, JoinStep::WriteKeys]);
+        }
         ControlPlaneJoinOutcome::Available(_) if facts.has_store => {
             let store = facts.dir.join("store");
             return Err(Error::Refused(format!(

@@ -1,22 +1,29 @@
 //! Reads the machine and cluster state that is needed to plan `cluster leave`, without changing anything.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node;
-use kube::api::DeleteParams;
+use kube::ResourceExt;
+use kube::api::{DeleteParams, DynamicObject};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{reach, state_dir};
 
 use super::LeaveProcedure;
-use super::plan::{LeavePlanInput, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember};
-use crate::components::ha::{EtcdMember, EtcdMembershipClient, LocalMemberList};
+use super::plan::{LeavePlanInput, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember, Successor};
+use crate::components::admin_client::admin_client_at;
+use crate::components::ha::{EtcdMember, EtcdMembershipClient, LABEL, LocalMemberList, internal_ip};
+use crate::components::health::observe::within;
 use crate::state::joined::JoinRecord;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::role::{MachineRole, PersistedJoinState};
+use crate::state::shared_keys::SharedKeys;
+use crate::state::store;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn observe(leave: &LeaveProcedure, records: &PersistedJoinState) -> LeavePlanInput {
     let dir = leave.data_dir.as_path();
@@ -49,6 +56,9 @@ async fn observe_standing(dir: &Path, records: &PersistedJoinState) -> Membershi
             }
         }
         (MachineRole::Enrolling, None, _) => MembershipStatus::Unregistered,
+        (_, joined, Some(membership)) if membership.shared_store.is_some() => MembershipStatus::SharedStore(
+            find_successor(dir, membership, joined.as_ref()).await.map_err(|error| reach::explained(&*error)),
+        ),
         (_, _, Some(membership)) => MembershipStatus::Member(
             observe_members(dir, membership).await.map_err(|error| reach::explained(&*error)),
         ),
@@ -70,6 +80,38 @@ async fn dry_run_node_deletion(dir: &Path, joined: &JoinRecord) -> NodeDeletionC
     let result = tokio::time::timeout(TIMEOUT, delete).await;
     let result = result.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into()));
     result.unwrap_or_else(|error| NodeDeletionCheck::Unreachable(reach::explained(&*error)))
+}
+
+async fn find_successor(
+    dir: &Path,
+    own: &ControlPlaneMembership,
+    joined: Option<&JoinRecord>,
+) -> Result<Successor, Failure> {
+    if !SharedKeys::exist(dir, own) {
+        return Err("it has lost the cluster's keys".into());
+    }
+
+    let mut listed = list_nodes(dir, &own.server(Ipv4Addr::LOCALHOST.into())).await;
+    if let (Err(_), Some(joined)) = (&listed, joined) {
+        listed = list_nodes(dir, &joined.server).await;
+    }
+    let (own_node, others): (Vec<_>, Vec<_>) =
+        listed?.into_iter().partition(|node| node.name_any() == own.node);
+    let is_stopped = state_dir::holder(dir).is_none();
+    let is_replaced = is_stopped && own_node.iter().any(|node| internal_ip(node) != Some(own.address));
+
+    let peers = others.iter().filter(|node| node.labels().contains_key(LABEL)).filter_map(internal_ip);
+    for server in Vec::from_iter(peers.filter(|ip| *ip != own.address).map(|ip| own.server(ip))) {
+        if list_nodes(dir, &server).await.is_ok() {
+            return Ok(Successor { server, is_replaced, has_local_store: store::exists(dir) });
+        }
+    }
+    Err("it is the last control plane node that responds".into())
+}
+
+async fn list_nodes(dir: &Path, server: &str) -> Result<Vec<DynamicObject>, Failure> {
+    let nodes = objects::all::<Node>(&admin_client_at(dir, server).await?);
+    within(PEER_TIMEOUT, async { Ok(nodes.list(&Default::default()).await?.items) }).await
 }
 
 async fn observe_members(

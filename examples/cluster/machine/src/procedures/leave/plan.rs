@@ -31,7 +31,18 @@ pub(super) enum MembershipStatus {
     },
     /// A control plane node, with the etcd member list or the error from reading it.
     Member(Result<Vec<ObservedEtcdMember>, String>),
+    /// A control plane node without an etcd member, with the node that takes over or the reason why none can.
+    SharedStore(Result<Successor, String>),
     Departed(LeaveMarker),
+}
+
+pub(super) struct Successor {
+    /// The URL of another control plane node's API server, which is ready.
+    pub(super) server: String,
+    /// Whether the Node with this machine's name has another machine's address.
+    pub(super) is_replaced: bool,
+    /// Whether the data directory has a store from before the shared one.
+    pub(super) has_local_store: bool,
 }
 
 /// The API server's response to a dry-run deletion of the Node.
@@ -109,6 +120,7 @@ pub(super) fn plan(facts: &LeavePlanInput) -> Result<Vec<LeaveStep>, Refusal> {
             (leave_worker(facts, api)?, departure(&facts.server, *has_stray_keys))
         }
         MembershipStatus::Member(members) => leave_control_plane(facts, members)?,
+        MembershipStatus::SharedStore(successor) => leave_shared_store(facts, successor)?,
         MembershipStatus::Departed(departure) => (leave_node(facts, None, None), departure.clone()),
     };
     let set_aside = departure.keeps_data.then_some(LeaveStep::SetDataAside);
@@ -144,6 +156,23 @@ fn leave_worker(facts: &LeavePlanInput, api: &NodeDeletionCheck) -> Result<Vec<L
         }
         NodeDeletionCheck::Unreachable(reason) => {
             [vec![override_or_refuse(facts, reason)?], leave_node(facts, None, None)].concat()
+        }
+    })
+}
+
+fn leave_shared_store(
+    facts: &LeavePlanInput,
+    successor: &Result<Successor, String>,
+) -> Result<(Vec<LeaveStep>, LeaveMarker), Refusal> {
+    Ok(match successor {
+        Ok(Successor { server, is_replaced, has_local_store }) => {
+            let through = (!is_replaced).then_some(server.as_str());
+            (leave_node(facts, through, through), departure(server, *has_local_store))
+        }
+        // This machine may have the last copy of the keys.
+        Err(reason) => {
+            let steps = [vec![override_or_refuse(facts, reason)?], leave_node(facts, None, None)];
+            (steps.concat(), departure(&facts.server, true))
         }
     })
 }

@@ -1,7 +1,9 @@
 use std::path::Path;
 
 use super::executor::LeaveExecutor;
-use super::plan::{LeavePlanInput, LeaveStep, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember, plan};
+use super::plan::{
+    LeavePlanInput, LeaveStep, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember, Successor, plan,
+};
 use super::{LeaveProcedure, observe};
 use crate::procedures::report::Reporter;
 use crate::state::role::{MachineRole, PersistedJoinState, refuse_joined};
@@ -46,6 +48,21 @@ fn outcome(facts: &LeavePlanInput) -> String {
     };
     plan(facts)
         .map_or_else(|refusal| refusal.to_string(), |steps| Vec::from_iter(steps.iter().map(name)).join(" "))
+}
+
+#[test]
+fn leave_over_shared_store_keeps_last_keys_and_replacement_node() {
+    let successor = |is_replaced, has_local_store| {
+        Ok(Successor { server: "https://other".into(), is_replaced, has_local_store })
+    };
+    for (successor, force, expected) in [
+        (successor(false, false), false, format!("DeleteNode {LOCAL_STEPS}")),
+        (successor(true, true), false, LOCAL_STEPS_KEEPING.to_owned()),
+        (Err("last".into()), true, format!("Override {LOCAL_STEPS_KEEPING}")),
+        (Err("last".into()), false, super::plan::needs_force("https://own", "last").to_string()),
+    ] {
+        assert_eq!(outcome(&facts(MembershipStatus::SharedStore(successor), false, force)), expected);
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::{DynamicObject, ListParams};
+use kube::api::ListParams;
 use kube::{Client, ResourceExt};
 use kube_api::{ApiServer, Level};
 use kube_api_storage::level::ClusterVersionRecord;
@@ -20,7 +20,7 @@ use kube_store::MemoryStore;
 
 use crate::components::admin_client::admin_client;
 use crate::components::control_plane::version::{LocalStoreClient, served_version};
-use crate::components::ha::{self, retry};
+use crate::components::ha::{self, internal_ip, retry};
 use crate::components::maintenance::backups;
 use crate::components::static_pods::PROGRAM;
 use crate::config::{MachineConfig, MaintenanceConfig, Store};
@@ -245,11 +245,6 @@ async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerIn
         ApiServerInfo { node, url, served_version: serves, build }
     };
     Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
-}
-
-fn internal_ip(node: &DynamicObject) -> Option<std::net::IpAddr> {
-    let mut addresses = node.data["status"]["addresses"].as_array()?.iter();
-    addresses.find(|address| address["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
 }
 
 async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {

@@ -76,7 +76,7 @@ impl QuorumRecoveryProcedure {
     async fn observe(&self, is_running: bool) -> Result<RecoveryPlanInput, Failure> {
         let dir = &self.data_dir;
         DataDirState::read(dir)?;
-        let member = match ControlPlaneMembership::read(dir)?
+        let member = match ControlPlaneMembership::read_etcd_member(dir)?
             .filter(|membership| membership.votes && store::exists(dir))
         {
             None => LocalMemberState::None,

@@ -148,9 +148,8 @@ pub(super) async fn preflight(
 }
 
 async fn probe_members(dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
-    let has_member = store_kind(dir) == StoreKind::Local && store::exists(dir);
-    match ControlPlaneMembership::read(dir)? {
-        Some(membership) if has_member && dir.join("pki/etcd/ca.crt").exists() => {
+    match ControlPlaneMembership::read_etcd_member(dir)? {
+        Some(membership) if store::exists(dir) && dir.join("pki/etcd/ca.crt").exists() => {
             EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await
         }
         _ => Ok(Vec::new()),

@@ -15,6 +15,7 @@ use crate::config::{BuiltinComponent, ComponentOptions, MachineConfig};
 use crate::host::local_node::LocalNode;
 use crate::resolve::membership::check_ha_supported;
 use crate::resolve::settings::SettingSources;
+use crate::state::shared_store::SharedStore;
 
 /// The API server, the controller manager and the scheduler.
 #[derive(Clone)]
@@ -50,12 +51,8 @@ impl ControlPlaneSpec {
 #[derive(Clone)]
 pub(crate) struct StaticPodsSpec {
     pub(crate) node: LocalNode,
-    pub(crate) endpoint: ApiEndpoint,
+    pub(crate) control_plane: ControlPlaneSpec,
     pub(crate) address: AddressSpec,
-    pub(crate) arguments: ControlPlaneArguments,
-    pub(crate) certificates: CertificatesSpec,
-    pub(crate) controllers: ControllersSpec,
-    pub(crate) has_rbac: bool,
     pub(crate) cluster_domain: String,
     pub(crate) has_joined: bool,
 }
@@ -64,12 +61,8 @@ impl StaticPodsSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode, sources: &SettingSources) -> Self {
         Self {
             node: node.clone(),
-            endpoint: ApiEndpoint::new(config, node),
+            control_plane: ControlPlaneSpec::new(config, node),
             address: AddressSpec::new(config, node),
-            arguments: ControlPlaneArguments::new(config),
-            certificates: CertificatesSpec::new(config, node),
-            controllers: ControllersSpec::new(config, node),
-            has_rbac: config.has_rbac(),
             cluster_domain: config.cluster.cluster_domain.clone(),
             has_joined: sources.inherited.is_some(),
         }
@@ -145,8 +138,8 @@ impl VersionSpec {
 /// The membership that this machine would get as the first of several control plane nodes.
 #[derive(Clone)]
 pub(crate) struct PromotionSpec {
-    pub(crate) data_dir: PathBuf,
-    pub(crate) node_name: String,
+    pub(crate) node: LocalNode,
+    pub(crate) shared_store: Option<SharedStore>,
     pub(crate) endpoint: ApiEndpoint,
     pub(crate) authorization_modes: Vec<AuthorizationMode>,
     /// The reason why this machine cannot be promoted.
@@ -156,8 +149,8 @@ pub(crate) struct PromotionSpec {
 impl PromotionSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
-            data_dir: config.data_dir.clone(),
-            node_name: node.name.clone(),
+            node: node.clone(),
+            shared_store: SharedStore::new(&StoreSpec::new(config)),
             endpoint: ApiEndpoint::new(config, node),
             authorization_modes: config.control_plane.authorization_modes.clone(),
             refusal: check_ha_supported(config, node).err(),

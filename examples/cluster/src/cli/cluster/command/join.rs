@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{
-    self as machine, CertificateKey, CustomBackends, JoinRequest, MachineConfig, NodeConfig, Runtime,
+    self as machine, CertificateKey, ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig,
+    NodeConfig, Runtime, Store,
 };
+use kube_cluster_programs::etcd::EtcdFlags;
 use kube_cluster_programs::host;
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
@@ -36,12 +38,18 @@ pub(super) struct JoinFlags {
     /// The hash of the cluster's CA, used to verify the cluster's identity.
     #[arg(long, value_name = "sha256:HASH")]
     ca_hash: Option<KeyHash>,
-    /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler here too, as static pods.
+    /// Run the control plane here too: as static pods with the embedded store, otherwise in this process.
     #[arg(long, requires_all = ["certificate_key", "address"])]
     control_plane: bool,
     /// Key that decrypts the shared control plane certificates and keys, for --control-plane.
     #[arg(long, requires = "control_plane", value_name = "KEY")]
     certificate_key: Option<CertificateKey>,
+    /// The external etcd of a control plane node, as etcd=URL[,URL...]. This and the --etcd-* flags default to the values
+    /// of the node that created the token.
+    #[arg(long, value_name = "STORE")]
+    store: Option<Store>,
+    #[command(flatten)]
+    etcd: EtcdFlags,
     /// Run the preflight checks and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
@@ -117,7 +125,7 @@ impl JoinFlags {
     #[rustfmt::skip]
     pub(crate) fn into_config(self) -> (MachineConfig, JoinRequest) {
         let Self {
-            address, token, ca_hash, control_plane: _, certificate_key, dry_run, force,
+            address, token, ca_hash, control_plane: _, certificate_key, store, etcd, dry_run, force,
             node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
             no_firewall_rules, data_dir, options, maintenance, cluster, typed, log: _,
         } = self;
@@ -128,7 +136,9 @@ impl JoinFlags {
         let maintenance = maintenance.into();
         let cluster = cluster.into();
         let explicit = typed.names();
-        let config = assign!(MachineConfig::new(data_dir); node, roles, maintenance, cluster, explicit);
+        let store = store.unwrap_or(Store::Embedded);
+        let control_plane = assign!(ControlPlaneConfig::default(); store, etcd);
+        let config = assign!(MachineConfig::new(data_dir); node, control_plane, roles, maintenance, cluster, explicit);
         (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, dry_run, force))
     }
 }

@@ -136,6 +136,15 @@ impl Command {
         }
     }
 
+    /// Returns the runtime of `main`. Beside a machine, which has its own, it only waits for signals.
+    pub(super) fn runtime(&self) -> tokio::runtime::Builder {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        if matches!(self.subcommand, None | Some(ClusterSubcommand::Join(_))) && !self.flags.clean {
+            runtime.worker_threads(1);
+        }
+        runtime
+    }
+
     /// Returns how to log: a machine follows its flags, and other commands log only warnings.
     pub(super) fn log_setup(&self) -> LogSetup<'static> {
         match &self.subcommand {
@@ -172,7 +181,9 @@ impl Command {
             ClusterSubcommand::Completion(command) => command.run(),
             ClusterSubcommand::Token(command) => command.run().await,
             ClusterSubcommand::Status(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::Backup(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            ClusterSubcommand::Backup(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
+            }
             ClusterSubcommand::Restore(command) => {
                 interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
             }

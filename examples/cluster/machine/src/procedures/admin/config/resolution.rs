@@ -12,6 +12,7 @@ use crate::host::local_node::LocalNode;
 use crate::resolve::settings::{SettingSources, merge_stored};
 use crate::resolve::{ranges, stored};
 use crate::state::joined::JoinRecord;
+use crate::state::membership::ControlPlaneMembership;
 use crate::state::settings::{self, PublishedSettings};
 use crate::state::{former_join, last_runtime, node_name};
 
@@ -73,7 +74,9 @@ impl ConfigPreview {
         configured.maintenance = configured.maintenance.or_stored(&configured.data_dir)?;
         let joined = joined.updated_from(&configured)?;
 
-        self.apply_layer(stored::with_join_record(configured, &joined), &SettingSource::Remembered);
+        let membership = ControlPlaneMembership::read(&configured.data_dir)?;
+        let remembered = stored::with_join_record(configured, &joined, membership.as_ref());
+        self.apply_layer(remembered, &SettingSource::Remembered);
         self.set_origin(&["node-name"], &SettingSource::Remembered);
         self.set_origin(&CIDR_FLAGS, &SettingSource::Cluster { owners: Vec::new() });
         Ok(())

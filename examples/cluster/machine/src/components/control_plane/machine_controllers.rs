@@ -17,16 +17,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::components::bootstrap::rbac;
 use crate::components::control_plane::{self, ControlPlaneHandle, metrics_api};
-use crate::components::ha::{LABEL, member_removal};
+use crate::components::ha::{LABEL, LEASE, member_removal};
 use crate::components::readiness::{is_ready_in_time, wait_until_ready};
-use crate::resolve::specs::StaticPodsSpec;
+use crate::resolve::specs::ControlPlaneSpec;
 use crate::state::membership::ControlPlaneMembership;
 
-const LEASE: &str = "cluster";
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) async fn start(
-    spec: &StaticPodsSpec,
+pub(crate) async fn start(
+    spec: &ControlPlaneSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
     let supervisor = assembly.supervisor();
@@ -43,6 +42,8 @@ pub(super) async fn start(
                 label_control_plane_node(admin, node.clone())
             })
             .await;
+    }
+    if membership.is_some() && !spec.store.is_external {
         let dir = spec.node.data_dir.clone();
         let record = move |admin| member_removal::record(dir.clone(), admin);
         assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
@@ -76,7 +77,7 @@ fn empty_manager(assembly: &ComponentAssembler) -> ControllerManager {
 struct LeaderElectedControllers {
     api: ComponentAssembler,
     info: ClusterInfo,
-    spec: StaticPodsSpec,
+    spec: ControlPlaneSpec,
 }
 
 impl LeaderElectedControllers {
@@ -108,7 +109,11 @@ impl LeaderElectedControllers {
         let admin = self.api.admin();
         let publish =
             cancel.run_until_cancelled(retry_until_ok(|| rbac::publish_cluster_info(&admin, &self.info)));
-        let members = cancel.run_until_cancelled(member_removal::run(&self.spec.node.data_dir, &admin));
+        let members = cancel.run_until_cancelled(async {
+            if !self.spec.store.is_external {
+                member_removal::run(&self.spec.node.data_dir, &admin).await;
+            }
+        });
         tokio::join!(publish, members, self.run_controllers(cancel.clone())).2
     }
 
