@@ -71,6 +71,8 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
         "get -n kube-system leases kube-controller-manager kube-scheduler -o jsonpath={..holderIdentity}";
     assert_eq!(host.kubectl(holders).unwrap(), "two two");
 
+    CaRotationProcedure::write_keys(&host.path("keys.json")).unwrap();
+    host.cluster("certificate rotate-ca trust keys.json").unwrap();
     second.stop().await.unwrap();
     let empty: Arc<dyn Store> = Arc::new(MemoryStore::new());
     assert_refused(Machine::join(second_config(&empty), Default::default()).await, "does not hold");

@@ -34,7 +34,11 @@ impl TaskSupervisor {
 
     /// Returns a supervisor for tasks that may stop before this one's do, and that run on the same threads.
     pub(crate) fn child(&self) -> Self {
-        Self { background: self.background.clone(), ..Self::new(&self.shutdown) }
+        Self {
+            background: self.background.clone(),
+            abort: self.abort.child_token(),
+            ..Self::new(&self.shutdown)
+        }
     }
 
     /// Returns a supervisor of the same tasks that runs the controllers and the scheduler on `runtime`.
@@ -129,6 +133,12 @@ impl TaskSupervisor {
             self.tasks.wait().await;
         }
         self.first_error.lock().take().map_or(Ok(()), Err)
+    }
+
+    /// Like [`stop`](Self::stop), without a grace period.
+    pub(crate) async fn abort(&self) -> Result<()> {
+        self.abort.cancel();
+        self.stop().await
     }
 
     /// Triggers shutdown, and [waits](Self::wait) for all components to exit.

@@ -78,6 +78,14 @@ impl Rotation {
         Ok(self)
     }
 
+    /// Leaves out the CA in the subdirectory `subdir`, for a machine that does not have it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_ca(mut self, subdir: &str) -> Self {
+        self.files.retain(|file, _| !Path::new(file).starts_with(subdir));
+        self
+    }
+
     /// Returns the last step of the rotation in `dir`, or `None` if no rotation is in progress.
     ///
     /// # Errors

@@ -51,8 +51,8 @@ impl Candidate {
             let shutdown = assembly.supervisor.shutdown();
             let end = leader::run(assembly.admin_without_retries(), config, shutdown, lead).await?;
 
-            // The election does not wait for a component that is slow to stop.
-            term.stop().await?;
+            // A component that is slow to stop must not act beside the next leader.
+            term.assembly.supervisor.abort().await?;
             if end != LeadershipEnd::Lost {
                 return outcome;
             }

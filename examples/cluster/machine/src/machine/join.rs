@@ -82,7 +82,7 @@ async fn start(
             request.hide_token()?;
             let pending = AwaitingSettings::joined(requested, &joined, &membership)?;
             maintenance::prepare(&pending.data_dir_spec(), progress).await?;
-            if !membership.votes {
+            if membership.is_new() {
                 let admin = pki::admin_client(&dir, &joined.server).await?;
                 encryption::fetch(&pending.encryption(), &admin).await?;
             }

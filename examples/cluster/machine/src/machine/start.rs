@@ -135,7 +135,7 @@ pub(super) async fn open_store(
     lifecycle.keep_store(store.release.clone());
 
     if spec.is_external {
-        shared_store::check(&*store.wrapped, node).await?;
+        shared_store::admit(&*store.wrapped, node).await?;
     }
     Ok(store)
 }
@@ -166,7 +166,7 @@ pub(super) async fn start_control_plane(
     let health = &lifecycle.health;
     let handle = match store {
         Some(store) => {
-            shared_store::record(&machine.control_plane, &*store.wrapped).await?;
+            shared_store::record(&machine.control_plane)?;
             let (handle, cluster) =
                 control_plane::start(&machine.control_plane, store, supervisor, progress).await?;
             let hosting =

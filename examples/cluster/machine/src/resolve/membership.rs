@@ -43,7 +43,7 @@ pub(crate) fn check_store_kind(
             Err("this cluster's control plane nodes use the embedded store")
         }
         Some(shared)
-            if shared.is_customized && !record.votes && !machine.backends.changes_control_plane() =>
+            if shared.is_customized && record.is_new() && !machine.backends.changes_control_plane() =>
         {
             Err("this cluster's program has its own store or control plane changes: use that program")
         }

@@ -119,6 +119,15 @@ impl ControlPlaneMembership {
         url(machine, self.secure_port)
     }
 
+    pub(crate) fn cluster_token(&self) -> &str {
+        self.token.as_deref().unwrap_or("etcd-cluster")
+    }
+
+    /// Whether the node has yet to complete its first start as a member.
+    pub(crate) fn is_new(&self) -> bool {
+        !self.votes
+    }
+
     pub(crate) fn peer_url(&self) -> String {
         url(self.address, PEER_PORT)
     }
@@ -137,7 +146,7 @@ impl ControlPlaneMembership {
             format!("--initial-advertise-peer-urls={}", self.peer_url()),
             format!("--initial-cluster={}={}{sponsor}", self.node, self.peer_url()),
             format!("--initial-cluster-state={}", if sponsor.is_empty() { "new" } else { "existing" }),
-            format!("--initial-cluster-token={}", self.token.as_deref().unwrap_or("etcd-cluster")),
+            format!("--initial-cluster-token={}", self.cluster_token()),
             format!("--listen-peer-urls={}", url(self.listen_address(), PEER_PORT)),
             format!("--peer-cert-file={pki}/server.crt"),
             format!("--peer-key-file={pki}/server.key"),

@@ -58,7 +58,7 @@ impl SharedKeys {
     }
 }
 
-/// Leaves out etcd's CA if the store is not ours.
+/// Leaves out etcd's CA, which comes last, if the store is not ours.
 fn files(is_store_external: bool) -> impl Iterator<Item = &'static str> {
     FILES.into_iter().take_while(move |file| !(is_store_external && file.starts_with("etcd/")))
 }

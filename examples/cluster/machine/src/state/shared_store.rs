@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use crate::config::store_spec::StoreSpec;
 use crate::config::{ControlPlaneConfig, Store};
 
+/// The key that marks a store as shared. Its value is the cluster token in the nodes' membership records.
+pub(crate) const CONTROL_PLANE_KEY: &str = "/registry/control-plane";
+
 /// A store that all control plane nodes connect to, and that none of them runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -14,8 +17,6 @@ pub(crate) struct SharedStore {
     pub(crate) etcd: Option<EtcdConnection>,
     /// Whether the program wraps the store or changes the control plane.
     pub(crate) is_customized: bool,
-    /// The UID of the Namespace `kube-system`. `None` until the first start, or if Namespaces are encrypted.
-    pub(crate) cluster_uid: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,7 +35,7 @@ impl SharedStore {
             }
             _ => None,
         };
-        spec.is_external.then_some(Self { etcd, is_customized: spec.is_customized, cluster_uid: None })
+        spec.is_external.then_some(Self { etcd, is_customized: spec.is_customized })
     }
 }
 

@@ -19,6 +19,7 @@ use crate::components::restart::RestartRequest;
 use crate::components::store::local_store::StoreSocket;
 use crate::components::{settings, static_pods};
 use crate::resolve::specs::VersionSpec;
+use crate::state::membership::ControlPlaneMembership;
 
 /// The file that holds the target version of this machine's static pods. Changing it replaces the pods.
 pub(crate) const FILE: &str = "version";
@@ -48,7 +49,8 @@ pub(crate) async fn served_version(client: &Client) -> Result<Level, Failure> {
 /// Keeps the static pods at the emulated Kubernetes version recorded in the store. For an in-process control
 /// plane, returns a [`RestartRequest`] when that version is upgraded.
 pub(crate) async fn follow(spec: &VersionSpec, assembly: &ComponentAssembler) -> Failure {
-    if !assembly.is_control_plane() || !spec.has_store_on_disk {
+    let is_member = matches!(ControlPlaneMembership::read(&spec.data_dir), Ok(Some(_)));
+    if !assembly.is_control_plane() || !(spec.has_store_on_disk || is_member) {
         return std::future::pending().await;
     }
 

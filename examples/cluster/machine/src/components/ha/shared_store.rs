@@ -8,7 +8,6 @@ use kube::api::DynamicObject;
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_store::{RangeRequest, Store, StoreExt};
-use serde_json::Value;
 
 use super::{LEASE, retry, retry_for};
 use crate::host::local_node::LocalNode;
@@ -16,10 +15,9 @@ use crate::host::refusal::Refusal;
 use crate::resolve::specs::ControlPlaneSpec;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
-use crate::state::shared_store::SharedStore;
+use crate::state::shared_store::{CONTROL_PLANE_KEY, SharedStore};
 use crate::state::store::peek;
 
-const SYSTEM_NAMESPACE: &str = "core/namespaces/kube-system";
 /// Each running API server keeps a key with its address below this prefix.
 const API_SERVER_PREFIX: &str = "/registry/masterleases/";
 /// The Lease may be renewed between two reads, so a difference counts only if it lasts this long.
@@ -58,27 +56,44 @@ async fn has_lease(store: &dyn Store, served: &DynamicObject) -> Result<bool, Fa
     Ok(revision == served.resource_version())
 }
 
-/// Refuses a start that would give the cluster a second CA, or would make the kubelet stop every pod.
-pub(crate) async fn check(store: &dyn Store, node: &LocalNode) -> Result<(), Failure> {
-    let dir = &node.data_dir;
-    let Some(membership) = ControlPlaneMembership::read(dir)? else {
-        return if dir.join("pki/ca.crt").exists() {
-            Ok(())
-        } else {
-            refuse_other_servers(store, node).await
-        };
+/// Refuses a start that would give the cluster a second CA or a second leader, or would make the kubelet stop every
+/// pod. Marks the store as shared when its first node becomes a member.
+pub(crate) async fn admit(store: &dyn Store, node: &LocalNode) -> Result<(), Failure> {
+    let Some(membership) = ControlPlaneMembership::read(&node.data_dir)? else {
+        return admit_sole_node(store, node).await;
     };
-    refuse_lost_keys(dir, &membership)?;
+    refuse_lost_keys(&node.data_dir, &membership)?;
 
-    let expected = membership.shared_store.and_then(|shared| shared.cluster_uid);
-    let is_empty = kube_api::peek(store, format!("/registry/{SYSTEM_NAMESPACE}")).await?.is_none();
-    let is_other = expected.zip(cluster_uid(store).await?).is_some_and(|(expected, found)| expected != found);
-    if is_empty || is_other {
-        let message =
-            "the store does not hold this cluster: check --store and --etcd-prefix, or restore the store";
-        return Err(Refusal::Final(message.into()).into());
+    let token = membership.cluster_token();
+    let is_promotion = membership.is_new() && membership.sponsor.is_none();
+    match store.get(CONTROL_PLANE_KEY).await? {
+        Some(marker) if marker.value == token => Ok(()),
+        None if is_promotion => Ok(store.put(CONTROL_PLANE_KEY, token.to_owned()).await.map(drop)?),
+        _ => Err(Refusal::Final(
+            "the store does not hold this cluster: check --store and --etcd-prefix; if it was restored, run \
+             `cluster leave --force` and join again"
+                .into(),
+        )
+        .into()),
     }
-    Ok(())
+}
+
+/// Admits a node that runs without leader election.
+async fn admit_sole_node(store: &dyn Store, node: &LocalNode) -> Result<(), Failure> {
+    let has_ca = node.data_dir.join("pki/ca.crt").exists();
+    let is_shared = store.get(CONTROL_PLANE_KEY).await?.is_some();
+    if is_shared || !has_ca {
+        refuse_other_servers(store, node).await?;
+    }
+    if !is_shared {
+        return Ok(());
+    }
+
+    Err(Refusal::Final(format!(
+        "the store belongs to other control plane nodes: start one and join it; if all are lost, restore a backup, \
+         or copy their pki/ here and delete the key {CONTROL_PLANE_KEY}"
+    ))
+    .into())
 }
 
 fn refuse_lost_keys(dir: &Path, membership: &ControlPlaneMembership) -> Result<(), Refusal> {
@@ -105,19 +120,13 @@ async fn refuse_other_servers(store: &dyn Store, node: &LocalNode) -> Result<(),
 }
 
 /// Saves the address and the store with which a member has started. Joining nodes inherit the store's settings.
-pub(crate) async fn record(spec: &ControlPlaneSpec, store: &dyn Store) -> Result<(), Failure> {
+pub(crate) fn record(spec: &ControlPlaneSpec) -> Result<(), Failure> {
     let dir = &spec.node.data_dir;
     let Some(saved) = ControlPlaneMembership::read(dir)? else { return Ok(()) };
-    let cluster_uid = cluster_uid(store).await?;
 
     let mut current = saved.clone();
     current.address = spec.endpoint.address.ip();
     current.votes = true;
-    current.shared_store = SharedStore::new(&spec.store).map(|shared| SharedStore { cluster_uid, ..shared });
+    current.shared_store = SharedStore::new(&spec.store);
     if current == saved { Ok(()) } else { current.write(dir) }
-}
-
-async fn cluster_uid(store: &dyn Store) -> Result<Option<String>, Failure> {
-    let namespace = peek(store, SYSTEM_NAMESPACE).await?;
-    Ok(namespace.pointer("/metadata/uid").and_then(Value::as_str).map(str::to_owned))
 }

@@ -66,7 +66,7 @@ async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), F
             let flags = spec.etcd.with_dialer(dialer);
             // After a power failure, the machines of the other etcd members may come back at any time.
             let store = match ControlPlaneMembership::read(&spec.data_dir)? {
-                Some(membership) if membership.votes => flags.open_with_quorum(urls).await?,
+                Some(membership) if !membership.is_new() => flags.open_with_quorum(urls).await?,
                 _ => flags.open(urls).await?,
             };
             (store, format!("etcd at {}", urls.join(", ")))

@@ -129,8 +129,12 @@ impl CaRotationProcedure {
     }
 
     fn read_keys(&self, file: &Path) -> Result<Rotation, Failure> {
-        let rotation: Rotation =
+        let mut rotation: Rotation =
             json_file::read(file)?.ok_or_else(|| format!("{} does not exist", file.display()))?;
+        if DataDirState::read(&self.data_dir)?.external_store {
+            rotation = rotation.without_ca("etcd");
+        }
+
         TrustedKeys::read(&self.data_dir)?;
         rotation.validate(&self.data_dir.join("pki"))?;
         Ok(rotation)

@@ -154,8 +154,12 @@ fn restart_args_without_token(
     let flags = args
         .strip_prefix(&["join".to_owned()])
         .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
-    let is_kept =
-        |name: &str| has_explicit_settings && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config");
+    // A machine that has joined before saves the store's flags only once they have worked.
+    let is_store_flag = |name: &str| name == "store" || name.starts_with("etcd-");
+    let is_kept = |name: &str| {
+        is_store_flag(name)
+            || has_explicit_settings && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config")
+    };
     let kept =
         merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
     Some(
