@@ -22,8 +22,7 @@ pub(super) enum TokenCommand {
         /// Print the full `cluster join` command.
         #[arg(long)]
         print_join_command: bool,
-        /// Print a command that joins a control plane node. The first time, this machine restarts its control plane as static
-        /// pods.
+        /// Print a command that joins a control plane node. The first time, this machine restarts its control plane.
         #[arg(long, requires = "print_join_command")]
         control_plane: bool,
         #[command(flatten)]
