@@ -22,7 +22,7 @@ use kube_store_prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
-use crate::net::serve::process_metrics_text;
+use crate::net::serve::write_process_metrics;
 use requests::RequestMetrics;
 
 pub(crate) use requests::{RequestOutcome, ResponseMetricsRecorder};
@@ -174,7 +174,7 @@ impl ApiServerMetrics {
         self.prune_deleted_crd_series();
         let accept = accept.and_then(|accept| accept.to_str().ok()).unwrap_or_default();
         let page = MetricsPage::render(accept, |text| {
-            process_metrics_text(text);
+            write_process_metrics(text);
             text.registry(&self.registry);
         });
         let mut response = Response::new(Body::from(bytes::Bytes::from(page.body)));

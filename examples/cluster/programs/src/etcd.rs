@@ -9,7 +9,7 @@ use jiff::SignedDuration;
 use kube_api_compat::duration;
 use kube_api_dial::Dialer;
 use kube_cluster_compose::Failure;
-use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
+use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store, StoreExt};
 use kube_store_diagnostics::Outage;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -22,6 +22,10 @@ const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The default key prefix.
 const DEFAULT_PREFIX: &str = "/registry";
+
+/// The key that marks a store while a restore fills it. A file would not stop the other machines that share the store.
+#[doc(hidden)]
+pub const RESTORE_MARKER_KEY: &str = "/registry/restore-in-progress";
 
 /// The etcd client flags other than the endpoints: TLS, key prefix and compaction.
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
@@ -200,5 +204,16 @@ impl EtcdFlags {
             outage.unreachable("reach a quorum of etcd", &why);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
+    }
+}
+
+/// Rejects a store that a restore has only partly filled.
+#[doc(hidden)]
+pub async fn refuse_unfinished_restore(store: &dyn Store) -> Result<(), Failure> {
+    match store.get(RESTORE_MARKER_KEY).await? {
+        Some(_) => {
+            Err("a restore into this store is unfinished: wait for it, or run the restore again".into())
+        }
+        None => Ok(()),
     }
 }

@@ -183,7 +183,7 @@ pub(crate) fn kubelet_pages() -> kube_node::server::HostPages {
     let zpages = crate::health::zpages::of_component("kubelet");
     kube_node::server::HostPages {
         health: None,
-        metrics: Some(kube_api::serve::process_metrics_text),
+        metrics: Some(kube_api::serve::write_process_metrics),
         zpages,
     }
 }

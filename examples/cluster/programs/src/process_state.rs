@@ -10,23 +10,26 @@ use crate::{host, role_logs};
 static IS_EMBEDDED: AtomicBool = AtomicBool::new(false);
 static ACTIVE_RUNS: Mutex<usize> = Mutex::new(0);
 
-/// One run of a machine's components. Runs that overlap share the egress selector and the components' logs.
+tokio::task_local! {
+    static LOGS_NOTES: ();
+}
+
+/// One run of a machine's components. Runs that overlap share the node IP, the egress selector and the components' logs.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct RunGuard;
 
 impl RunGuard {
-    /// Forgets the settings of earlier runs.
+    /// Forgets the settings of earlier runs, unless one is still active.
     #[must_use]
     pub fn begin() -> Self {
         let mut runs = ACTIVE_RUNS.lock();
         // At the end of a run, this could let a last task bypass the proxy.
         if *runs == 0 {
             uninstall_egress_selector();
+            host::unpin_node_ip();
         }
         *runs += 1;
-
-        host::unpin_node_ip();
         Self
     }
 }
@@ -51,8 +54,14 @@ pub fn is_embedded() -> bool {
     IS_EMBEDDED.load(Ordering::Relaxed)
 }
 
+/// Runs `future`, and logs its notes about ineffective settings instead of printing them.
+pub async fn with_logged_notes<F: Future>(future: F) -> F::Output {
+    LOGS_NOTES.scope((), future).await
+}
+
 /// Reports a setting that has no effect.
 #[expect(clippy::print_stderr, reason = "logs may not be set up yet, and a user should see it in any case")]
 pub(crate) fn note(text: &str) {
-    if is_embedded() { tracing::warn!("{text}") } else { eprintln!("note: {text}") }
+    let is_logged = is_embedded() || LOGS_NOTES.try_with(|()| ()).is_ok();
+    if is_logged { tracing::warn!("{text}") } else { eprintln!("note: {text}") }
 }

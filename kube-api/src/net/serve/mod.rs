@@ -58,7 +58,7 @@ pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
 #[doc(hidden)]
-pub use process_metrics::process_metrics_text;
+pub use process_metrics::write_process_metrics;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
 use crate::net::turnstile::{Turnstile, next_round};

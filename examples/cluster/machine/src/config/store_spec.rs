@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 use super::backends::{CustomizeFnChain, StoreFactory};
 use super::{CustomBackends, MachineConfig, Store, store_quota};
 
-type SharedStore = Arc<dyn kube_store::Store>;
+type DynStore = Arc<dyn kube_store::Store>;
 
 /// The kind, location and limits of a machine's store.
 #[derive(Clone)]
@@ -20,7 +20,7 @@ pub(crate) struct StoreSpec {
     pub(crate) kind: Store,
     /// The caller's own store, which takes the place of `kind`.
     pub(crate) custom: Option<StoreFactory>,
-    pub(crate) wrappers: CustomizeFnChain<SharedStore>,
+    pub(crate) wrappers: CustomizeFnChain<DynStore>,
     pub(crate) is_external: bool,
     /// Whether the caller replaces or wraps the store, or changes the control plane.
     pub(crate) is_customized: bool,
@@ -48,7 +48,7 @@ impl StoreSpec {
         self.quota.unwrap_or(store_quota::DEFAULT_BYTES)
     }
 
-    pub(crate) fn open_custom(&self) -> Option<BoxFuture<'static, Result<SharedStore, Failure>>> {
+    pub(crate) fn open_custom(&self) -> Option<BoxFuture<'static, Result<DynStore, Failure>>> {
         self.custom.as_ref().map(|open| open(self.data_dir.clone()))
     }
 }

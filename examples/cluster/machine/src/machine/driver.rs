@@ -3,13 +3,14 @@
 //! Each run has its own tokio runtime. On the caller's, tasks that a component has detached would outlive it, with
 //! their listeners and their references to the store.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
 use kube::Client;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::process_state::RunGuard;
 use kube_cluster_programs::{collect_periodically, reach};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -37,6 +38,14 @@ pub(super) struct Driver {
 enum RunEnd {
     Stopped,
     Restart,
+}
+
+/// The step that follows the end of a run's tasks.
+enum NextStep {
+    /// The process exits or re-executes.
+    EndProcess,
+    Restart,
+    ReturnToEmbedder,
 }
 
 impl Driver {
@@ -73,30 +82,57 @@ impl Driver {
         let lifecycle =
             Lifecycle::new(self.owner, self.client.clone(), self.shutdown.clone(), self.board.clone());
 
-        let outcome = runtime.block_on(self.run_components(&lifecycle));
+        let run = AssertUnwindSafe(|| runtime.block_on(self.run_components(&lifecycle)));
+        let outcome = match catch_unwind(run) {
+            Ok(outcome) => outcome,
+            Err(panic) => {
+                // Unwinding would unlock the data directory while tasks still use it.
+                runtime.shutdown_timeout(BLOCKED_THREAD_TIMEOUT);
+                drop(lifecycle.release(cleanup_runtime));
+                resume_unwind(panic)
+            }
+        };
+
         let restart = outcome.as_ref().err().and_then(|error| error.downcast_ref::<RestartRequest>());
         if let Some(restart) = restart.filter(|it| it.reason.is_some() && !self.shutdown.is_cancelled()) {
             self.owner.progress().say(&restart.to_string());
         }
 
-        let needs_exec = restart.is_some_and(|restart| self.needs_exec(restart));
-        let stopping = Instant::now();
-        runtime.shutdown_timeout(if needs_exec { Duration::ZERO } else { BLOCKED_THREAD_TIMEOUT });
-        let has_blocked_threads = stopping.elapsed() >= BLOCKED_THREAD_TIMEOUT;
+        let next = self.stop_tasks(runtime, restart);
+        let stopped = outcome.map(|()| RunEnd::Stopped);
+        match next {
+            NextStep::EndProcess => {
+                lifecycle.hold_until_exit(&cleanup_runtime);
+                stopped
+            }
+            NextStep::Restart => match (lifecycle.release(cleanup_runtime), self.owner) {
+                (Ok(()), _) => Ok(RunEnd::Restart),
+                (Err(error), Owner::Embedder) => Err(error),
+                // A program keeps its request, because an exec closes the store in any case.
+                (Err(_), Owner::Program { .. }) => stopped,
+            },
+            NextStep::ReturnToEmbedder => {
+                let released = lifecycle.release(cleanup_runtime);
+                stopped.and(released).map(|()| RunEnd::Stopped)
+            }
+        }
+    }
 
-        let is_program = matches!(self.owner, Owner::Program { .. });
-        if is_program && (restart.is_none() || needs_exec || has_blocked_threads) {
-            // A caller's store may need a runtime when it is dropped.
-            let _context = cleanup_runtime.enter();
-            lifecycle.hold_until_exit();
-            return outcome.map(|()| RunEnd::Stopped);
+    fn stop_tasks(&self, runtime: Runtime, restart: Option<&RestartRequest>) -> NextStep {
+        if restart.is_some_and(|restart| self.needs_exec(restart)) {
+            runtime.shutdown_background();
+            return NextStep::EndProcess;
         }
 
-        match cleanup_runtime.block_on(lifecycle.release()) {
-            Ok(()) if restart.is_some() => Ok(RunEnd::Restart),
-            Err(error) if restart.is_some() && !is_program => Err(error),
-            // A program keeps its request, because an exec closes the store in any case.
-            released => outcome.and(released).map(|()| RunEnd::Stopped),
+        let stopping = Instant::now();
+        runtime.shutdown_timeout(BLOCKED_THREAD_TIMEOUT);
+        let has_blocked_threads = stopping.elapsed() >= BLOCKED_THREAD_TIMEOUT;
+
+        match (self.owner, restart) {
+            (Owner::Program { .. }, Some(_)) if has_blocked_threads => NextStep::EndProcess,
+            (_, Some(_)) => NextStep::Restart,
+            (Owner::Program { .. }, None) => NextStep::EndProcess,
+            (Owner::Embedder, None) => NextStep::ReturnToEmbedder,
         }
     }
 

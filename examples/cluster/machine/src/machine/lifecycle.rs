@@ -1,12 +1,15 @@
 //! One run of a machine's components, from their start until a shutdown, a failure or a restart.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use kube::Client;
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
+use tokio::runtime::Runtime;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::components::control_plane::version;
@@ -16,6 +19,8 @@ use crate::components::store::StoreRelease;
 use crate::components::{ha, health, host_setup, maintenance, settings, static_pods};
 use crate::config::MachineConfig;
 use crate::resolve::ResolvedMachine;
+
+const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted while starting")]
@@ -87,19 +92,32 @@ impl Lifecycle {
         self.store.get_or_init(|| store);
     }
 
-    /// Closes the store, and then unlocks the data directory.
-    pub(super) async fn release(self) -> Result<(), Failure> {
-        if let Some(store) = self.store.into_inner() {
-            store.close().await?;
+    /// Closes the store, and then unlocks the data directory. Fails if the store stays in use, and leaves both steps to
+    /// a background thread.
+    pub(super) fn release(self, runtime: Runtime) -> Result<(), Failure> {
+        let store = self.store.into_inner();
+        let lock = self.lock.into_inner();
+        let mut release = Box::pin(async move {
+            if let Some(store) = store {
+                store.wait_until_unused().await;
+            }
+            if let Some(lock) = lock {
+                lock.unlock();
+            }
+        });
+
+        if runtime.block_on(async { timeout(STORE_RELEASE_TIMEOUT, &mut release).await }).is_ok() {
+            return Ok(());
         }
-        if let Some(lock) = self.lock.into_inner() {
-            lock.unlock();
-        }
-        Ok(())
+        std::thread::Builder::new().name("store-release".into()).spawn(move || runtime.block_on(release))?;
+        Err("the machine has stopped, but its store is still in use, which keeps the data directory locked"
+            .into())
     }
 
     /// Leaves the lock to the end of the process, so that there is no need to wait for the store.
-    pub(super) fn hold_until_exit(self) {
+    pub(super) fn hold_until_exit(self, runtime: &Runtime) {
+        // A caller's store may need a runtime when it is dropped.
+        let _context = runtime.enter();
         drop(self.store);
         drop(self.lock.into_inner().map(StateDir::hold_until_exit));
     }

@@ -119,7 +119,7 @@ fn needs_exec(config: &MachineConfig, restart: &RestartRequest) -> bool {
     let backends = &config.backends;
     let has_stock_node =
         backends.runtime.is_empty() && backends.network.is_empty() && backends.node.is_empty();
-    let has_custom_backends = backends.changes_control_plane() || !has_stock_node;
+    let has_custom_backends = backends.changes_control_plane() || backends.has_runtime() || !has_stock_node;
 
     hides_token || is_upgraded || is_rootless || has_custom_backends
 }

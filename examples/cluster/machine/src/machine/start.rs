@@ -52,14 +52,15 @@ pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result
     lifecycle.keep_lock(dir.open()?);
 
     let fallback_runtime = rootless::select_runtime(&machine, &lifecycle.progress()).await?;
+    let machine = MachineConfig { backends: machine.backends.opening_store_once(), ..machine };
     let store_spec = StoreSpec::new(&machine);
-    let custom_store = tokio::select! {
+    tokio::select! {
         biased;
         checked = store_kind::check_custom(&store_spec) => checked?,
         () = lifecycle.shutdown.cancelled() => return Err(Interrupted.into()),
-    };
+    }
     let node_name = node_name::resolve_and_save(&machine)?;
-    let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime, custom_store })?;
+    let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime })?;
     maintenance::prepare(&pending.data_dir_spec(), &lifecycle.progress()).await?;
 
     lifecycle

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::{DataDir, generated_names};
+use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
 use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{open_cri, pod_network, reopen_embedded};
 use kube_cluster_programs::state_dir::StateDir;
@@ -64,6 +64,11 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
     machine = last_runtime::apply(machine);
     machine.node.runtime = machine.node.runtime.take().or_else(joined);
     last_runtime::check_is_known(&machine)?;
+
+    if LastRuntime::read(&dir) == Some(LastRuntime::UnknownCri) && DataDirRecord::read(&dir).is_none() {
+        // An earlier release wrote no record, and only a record can say that the pods are gone.
+        inspected.claim()?;
+    }
     clean_locked(&machine, reporter).await
 }
 
@@ -72,6 +77,10 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     let built_in = built_in_runtime(machine);
     let neighbors = Neighbors::find(&dir).except_runtime(&built_in);
     let host_owner = neighbors.host_owner();
+    let releases_runtime = match LastRuntime::read(&dir) {
+        Some(LastRuntime::UnknownCri) => machine.node.runtime.is_some(),
+        _ => last_runtime::is_custom(machine),
+    };
 
     if let Some(opened) = custom_runtime::open(machine).await? {
         remove_pods(opened.runtime, Some(own_pod_uids(&dir, host_owner.as_deref())?)).await?;
@@ -84,7 +93,7 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
         let runtime = Arc::new(open_cri(&socket, machine.cgroup_driver()).await?);
         remove_pods(machine.backends.runtime.apply(runtime), Some(uids)).await?;
     }
-    if last_runtime::is_custom(machine) {
+    if releases_runtime {
         last_runtime::release(&dir)?;
     }
 
@@ -108,6 +117,7 @@ fn built_in_runtime(machine: &MachineConfig) -> Runtime {
     }
     match LastRuntime::read(&machine.data_dir) {
         Some(LastRuntime::Known(runtime)) => runtime,
+        Some(LastRuntime::UnknownCri) => machine.node.runtime.clone().unwrap_or(Runtime::Fake),
         _ => Runtime::Fake,
     }
 }

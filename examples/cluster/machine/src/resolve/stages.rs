@@ -25,8 +25,6 @@ pub(crate) struct StartupFacts {
     pub(crate) node_name: String,
     /// The runtime to use because the host cannot run real containers.
     pub(crate) fallback_runtime: Option<Runtime>,
-    /// The caller's own store, if a check has already opened it.
-    pub(crate) custom_store: Option<Arc<dyn Store>>,
 }
 
 /// The machine that created the cluster, resolved far enough to open its store.
@@ -39,9 +37,6 @@ impl AwaitingCidrs {
         config.node.name = Some(facts.node_name);
         config.node.runtime = facts.fallback_runtime.or(config.node.runtime);
         config.maintenance.addons_dir.clone_from(&config.control_plane.addons_dir);
-        if let Some(store) = facts.custom_store {
-            config.backends = config.backends.store(move |_| std::future::ready(Ok(store.clone())));
-        }
 
         Ok(Self { config: with_membership(config)? })
     }

@@ -22,6 +22,7 @@ const REPLACED_FAKE: &str = "replaced-fake";
 const RELEASED: &str = "none";
 
 const CHANGE_HINT: &str = "run that with --clean before changing the runtime";
+const UNKNOWN_CRI: &str = "this machine's pods are in another runtime: first run `cluster --clean` with the --runtime that it ran with";
 
 /// The runtime that a data directory last ran with.
 #[derive(Debug, PartialEq)]
@@ -131,6 +132,7 @@ pub(crate) fn check_custom(machine: &MachineConfig) -> Result<(), String> {
         {
             Runtime::Embedded
         }
+        Some(LastRuntime::UnknownCri) => return Err(UNKNOWN_CRI.to_owned()),
         _ => return Ok(()),
     };
     Err(format!(
@@ -161,9 +163,12 @@ pub(crate) fn check_custom_name(dir: &Path, name: &str) -> Result<(), String> {
 
 /// Fails if neither the configuration nor the directory says where the pods are.
 pub(crate) fn check_is_known(machine: &MachineConfig) -> Result<(), Failure> {
-    let is_configured = machine.node.runtime.is_some() || machine.backends.has_runtime();
+    let is_configured = machine.node.runtime.is_some();
     if is_configured || LastRuntime::read(&machine.data_dir) != Some(LastRuntime::UnknownCri) {
         return Ok(());
+    }
+    if machine.backends.has_runtime() {
+        return Err(UNKNOWN_CRI.into());
     }
     Err("this machine's pods are not in the embedded runtime: pass the --runtime that it ran with".into())
 }
@@ -278,6 +283,22 @@ mod tests {
             machine.backends = CustomBackends::default().runtime(|_| std::future::pending());
             assert_eq!(check(&apply(machine)).is_ok(), is_allowed, "{recorded}");
         }
+    }
+
+    #[test]
+    fn custom_runtime_refuses_unknown_cri_until_released() {
+        let dir = tempfile::tempdir().unwrap();
+        DataDir::inspect(dir.path()).unwrap().claim().unwrap();
+        std::fs::create_dir(dir.path().join("network")).unwrap();
+        std::fs::write(dir.path().join("network/cni-plugin.json"), "{}").unwrap();
+
+        let mut machine = MachineConfig::new(dir.path());
+        machine.backends = CustomBackends::default().runtime(|_| std::future::pending());
+        assert_eq!(check_custom(&machine).unwrap_err(), UNKNOWN_CRI);
+        assert_eq!(check_is_known(&machine).unwrap_err().to_string(), UNKNOWN_CRI);
+
+        release(dir.path()).unwrap();
+        check(&machine).unwrap();
     }
 
     #[test]

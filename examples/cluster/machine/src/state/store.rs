@@ -7,19 +7,18 @@ use kube_cluster_programs::corruption;
 use kube_cluster_programs::data_dir::generated_names;
 use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_store::engine::{Format, LogEngine};
-use kube_store::{RangeRequest, Store, StoreExt};
+use kube_store::{RangeRequest, Store};
 use serde_json::Value;
 
 use super::membership::ControlPlaneMembership;
 use crate::config::store_spec::StoreSpec;
 use crate::config::{self};
 
+pub(crate) use kube_cluster_programs::etcd::{RESTORE_MARKER_KEY, refuse_unfinished_restore};
+
 /// Each storage engine's subdirectory of the data directory, its format, and the `--store` value that selects it.
 const ENGINE_DIRS: [(&str, Format, &str); 2] =
     [("store", Format::Log, "embedded"), ("rocksdb", Format::RocksDb, "rocksdb")];
-
-/// The key that marks a store while a restore fills it. A file would not stop the other machines that share the store.
-pub(crate) const RESTORE_MARKER_KEY: &str = "/registry/restore-in-progress";
 
 pub(crate) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
     let message = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
@@ -41,16 +40,6 @@ pub(crate) fn exists(dir: &Path) -> bool {
 
 pub(crate) async fn is_empty(store: &dyn Store) -> Result<bool, Failure> {
     Ok(store.range(RangeRequest::default().keys_only().with_limit(1)).await?.kvs.is_empty())
-}
-
-/// Rejects a store that a restore has only partly filled.
-pub(crate) async fn refuse_unfinished_restore(store: &dyn Store) -> Result<(), Failure> {
-    match store.get(RESTORE_MARKER_KEY).await? {
-        Some(_) => {
-            Err("a restore into this store is unfinished: wait for it, or run the restore again".into())
-        }
-        None => Ok(()),
-    }
 }
 
 /// Opens the storage engine of a stopped store.

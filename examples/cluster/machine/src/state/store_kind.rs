@@ -1,7 +1,6 @@
 //! Records the kind of store, and keeps a program's own store from taking the place of the cluster's.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDirRecord;
@@ -15,10 +14,10 @@ const CUSTOM: &str = "custom";
 const ETCD: &str = "etcd";
 
 /// Refuses an empty custom store for a cluster whose objects are in another one. A store to which they have been
-/// copied is accepted, and returned open.
-pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<Option<Arc<dyn kube_store::Store>>, Failure> {
-    let Some(previous) = previous_store(&spec.data_dir)? else { return Ok(None) };
-    let Some(opening) = spec.open_custom() else { return Ok(None) };
+/// copied is accepted.
+pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<(), Failure> {
+    let Some(previous) = previous_store(&spec.data_dir)? else { return Ok(()) };
+    let Some(opening) = spec.open_custom() else { return Ok(()) };
 
     let store = opening.await?;
     refuse_unfinished_restore(&*store).await?;
@@ -32,7 +31,7 @@ pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<Option<Arc<dyn kube
         .into());
     }
 
-    Ok(Some(store))
+    Ok(())
 }
 
 /// Returns the entry that holds or stands for the cluster's objects, if they are in a built-in kind of store.

@@ -1,7 +1,7 @@
 //! A component's `/metrics` page.
 
 use http::Request;
-use kube_api::serve::process_metrics_text;
+use kube_api::serve::write_process_metrics;
 use kube_api_compat::zpages::ZPages;
 use kube_store_prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
@@ -12,6 +12,6 @@ pub(crate) fn render<B>(registry: &Registry, pages: Option<&ZPages>, request: &R
     let accept = accept.filter(|_| pages.is_none_or(|pages| pages.flags.has_native_histograms()));
     MetricsPage::render(accept.unwrap_or_default(), |text| {
         text.registry(registry);
-        process_metrics_text(text);
+        write_process_metrics(text);
     })
 }

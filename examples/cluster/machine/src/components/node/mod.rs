@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kube_api::pki::Pki;
-use kube_api::serve::{TlsLimits, process_metrics_text};
+use kube_api::serve::{TlsLimits, write_process_metrics};
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
@@ -86,7 +86,7 @@ pub(crate) async fn start(
     let health = Arc::new(move || serde_json::json!(board.announced()));
     let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
     let node =
-        node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text), zpages });
+        node.host_pages(HostPages { health: Some(health), metrics: Some(write_process_metrics), zpages });
     let node = listen(node, &spec.kubelet, assembly, &role, &tls_limits).await?;
 
     let owned = spec.clone();

@@ -38,7 +38,9 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
     };
     refuse_unfinished_restore(&*inner).await?;
     progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
-    let release = StoreRelease::new(&inner);
+
+    let release = StoreRelease::new(inner);
+    let inner = release.store();
     Ok(OpenedStore { release, wrapped: spec.wrappers.apply(inner.clone()), inner })
 }
 

@@ -3,37 +3,53 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_cluster_compose::Failure;
 use kube_store::Store;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A reference to the store that outlasts the components' own.
 #[derive(Clone)]
 pub(crate) struct StoreRelease {
     store: Arc<dyn Store>,
-    /// The number of references before any component had one. A caller may keep some to its own store, and add more.
-    initial_references: usize,
 }
 
 impl StoreRelease {
-    pub(super) fn new(store: &Arc<dyn Store>) -> Self {
-        Self { initial_references: Arc::strong_count(store), store: store.clone() }
+    /// Wraps `store` in a second `Arc`, whose count leaves out the references that a caller keeps to its own store.
+    pub(super) fn new(store: Arc<dyn Store>) -> Self {
+        Self { store: Arc::new(store) }
     }
 
-    /// Waits for the tasks on background threads, which end shortly after the others, and drops the store.
-    pub(crate) async fn close(self) -> Result<(), Failure> {
-        let unused = async {
-            while Arc::strong_count(&self.store) > self.initial_references {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        let is_shared = self.initial_references > 1;
-        match timeout(TIMEOUT, unused).await {
-            Err(_) if !is_shared => Err("the machine has stopped, but its store is still in use".into()),
-            _ => Ok(()),
+    /// Returns a reference for a component.
+    pub(super) fn store(&self) -> Arc<dyn Store> {
+        self.store.clone()
+    }
+
+    /// Waits for the tasks on background threads, which end shortly after the others.
+    pub(crate) async fn wait_until_unused(&self) {
+        while Arc::strong_count(&self.store) > 1 {
+            sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn store_release_waits_only_for_components() {
+        let callers = Arc::new(kube_store::MemoryStore::new());
+        let cached = callers.clone();
+        let release = StoreRelease::new(callers.clone());
+        let components = release.store();
+
+        drop(cached);
+        assert!(release.wait_until_unused().now_or_never().is_none());
+
+        drop(components);
+        assert!(release.wait_until_unused().now_or_never().is_some());
     }
 }

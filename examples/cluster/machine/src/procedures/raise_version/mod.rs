@@ -4,25 +4,26 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
-use kube::{Client, ResourceExt};
+use kube::{Resource, ResourceExt};
 use kube_api::{ApiServer, Level};
 use kube_api_storage::level::ClusterVersionRecord;
 use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::{Failure, explained, objects};
-use kube_cluster_programs::state_dir;
+use kube_cluster_programs::{process_state, state_dir};
 use kube_store::MemoryStore;
 
 use crate::components::admin_client::admin_client;
 use crate::components::control_plane::version::{LocalStoreClient, served_version};
 use crate::components::ha::{self, internal_ip, retry};
+use crate::components::health::MachineHealth;
 use crate::components::maintenance::backups;
-use crate::components::static_pods::PROGRAM;
 use crate::config::{MachineConfig, MaintenanceConfig, Store};
 use crate::host::refusal::Refusal;
 use crate::procedures::error::Error;
@@ -174,11 +175,9 @@ impl VersionUpgradeProcedure {
     /// # Errors
     /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
     pub async fn execute(self) -> Result<Report, Error> {
-        // The check of the feature gates would print notes.
-        kube_cluster_programs::process_state::set_embedded();
-
         let reporter = Reporter::logged();
-        self.perform(&reporter).await?;
+        // The check of the feature gates would print notes.
+        process_state::with_logged_notes(Box::pin(self.perform(&reporter))).await?;
         Ok(reporter.finish())
     }
 
@@ -231,17 +230,17 @@ async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerIn
     let admin = admin_client(dir).await?;
     let machine = MachineConfig::stored(dir)?;
     let mut urls = vec![(machine.node_name(), own_url)];
+    let mut builds = BTreeMap::new();
     if let Some(membership) = ControlPlaneMembership::read(dir)? {
         let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;
+        builds = reported_builds(&nodes.items);
         let others = nodes.iter().filter(|node| node.name_any() != membership.node);
         urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
     }
-    // A single server has nothing to be compared with, and may not be a pod.
-    let compares_builds = urls.len() > 1;
+
     let describe = async |(node, url): (String, String)| {
         let serves = fetch_served_version(&machine, &url).await.ok();
-        let build =
-            if compares_builds && serves.is_some() { fetch_build_id(&admin, &node).await } else { None };
+        let build = builds.get(&node).cloned();
         ApiServerInfo { node, url, served_version: serves, build }
     };
     Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
@@ -252,16 +251,10 @@ async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Leve
     tokio::time::timeout(std::time::Duration::from_secs(5), request).await?
 }
 
-/// Reads a build ID from the API server's mirror pod, which is missing for a moment after the pod is replaced.
-async fn fetch_build_id(admin: &Client, node: &str) -> Option<String> {
-    let pods = objects::namespaced::<Pod>(admin, "kube-system");
-    for _ in 0..30 {
-        if let Ok(pod) = pods.get(&format!("kube-apiserver-{node}")).await {
-            return pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned);
-        }
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    }
-    None
+/// Returns each node's build. A static pod's image ID would differ between machines that run the same one.
+fn reported_builds<K: Resource>(nodes: &[K]) -> BTreeMap<String, String> {
+    let build = |node: &K| Some((node.name_any(), MachineHealth::of_node(node.meta())?.build));
+    nodes.iter().filter_map(build).collect()
 }
 
 async fn apply(dir: &Path, step: VersionUpgradeStep, reporter: &Reporter) -> Result<(), Failure> {

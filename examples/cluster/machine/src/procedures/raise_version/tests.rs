@@ -83,18 +83,13 @@ async fn raising_emulated_version_is_blocked_by_locked_feature_gate() {
     );
 }
 
-#[tokio::test(start_paused = true)]
-async fn build_id_waits_for_replaced_mirror_pod() {
-    let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await.unwrap();
-    let admin = Client::new(server.as_user(kube_api::User::admin()), "kube-system");
-    assert_eq!(fetch_build_id(&admin, "two").await, None);
-    let recreate = async {
-        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-        let pod = serde_json::json!({
-            "metadata": {"name": "kube-apiserver-two", "annotations": {PROGRAM: "build.inputs"}},
-            "spec": {"containers": [{"name": "kube-apiserver", "image": "cluster"}]},
-        });
-        objects::create(&objects::namespaced::<Pod>(&admin, "kube-system"), pod).await.unwrap();
-    };
-    assert_eq!(tokio::join!(fetch_build_id(&admin, "two"), recreate).0.as_deref(), Some("build"));
+#[test]
+fn raise_version_reads_builds_from_node_health() {
+    let health = r#"{"build": "1.0 (abc)", "conditions": []}"#;
+    let nodes = serde_json::json!([
+        {"metadata": {"name": "one", "annotations": {(MachineHealth::ANNOTATION): health}}},
+        {"metadata": {"name": "earlier-release"}},
+    ]);
+    let nodes: Vec<Node> = serde_json::from_value(nodes).unwrap();
+    assert_eq!(reported_builds(&nodes), BTreeMap::from([("one".into(), "1.0 (abc)".into())]));
 }

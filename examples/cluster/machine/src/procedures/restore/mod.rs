@@ -40,7 +40,7 @@ use crate::resolve::ranges;
 use crate::state::history;
 use crate::state::store::RESTORE_MARKER_KEY;
 use executor::RestoreExecutor;
-use plan::{RestorePlanInput, plan};
+use plan::{CustomStoreFacts, RestorePlanInput, plan};
 use report::NodeAndVolumeInventory;
 
 /// Replaces a machine's data with a backup.
@@ -190,23 +190,17 @@ impl Restore {
         }
         let inventory = NodeAndVolumeInventory::read(&machine.data_dir, &store).await?;
 
-        let custom_store = self.open_custom_store(&machine).await?;
+        let custom_store = if self.dry_run { None } else { open_custom_store(&machine).await? };
         if let Some(custom) = &custom_store {
             facts.custom_store = Some(facts::inspect_custom_store(&**custom).await?);
+        } else if self.dry_run {
+            facts.custom_store = inspect_stopped_store(&machine).await?.or(facts.custom_store);
         }
         Ok(PreparedRestore {
             executor: RestoreExecutor::new(machine, staged, custom_store),
             facts,
             inventory,
         })
-    }
-
-    async fn open_custom_store(&self, machine: &MachineConfig) -> Result<Option<Arc<dyn Store>>, Failure> {
-        if self.dry_run && holder(&self.data_dir).is_some() {
-            return Ok(None);
-        }
-        let Some(opening) = StoreSpec::new(machine).open_custom() else { return Ok(None) };
-        opening.await.map(Some)
     }
 
     /// Validates the CIDRs, writes `ranges.json` into the staging directory, and returns the configuration of the restored cluster.
@@ -224,6 +218,22 @@ impl Restore {
         let settled = ranges::resolve_and_save(&restored, Some(store), &reporter.progress).await;
         Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
     }
+}
+
+/// Inspects the custom store for a dry run, under the data directory's lock. Returns `None` if the machine is running.
+async fn inspect_stopped_store(machine: &MachineConfig) -> Result<Option<CustomStoreFacts>, Failure> {
+    if !machine.backends.has_store() || holder(&machine.data_dir).is_some() {
+        return Ok(None);
+    }
+
+    let _lock = StateDir::lock(&machine.data_dir)?;
+    let Some(store) = open_custom_store(machine).await? else { return Ok(None) };
+    facts::inspect_custom_store(&*store).await.map(Some)
+}
+
+async fn open_custom_store(machine: &MachineConfig) -> Result<Option<Arc<dyn Store>>, Failure> {
+    let Some(opening) = StoreSpec::new(machine).open_custom() else { return Ok(None) };
+    opening.await.map(Some)
 }
 
 fn describe_backup(staged: &Staged) -> String {

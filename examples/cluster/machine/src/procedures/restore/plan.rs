@@ -121,21 +121,21 @@ pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, Refusal
         check(facts)?;
     }
 
-    let [begin, retire_old_store, finish] = match facts.custom_store {
-        Some(_) => {
-            [RestoreStep::FillCustomStore, RestoreStep::RecordCustomStore, RestoreStep::ReleaseCustomStore]
-        }
-        None => [RestoreStep::ExpectStore, RestoreStep::SetStoreAside, RestoreStep::ResetState],
-    };
-    let mut steps = vec![begin];
+    let is_custom = facts.custom_store.is_some();
+    let mut steps = vec![if is_custom { RestoreStep::FillCustomStore } else { RestoreStep::ExpectStore }];
     steps.extend(facts.node_name.clone().map(RestoreStep::KeepNodeName));
     steps.extend((facts.role != RestoreTargetKind::Founder).then_some(RestoreStep::KeepJoinSettings));
     steps.extend(config_steps(facts));
-    steps.extend([RestoreStep::StopStaticPods, retire_old_store, RestoreStep::SetMembershipAside]);
+
+    steps.push(RestoreStep::StopStaticPods);
+    steps.push(if is_custom { RestoreStep::RecordCustomStore } else { RestoreStep::SetStoreAside });
+    steps.push(RestoreStep::SetMembershipAside);
     steps.extend((!facts.damaged.is_empty()).then(|| RestoreStep::SetDamagedAside(facts.damaged.clone())));
     // Without a CA no fencing is needed: the first start creates a new CA, which no former node has.
     steps.extend(facts.will_have_ca().then_some(RestoreStep::AdvanceEpoch));
-    steps.extend([RestoreStep::Install, finish]);
+
+    steps.push(RestoreStep::Install);
+    steps.push(if is_custom { RestoreStep::ReleaseCustomStore } else { RestoreStep::ResetState });
     Ok(steps)
 }
 

@@ -9,6 +9,7 @@ use kube_store::{
     Precondition, PutRequest, RangeRequest, Revision, Store, StoreExt, TxnRequest,
 };
 
+use crate::state::shared_store::CONTROL_PLANE_KEY;
 use crate::state::store::RESTORE_MARKER_KEY;
 
 /// The limits of one transaction, below etcd's defaults. A larger object is written alone.
@@ -63,23 +64,26 @@ impl StoreImport {
 
     /// Deletes the keys of an interrupted restore, which may be from another backup, and frees their space.
     async fn clear(&self) -> Result<(), Failure> {
+        let mut has_deleted = false;
         loop {
             let mut page =
                 self.store.range(RangeRequest::default().keys_only().with_limit(BATCH_KEYS)).await?;
             page.kvs.retain(|kv| kv.key != RESTORE_MARKER_KEY);
             if page.kvs.is_empty() {
-                return self.compact().await;
+                return if has_deleted { self.compact().await } else { Ok(()) };
             }
 
             let deletes = Vec::from_iter(page.kvs.into_iter().map(|kv| DeleteRequest::key(kv.key).into()));
             self.write(deletes).await?;
+            has_deleted = true;
         }
     }
 
     async fn copy_page(&mut self, source: &dyn Store, page: Vec<KeyValue>) -> Result<(), Failure> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        for kv in page {
+        // Without this key, former control plane nodes do not start on the restored store.
+        for kv in page.into_iter().filter(|kv| kv.key != CONTROL_PLANE_KEY) {
             let Some(lease) = self.copy_lease(source, kv.lease).await? else { continue };
             if bytes + kv.bytes() > BATCH_BYTES {
                 self.write(std::mem::take(&mut batch)).await?;
@@ -142,6 +146,7 @@ impl StoreImport {
         }
     }
 
+    /// Compacts the whole store. Revisions are global, so this includes other tenants under other prefixes.
     async fn compact(&self) -> Result<(), Failure> {
         let revision = self.store.revision().await?;
         match self.store.compact(revision).await {

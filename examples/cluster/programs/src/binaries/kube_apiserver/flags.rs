@@ -164,6 +164,11 @@ impl ApiServerFlags {
             urls if self.wait_for_etcd => (etcd.open_with_quorum(urls).await?, None),
             urls => etcd.open_any(urls).await?,
         };
+        // With a stock prefix the store is not rooted, so a marker would be another cluster's.
+        if stock_prefix.is_none() {
+            crate::etcd::refuse_unfinished_restore(&*store).await?;
+        }
+
         Ok(stock_prefix
             .into_iter()
             .fold(kube_api::ApiServer::builder(store), kube_api::Builder::stock_prefix))

@@ -4,6 +4,7 @@ use std::time::Duration;
 use kube_store::{Config, LeaseRequest, MemoryStore, PutRequest, Store, StoreExt};
 
 use crate::procedures::restore::store_import::StoreImport;
+use crate::state::shared_store::CONTROL_PLANE_KEY;
 
 #[tokio::test(start_paused = true)]
 async fn store_import_keeps_leases_and_stays_within_limits() {
@@ -44,4 +45,15 @@ async fn store_import_replaces_and_fences_off_only_unfinished_import() {
     assert!(StoreImport::begin(target.clone()).await.is_err());
     let kvs = target.list("").await.unwrap().kvs;
     assert_eq!(Vec::from_iter(kvs.into_iter().map(|kv| kv.key)), ["/new"]);
+}
+
+#[tokio::test]
+async fn store_import_leaves_out_control_plane_key() {
+    let source = MemoryStore::new();
+    source.put(CONTROL_PLANE_KEY, "token").await.unwrap();
+
+    let target = Arc::new(MemoryStore::new());
+    let mut import = StoreImport::begin(target.clone()).await.unwrap();
+    import.copy_from(&source).await.unwrap();
+    assert!(target.get(CONTROL_PLANE_KEY).await.unwrap().is_none());
 }
