@@ -4,6 +4,7 @@
 mod alerts;
 mod devices;
 mod gateways;
+mod ha_backends;
 mod identities;
 mod manual;
 mod metrics;

@@ -1,0 +1,60 @@
+//! A LAN without a way out, and the directory of its machines.
+
+use tempfile::TempDir;
+
+use super::shell::{Output, progress, shell};
+
+pub(super) const MACHINES: [&str; 4] = ["one", "two", "three", "worker"];
+pub(super) const CONTROL_PLANES: [&str; 3] = ["one", "two", "three"];
+
+pub(super) struct Network {
+    /// The network namespace of the bridge, in which clients run.
+    pub(super) namespace: String,
+    dir: TempDir,
+}
+
+impl Network {
+    pub(super) fn new() -> Self {
+        let dir = TempDir::with_prefix("ha-").unwrap();
+        let namespace = dir.path().file_name().unwrap().display().to_string();
+        shell(&format!("ip netns add {namespace}")).unwrap();
+
+        let network = Self { namespace, dir };
+        network.run("ip link add lan up address 02:00:00:00:00:01 type bridge").unwrap();
+        network.run("ip address add 192.0.2.1/24 dev lan").unwrap();
+        progress(&format!("logs and data are in {}", network.dir()));
+        network
+    }
+
+    pub(super) fn dir(&self) -> &str {
+        self.dir.path().to_str().unwrap()
+    }
+
+    /// Runs one command on the LAN, in the test's directory.
+    pub(super) fn run(&self, command: &str) -> Output {
+        shell(&format!("cd {}; nsenter --net=/run/netns/{} {command}", self.dir(), self.namespace))
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.dir.disable_cleanup(true);
+            let tails = self.run("tail -n 25 */*.log */data/logs/kube-system_*/*/*.log | cut -c -400");
+            progress(&format!("failed\n{}\nkept {}", tails.unwrap_or_default(), self.dir()));
+        }
+        let _ = shell(&format!("ip netns delete {}", self.namespace));
+    }
+}
+
+pub(super) fn host_number(machine: &str) -> usize {
+    10 + MACHINES.iter().position(|name| *name == machine).unwrap()
+}
+
+pub(super) fn address(machine: &str) -> String {
+    format!("192.0.2.{}", host_number(machine))
+}
+
+pub(super) fn except(machines: &[&'static str], excluded: &str) -> Vec<&'static str> {
+    machines.iter().copied().filter(|name| *name != excluded).collect()
+}
