@@ -88,6 +88,7 @@ async fn release_load_balancers(spec: &LoadBalancerSpec, admin: &Client) -> Resu
         let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str();
         let has_managed_ip =
             address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_in_range);
+
         if has_managed_ip && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
             let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
             let name = service.name_any();
@@ -98,6 +99,7 @@ async fn release_load_balancers(spec: &LoadBalancerSpec, admin: &Client) -> Resu
                 &Patch::Merge(json!({"status": {"loadBalancer": {"ingress": null}}})),
             )
             .await?;
+
             let finalizers = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
             api.patch(&name, &params, &Patch::Strategic(finalizers)).await?;
         }

@@ -22,6 +22,7 @@ pub(super) fn serve(
         config: None,
         gate: Some(gate),
     };
+
     let endpoint = Endpoint { address: (Ipv4Addr::LOCALHOST, port).into(), identity: None };
     let supervisor = assembly.supervisor();
     supervisor.spawn_infallible(role, health.serve_component(role, endpoint, supervisor.shutdown()));

@@ -57,6 +57,7 @@ pub(crate) async fn start(
     let Some(ready) = assembly.start_ingress(ingress, &node, spec.node.ips()).await? else {
         return Ok(());
     };
+
     // A worker does not wait for the routes to sync, because a control plane of an earlier release does not
     // allow it to read them.
     if control_plane.is_none() || is_ready_in_time("the ingress", wait_until_ready(ready)).await? {
@@ -76,6 +77,7 @@ fn with_common_config(
         [spec.node.ranges.cluster_cidrs(), spec.node.ranges.service_cidrs()].concat();
     ingress.config.gateway_endpoint = Some(spec.node.ip).filter(is_endpoint);
     ingress.config.gateway_ports = Some(GATEWAY_PORTS);
+
     ingress.config.cluster_domain.clone_from(&spec.cluster_domain);
     ingress.config.trusted_proxies.clone_from(&spec.trusted_proxies);
     ingress.config.connections = max_connections();
@@ -105,6 +107,7 @@ fn with_control_plane_config(
     let renewed = IdentityFiles::open(pki.dir().join("ingress.crt"), pki.dir().join("ingress.key"))?;
     let assembly = assembly.clone();
     let ca_pem = pki.ca_pem().to_owned();
+
     Ok(ingress.configure(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);
@@ -126,11 +129,13 @@ async fn listen(port: u16, progress: &mut Progress) -> Option<TcpListener> {
     if port == 0 {
         return None;
     }
+
     let listener = match TcpListener::bind(("::", port)).await {
         // Fall back to IPv4 on a host without IPv6.
         Err(error) if error.kind() != ErrorKind::AddrInUse => TcpListener::bind(("0.0.0.0", port)).await,
         bound => bound,
     };
+
     listener
         .inspect_err(|error| {
             progress.say(&format!("  no Ingresses on port {port}: {error} (see --ingress-http-port)"))

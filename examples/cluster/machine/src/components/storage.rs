@@ -39,15 +39,18 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
     let classes = objects::all::<StorageClass>(admin);
     let existing = classes.list(&ListParams::default()).await?.items;
     objects::ensure(&classes, volumes::class(!objects::has_default(&existing, volumes::DEFAULT))).await?;
+
     let managed = existing.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
     // Add `allowedTopologies` to StorageClasses from earlier releases, which lack it.
     for class in managed.filter(|class| class.data["allowedTopologies"].is_null()) {
         let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
         classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
     }
+
     let driver = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
         "spec": {"attachRequired": false, "fsGroupPolicy": "File"}});
     objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
+
     let mut sized = volumes::class(false);
     sized["metadata"] = json!({"name": "local-sized"});
     sized["parameters"] = json!({"sized": "true"});
@@ -96,6 +99,7 @@ impl KubeletVolumeClient {
             .method(method)
             .uri(format!("/api/v1/nodes/{node}/proxy/volumes/{volume}"));
         let call = self.0.request_text(request.body(Vec::new()).map_err(|error| error.to_string())?);
+
         match tokio::time::timeout(TIMEOUT, call).await {
             Ok(Err(kube::Error::Api(status))) => Err(format!("node {node}: {}", status.message.trim())),
             Ok(response) => response.map_err(|error| format!("node {node}: {error}")),

@@ -32,6 +32,7 @@ type AnnounceableIps = watch::Sender<BTreeSet<IpAddr>>;
 pub(crate) fn check(spec: &VirtualIpSpec) -> Result<(), Failure> {
     let balancers = spec.load_balancers;
     let is_virtual = |ip: IpAddr| Some(ip) == spec.api_server_ip || balancers.is_in_range(ip);
+
     match (spec.api_server_ip, spec.node.ips().into_iter().find(|ip| is_virtual(*ip))) {
         (None, _) if balancers.range.is_none() => Ok(()),
         _ if !host::is_root() => Err("--virtual-ip and --load-balancer-range need root".into()),
@@ -70,6 +71,7 @@ pub(crate) fn start(spec: &VirtualIpSpec, assembly: &ComponentAssembler, progres
 
     let (offered, following) = watch::channel(BTreeSet::new());
     supervisor.spawn("virtual IPs", kube_netproxy::announce::run(following, supervisor.shutdown()));
+
     supervisor.spawn_until_shutdown("virtual IPs", async move {
         let api = OptionFuture::from(api.map(|(ip, client)| offer_while_ready(ip, (client, port), &offered)));
         tokio::join!(
@@ -83,12 +85,14 @@ async fn offer_while_ready(ip: IpAddr, (api, port): (Client, u16), offered: &Ann
     let [period, probe_timeout] = PROBE_INTERVAL_AND_TIMEOUT;
     let mut ready_at = None::<Instant>;
     let probe = async || api.request_text(http::Request::get("/readyz").body(Vec::new()).ok()?).await.ok();
+
     loop {
         if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
             ready_at = None;
         } else if matches!(timeout(probe_timeout, probe()).await, Ok(Some(_))) {
             ready_at = Some(Instant::now());
         }
+
         let is_ready = ready_at.is_some_and(|at| at.elapsed() < UNREADY_GRACE_PERIOD);
         offered.send_if_modified(|all| if is_ready { all.insert(ip) } else { all.remove(&ip) });
         sleep(period).await;
@@ -113,13 +117,16 @@ async fn offer_load_balancer_ips(
     let mut slices =
         WatchedMap::of(Source::all::<EndpointSlice>(client, seed_for(node)), ready_endpoint_nodes)
             .paced(max_pause);
+
     let mut by_service = BTreeMap::new();
     let mut local = BTreeSet::new();
+
     loop {
         tokio::select! {
             all = services.changed(None) => by_service.clone_from(all),
             all = slices.changed(None) => local = all.values().filter(|(_, nodes)| nodes.contains(node)).map(|(service, _)| service.clone()).collect(),
         }
+
         // Announce only IPs in the configured range, so that write access to a Service's status cannot hijack
         // other LAN addresses.
         let addresses = served_ips(&by_service, &local).filter(|ip| balancers.is_in_range(*ip));

@@ -143,11 +143,13 @@ impl CustomBackends {
                 "static pods would run without this program's own store and control plane changes".into()
             );
         }
+
         if self.has_runtime() && control_plane.static_pods {
             return Err(
                 "--static-pods needs the embedded runtime or containerd: this program has a runtime of its own".into()
             );
         }
+
         match self.has_store() && control_plane.store != super::Store::Embedded {
             true => Err("--store has no effect: this program has a store of its own".into()),
             false => Ok(()),

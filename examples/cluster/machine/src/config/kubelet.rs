@@ -36,6 +36,7 @@ impl ClusterSettings {
     pub(crate) fn kubelet_fields(&self) -> Map<String, Value> {
         let high = self.image_gc_high_threshold;
         let grace = self.shutdown_grace_period.as_secs();
+
         let values = [
             json!(self.eviction_hard),
             json!(high),
@@ -70,6 +71,7 @@ impl ClusterSettings {
         let mut document = Value::Object(self.kubelet_fields());
         document["apiVersion"] = json!("kubelet.config.k8s.io/v1beta1");
         document["kind"] = json!("KubeletConfiguration");
+
         overrides
             .as_object()
             .into_iter()
@@ -89,10 +91,12 @@ impl ClusterSettings {
         {
             return Err(format!("--kubelet-arg: `cluster` sets {field} itself{hint}").into());
         }
+
         let read = self.kubelet_settings(overrides)?;
         read.ignored()
             .iter()
             .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
+
         let read = read.agent;
         let previous = config.clone();
         *config = kube_node::Config {

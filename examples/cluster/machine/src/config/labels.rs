@@ -26,12 +26,14 @@ pub fn label(text: &str) -> Result<String, String> {
     let key = split_key_value(text).0;
     let domain = format!(".{}", key.split_once('/').map_or("", |(domain, _)| domain));
     let is_under_domain = |parent: &str| domain.ends_with(&format!(".{parent}"));
+
     if ["kubernetes.io", "k8s.io"].into_iter().any(is_under_domain)
         && !KUBELET_LABELS.contains(&key)
         && !KUBELET_LABEL_DOMAINS.into_iter().any(is_under_domain)
     {
         return Err("a kubelet may not set this label: use `kubectl label node`".to_owned());
     }
+
     if text.is_empty() { Ok(()) } else { validate_key_value(text) }.map(|()| text.to_owned())
 }
 
@@ -52,6 +54,7 @@ impl ComponentOptions {
         let labels =
             self.node_label.iter().filter(|label| !label.is_empty()).map(|label| split_key_value(label));
         config.labels.extend(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+
         config.taints.extend(self.node_taint.iter().filter_map(|taint| taint.rsplit_once(':')).map(
             |(key_value, effect)| {
                 let (key, value) = split_key_value(key_value);

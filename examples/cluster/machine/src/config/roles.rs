@@ -74,6 +74,7 @@ impl ComponentOptions {
             (KUBELET, &mut self.kubelet_arg),
             (PROXY, &mut self.kube_proxy_arg),
         ];
+
         for (role, arguments) in roles {
             for argument in arguments {
                 *argument = role.argument(argument)?;

@@ -57,6 +57,7 @@ pub(crate) async fn reconcile(
             progress
                 .say(&format!("  containerd also needs {}, of the CNI reference plugins", missing.display()));
         }
+
         return install(&spec.node.data_dir, &files)
             .map_err(|error| format!("install the CNI plugin: {error} (--cni skips that)").into());
     }
@@ -76,6 +77,7 @@ fn desired_files(spec: &PodNetworkSpec, dirs: &RuntimeDirs) -> Option<CniPluginF
                 extension == "conflist" || extension == "conf" || extension == "json"
             })
     };
+
     let has_other =
         fs::read_dir(conf_dir).into_iter().flatten().flatten().any(|entry| is_other(entry.path()));
 

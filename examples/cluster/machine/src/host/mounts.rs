@@ -40,12 +40,14 @@ fn pod_mount_points(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
 fn unescape(text: &OsStr) -> OsString {
     let mut rest = text.as_bytes();
     let mut decoded = Vec::new();
+
     while let Some((first, after)) = rest.split_first() {
         let code = after.first_chunk::<3>().filter(|_| *first == b'\\');
         let code = code.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
         decoded.push(code.unwrap_or(*first));
         rest = if code.is_some() { after.get(3..).unwrap_or_default() } else { after };
     }
+
     OsString::from_vec(decoded)
 }
 

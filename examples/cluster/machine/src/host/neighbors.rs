@@ -39,6 +39,7 @@ struct Usage {
 impl Neighbors {
     pub(crate) fn find(dir: &Path) -> Self {
         let mut neighbors = Self { dir: dir.to_owned(), has_own_pods: false, others: BTreeMap::new() };
+
         for (used, usage) in used_dirs() {
             if is_same_dir(&used, dir) {
                 neighbors.has_own_pods |= usage.has_pods;
@@ -123,6 +124,7 @@ pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
         (false, false) => "move the original away, or use --force".to_owned(),
         (true, _) => format!("stop the original, and run `cluster --clean --data-dir {original}` first"),
     };
+
     let text = format!(
         "{} is a copy of {original}; nothing was changed: pass that as --data-dir. To go on with the copy, {remedy}",
         dir.display()

@@ -42,6 +42,7 @@ fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
     if has_files(target) {
         return Err(io::Error::other("it has another kubelet's files"));
     }
+
     fs::create_dir_all(source)?;
     fs::set_permissions(source, Permissions::from_mode(mode))?;
     fs::create_dir_all(target)?;

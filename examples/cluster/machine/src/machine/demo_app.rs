@@ -34,12 +34,14 @@ fn deployment(runtime: &RuntimeKind) -> Value {
         "name": "demo", "image": kube_cluster_programs::demo_image::NAME, "imagePullPolicy": "IfNotPresent",
         "ports": [{"containerPort": 8080, "name": "http"}],
     });
+
     // Containers of the fake runtime would never pass a readiness probe.
     if *runtime != RuntimeKind::Fake {
         // Without a delay, the first probe can precede the listener and record a Warning event.
         container["readinessProbe"] = json!({
             "httpGet": {"path": "/readyz", "port": "http"}, "initialDelaySeconds": 1, "periodSeconds": 1});
     }
+
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "demo"}, "spec": {
     "replicas": REPLICAS,
     "selector": {"matchLabels": {"app": "demo"}},
@@ -62,6 +64,7 @@ pub(super) async fn poll_all_replicas(
 ) -> Result<BTreeSet<String>, Failure> {
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut responded = BTreeSet::new();
+
     while responded.len() < REPLICAS {
         match timeout(Duration::from_secs(1), fetch_pod_name(address)).await {
             // Check the pod name: another host, such as a catch-all gateway, may respond at this address.
@@ -107,6 +110,7 @@ fn not_ready_reason(status: &Value) -> String {
         .map(|container| &container["state"]["waiting"])
         .find(|waiting| waiting.is_object());
     let unmet = || entries("conditions").find(|condition| condition["status"] == "False");
+
     let Some(cause) = waiting.or_else(unmet) else {
         return status["phase"].as_str().unwrap_or_default().to_owned();
     };

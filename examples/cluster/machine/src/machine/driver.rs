@@ -100,6 +100,7 @@ impl Driver {
 
         let next = self.stop_tasks(runtime, restart);
         let stopped = outcome.map(|()| RunEnd::Stopped);
+
         match next {
             NextStep::EndProcess => {
                 lifecycle.hold_until_exit(&cleanup_runtime);

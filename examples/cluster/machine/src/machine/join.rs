@@ -41,6 +41,7 @@ pub(super) async fn run(
         .shutdown
         .run_until_cancelled(Box::pin(join::run(&machine, request, &lifecycle.progress())))
         .await;
+
     match next.ok_or(Interrupted)?? {
         JoinOutcome::Nothing => Ok(()),
         JoinOutcome::StartOwnCluster => start::run(machine, lifecycle).await,
@@ -82,6 +83,7 @@ async fn start(
             request.hide_token()?;
             let pending = AwaitingSettings::joined(requested, &joined, &membership)?;
             maintenance::prepare(&pending.data_dir_spec(), progress).await?;
+
             if membership.is_new() {
                 let admin = pki::admin_client(&dir, &joined.server).await?;
                 encryption::fetch(&pending.encryption(), &admin).await?;
@@ -94,6 +96,7 @@ async fn start(
             };
             let (machine, control_plane) =
                 start::start_control_plane(pending, store, lifecycle, supervisor, progress).await?;
+
             let kubeconfig = &machine.control_plane.certificates.admin_kubeconfig;
             progress.say(&format!("\n  export KUBECONFIG={}", kubeconfig.display()));
             (machine, control_plane.assembly)

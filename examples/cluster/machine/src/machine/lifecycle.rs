@@ -97,6 +97,7 @@ impl Lifecycle {
     pub(super) fn release(self, runtime: Runtime) -> Result<(), Failure> {
         let store = self.store.into_inner();
         let lock = self.lock.into_inner();
+
         let mut release = Box::pin(async move {
             if let Some(store) = store {
                 store.wait_until_unused().await;
@@ -140,6 +141,7 @@ impl Lifecycle {
             self.report_ready(&running);
             Box::pin(wait_for_restart(&running, &self.health)).await
         };
+
         let ended = supervisor.shutdown().run_until_cancelled_owned(components).await;
         self.report_stopping();
 
@@ -187,5 +189,6 @@ async fn wait_for_restart(
         restart = settings::wait_for_change(&machine.settings, assembly) => Err(restart),
         restart = version::follow(&machine.version, assembly) => Err(restart),
     };
+
     reason.map_or_else(|error| error, RestartRequest::because)
 }

@@ -22,6 +22,7 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
     let argument = |index| std::env::args_os().nth(index).unwrap_or_default();
     let role = argument(1);
     let data_dir = PathBuf::from(argument(2));
+
     if role == rootless::HOLDER_ARGUMENT {
         return Some(hold::run(&data_dir));
     }
@@ -29,5 +30,6 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
         let error = format!("enter the namespaces of the rootless node: {error}");
         return Some(roles::main(|_| async move { Err(error.into()) }));
     }
+
     (role == rootless::clean::ARGUMENT).then(|| roles::main(|_| remove_pods(data_dir)))
 }

@@ -32,6 +32,7 @@ async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progres
         progress.say("  no demo: its image is made for the embedded runtime");
         return Ok(());
     }
+
     if machine.node.network().cni.is_on() {
         progress.say("  no demo: its pods would wait for the CNI configuration");
         return Ok(());
@@ -53,6 +54,7 @@ async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progres
         Some(_) => format!("http://demo.default.svc.{}/", machine.node.dns.cluster_domain),
         None => format!("http://{address}/"),
     };
+
     let result = tokio::time::timeout(TIMEOUT, request_from_pod(machine, pod, &url)).await;
     result
         .unwrap_or_else(|_| Err("timed out".into()))

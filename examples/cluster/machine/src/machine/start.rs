@@ -53,12 +53,14 @@ pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result
 
     let fallback_runtime = rootless::select_runtime(&machine, &lifecycle.progress()).await?;
     let machine = MachineConfig { backends: machine.backends.opening_store_once(), ..machine };
+
     let store_spec = StoreSpec::new(&machine);
     tokio::select! {
         biased;
         checked = store_kind::check_custom(&store_spec) => checked?,
         () = lifecycle.shutdown.cancelled() => return Err(Interrupted.into()),
     }
+
     let node_name = node_name::resolve_and_save(&machine)?;
     let pending = AwaitingCidrs::new(machine, StartupFacts { node_name, fallback_runtime })?;
     maintenance::prepare(&pending.data_dir_spec(), &lifecycle.progress()).await?;
@@ -112,6 +114,7 @@ async fn start(
             Some(open_store(spec, &node, lifecycle, progress).await?)
         }
     };
+
     let (pending, is_first_start) =
         pending.resolve_cidrs(store.as_ref().map(|store| &*store.wrapped), progress).await?;
     let (machine, control_plane) =
@@ -170,10 +173,12 @@ pub(super) async fn start_control_plane(
             shared_store::record(&machine.control_plane)?;
             let (handle, cluster) =
                 control_plane::start(&machine.control_plane, store, supervisor, progress).await?;
+
             let hosting =
                 ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
             node::start_and_wait(&machine.node, &handle.assembly, hosting, health, progress).await?;
             simulated::start(&machine.simulated_nodes, cluster, progress).await?;
+
             if ControlPlaneMembership::read(&machine.control_plane.node.data_dir)?.is_some() {
                 machine_controllers::start(&machine.control_plane, &handle).await?;
             }

@@ -32,6 +32,7 @@ pub(super) fn greeting(node: &LocalNode, in_process_store: Option<&StoreSpec>) -
         (_, RuntimeKind::Embedded) => "containers run in the embedded runtime",
         (_, RuntimeKind::Cri(_)) => "containers run in a CRI runtime",
     };
+
     let mode = if in_process_store.is_none() { "as static pods" } else { "in one process" };
     format!("Kubernetes {mode}, state in {}; {how}", node.data_dir.display())
 }
@@ -47,6 +48,7 @@ pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Resul
     let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
     let _ = writeln!(text, "  nodes     {}", format_page(&nodes));
     let _ = writeln!(text, "  pods      {}", format_page(&pods));
+
     for service in &services {
         let spec = &service.data["spec"];
         let ports = spec["ports"].as_array().into_iter().flatten();
@@ -59,6 +61,7 @@ pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Resul
         RuntimeKind::Cri(_) | RuntimeKind::Custom => "IMAGE",
         RuntimeKind::Embedded | RuntimeKind::Fake => kube_cluster_programs::demo_image::NAME,
     };
+
     let _ = write!(
         text,
         "\n  export KUBECONFIG={}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",

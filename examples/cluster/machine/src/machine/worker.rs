@@ -41,6 +41,7 @@ pub(super) async fn start(
     let dir = requested.data_dir.clone();
     let servers = joined.servers().await?;
     let identity = discover::identity(&joined, &dir, request, &servers).await?;
+
     joined.settings = discover::settings(&joined, &identity.client()).await;
     joined.recovery = servers.epoch();
     match joined.write(&dir) {
@@ -76,6 +77,7 @@ pub(super) async fn start(
         cluster_dns: &joined.settings.dns,
     };
     node::start_and_wait(&machine.node, &assembly, role, health, progress).await?;
+
     virtual_ips::start(&machine.virtual_ips, &assembly, progress);
     ingress::start(&machine.ingress, &assembly, None, progress).await?;
     Ok((machine, assembly))
@@ -91,6 +93,7 @@ async fn follow_servers(
     let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
     let mut cache =
         WatchedMap::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
+
     loop {
         let before = joined.clone();
         if let Ok(slices) = tokio::time::timeout(POLL_INTERVAL, cache.changed(None)).await {
@@ -100,6 +103,7 @@ async fn follow_servers(
             let earlier = joined.others.iter().filter(|url| !current.contains(url));
             joined.others = current.iter().chain(earlier).take(MAX_SAVED_SERVERS).cloned().collect();
         }
+
         servers.check_and_fail_over(&joined.others).await;
         joined.recovery = servers.epoch();
         if joined != before

@@ -47,6 +47,7 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
     if !dir.exists() {
         return Err(format!("{} does not exist", dir.display()).into());
     }
+
     let inspected = DataDir::inspect(&dir)?;
     if !inspected.is_ours() && inspected.check().is_ok() {
         reporter.say(&format!("no cluster has run in {}; nothing was changed", dir.display()));
@@ -88,11 +89,13 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     if host_owner.is_none() || neighbors.has_own_pods {
         remove_embedded_pods(machine).await?;
     }
+
     if let Runtime::Cri(socket) = built_in {
         let uids = own_pod_uids(&dir, host_owner.as_deref())?;
         let runtime = Arc::new(open_cri(&socket, machine.cgroup_driver()).await?);
         remove_pods(machine.backends.runtime.apply(runtime), Some(uids)).await?;
     }
+
     if releases_runtime {
         last_runtime::release(&dir)?;
     }
@@ -172,6 +175,7 @@ async fn remove_pods(runtime: Arc<dyn Seam>, uids: Option<BTreeSet<String>>) -> 
             runtime.stop_container(&container.id, Duration::ZERO, None).await?;
             runtime.remove_container(&container.id).await?;
         }
+
         runtime.stop_sandbox(&sandbox.id).await?;
         runtime.remove_sandbox(&sandbox.id).await?;
     }

@@ -25,15 +25,18 @@ pub(super) async fn drain(
         Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
         cordoned => cordoned.map(drop)?,
     }
+
     let pods = Api::<Pod>::all(client.clone());
     let started = Instant::now();
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
     let activity = progress.activity("evicting pods");
+
     loop {
         let remaining: Vec<_> = pods.list(&on_node).await?.into_iter().filter(needs_eviction).collect();
         if remaining.is_empty() {
             return Ok(());
         }
+
         let names: Vec<_> = remaining.iter().map(name).collect();
         activity.set_detail(format!("{} left: {}", names.len(), names.join(", ")));
         if started.elapsed() >= timeout {
@@ -43,6 +46,7 @@ pub(super) async fn drain(
             )
             .into());
         }
+
         for pod in remaining.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
             evict(client, pod).await?;
         }

@@ -106,6 +106,7 @@ impl UninstallProcedure {
             }
             Some(_) => Ok(MachineRole::New),
         };
+
         let entries = Removal::all(dir).entries();
         let machine = self.machine()?;
         let scope = match role {
@@ -113,6 +114,7 @@ impl UninstallProcedure {
             _ => "This",
         };
         let steps = plan(role, entries.clone(), self.force)?;
+
         if !self.dry_run {
             confirm(format!(
                 "{scope} stops this directory's pods, and deletes the store, keys, volumes, images and backups in {}:\n  {}",
@@ -172,6 +174,7 @@ fn plan(
             )));
         }
     }
+
     use UninstallStep::{CleanHost, DeleteData, RemoveService, StopProcess};
     Ok(vec![RemoveService, StopProcess, CleanHost, DeleteData(entries)])
 }
@@ -202,6 +205,7 @@ fn delete_files(dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> {
     let mut points = mount_points(mounts).filter(|point| !dir.starts_with(point));
     let overlaps =
         |point: &PathBuf| paths.iter().any(|path| point.starts_with(path) || path.starts_with(point));
+
     if let Some(point) = points.find(overlaps) {
         let point = point.display();
         let cause =

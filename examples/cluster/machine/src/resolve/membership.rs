@@ -29,6 +29,7 @@ pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> R
             "needs an address that the other machines can reach: set --node-ip",
         ),
     ];
+
     let blocker = blockers.iter().find(|(applies, _)| *applies);
     blocker.map_or(Ok(()), |(_, reason)| Err(format!("a control plane on several machines {reason}")))
 }

@@ -52,6 +52,7 @@ pub(super) fn merge(
     let mut owners = owners.clone();
     let mut notes = Vec::new();
     let earlier = owners.remove(node).unwrap_or_default();
+
     for ((setting, value), default) in
         values.iter_mut().zip(ClusterSettings::default().values().into_values())
     {
@@ -60,6 +61,7 @@ pub(super) fn merge(
         });
         let previously_declared = earlier.get(setting);
         let setting = setting.clone();
+
         match (declared.get(&setting), other_owner) {
             (Some(own), _) if own == value => {}
             (Some(own), Some((by, _))) if previously_declared == Some(own) => {
@@ -75,6 +77,7 @@ pub(super) fn merge(
             (None, _) => {}
         }
     }
+
     owners.insert(node.to_owned(), declared.clone());
     SettingsMergeResult {
         settings: serde_json::from_value(json!(values)).unwrap_or_else(|_| stored.clone()),

@@ -128,6 +128,7 @@ pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings)
     let values = cluster.settings().values();
     let differing =
         declared_settings(machine).into_iter().find(|(name, value)| values.get(name) != Some(value));
+
     differing.map_or(Ok(()), |(name, _)| {
         Err(format!(
             "--{name} is for the whole cluster, and this machine is a worker: set it on a control plane node"

@@ -31,12 +31,14 @@ impl CaPair {
         params.distinguished_name.push(DnType::CommonName, user);
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+
         let sign = |ca_key: &str| {
             let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, KeyPair::from_pem(ca_key).ok()?).ok()?;
             Some(params.signed_by(&key, &issuer).ok()?.pem())
                 .filter(|cert| is_signed_by(cert, &self.cert_pem))
         };
         let cert_pem = self.key_pem.split_inclusive(END_OF_KEY).find_map(sign);
+
         Ok(Identity {
             cert_pem: cert_pem.ok_or("ca.key is not the key of ca.crt")?,
             key_pem: key.serialize_pem(),

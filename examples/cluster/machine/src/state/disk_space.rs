@@ -57,6 +57,7 @@ pub(crate) async fn keep_reserve(dir: &Path) -> Infallible {
         file.write_all(RESERVE_MAGIC)?;
         Ok(fallocate(file, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
     };
+
     loop {
         if !path.exists()
             && free_bytes(&dir.join("store")) >= AMPLE_BYTES

@@ -94,6 +94,7 @@ pub(crate) struct SubjectAltNames {
 impl SubjectAltNames {
     pub(crate) fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         let parsed = x509_parser::parse_x509_certificate(certificate).ok()?.1;
+
         let mut names = Self::default();
         for name in &parsed.subject_alternative_name().ok()??.value.general_names {
             match name {

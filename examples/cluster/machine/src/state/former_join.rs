@@ -34,6 +34,7 @@ pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure
     if !has_joined(&stored.data_dir) && json_file::read::<FormerJoinSettings>(&file).is_ok() {
         return Ok(());
     }
+
     let node = stored.node.clone();
     let roles = stored.roles.clone();
     let secure_port = stored.control_plane.secure_port;
@@ -48,9 +49,11 @@ pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<Machine
     else {
         return Ok(machine);
     };
+
     machine.node = machine.node.or(former.node);
     machine.roles = machine.roles.or(former.roles);
     machine.maintenance = machine.maintenance.or_stored(&machine.data_dir)?;
+
     let config = &mut machine.control_plane;
     let defaults = ControlPlaneConfig::default();
     if config.secure_port == defaults.secure_port {

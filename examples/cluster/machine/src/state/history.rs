@@ -114,6 +114,7 @@ impl DataDirState {
             )
             .into());
         }
+
         let is_member = ControlPlaneMembership::read(dir)?.is_some_and(|membership| membership.votes);
         let Some(lost) = self.lost_entry(dir, is_member).filter(|_| self.has_store || is_member) else {
             return Ok(());
@@ -135,6 +136,7 @@ impl DataDirState {
     fn lost_entry(&self, dir: &Path, is_member: bool) -> Option<&'static str> {
         let has_ca = |pki: &str| ["ca.crt", "ca.key"].iter().any(|file| dir.join(pki).join(file).exists());
         let had_keys = self.keys.is_some();
+
         let entries = [
             ("store", !store::exists(dir)),
             ("pki", had_keys && !has_ca("pki")),

@@ -55,6 +55,7 @@ impl JoinRecord {
         let node_name = machine.node_name();
         let node = NodeConfig::default();
         let roles = ComponentOptions::default();
+
         Self {
             server,
             others: Vec::new(),
@@ -90,6 +91,7 @@ impl JoinRecord {
                 format!("{dir} belongs to the node {name} of {server}: `cluster leave` ends that").into()
             );
         }
+
         Ok(self.with_settings(machine))
     }
 

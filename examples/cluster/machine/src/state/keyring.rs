@@ -57,11 +57,13 @@ impl Keyring {
         if self.generation > Self::read(pki)?.generation {
             json_file::write(&pki.join(FILE), self)?;
         }
+
         // If the keyring's file is lost, the configuration has the only usable copy of the keys until the API server
         // runs, and the keyring is fetched from the cluster again.
         if self.generation == 0 && Self::from_configuration(pki).is_some_and(|own| !own.keys.is_empty()) {
             return Ok(());
         }
+
         Ok(kubeconfig::replace(&path, &self.configuration())
             .map_err(|error| format!("{}: {error}", path.display()))?)
     }

@@ -109,6 +109,7 @@ pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
         )
         .into());
     }
+
     check_custom(machine)?;
     check_is_known(machine)
 }
@@ -207,6 +208,7 @@ fn write(dir: &Path, name: String, leftover_pods: BTreeSet<String>) -> Result<()
             record.leftover_pods = leftover_pods;
         }
     });
+
     // A record without a runtime misleads no later start, and so may stay as it is on a full disk.
     saved.or_else(|error| if previous.is_none() && is_disk_full(&error) { Ok(()) } else { Err(error) })
 }

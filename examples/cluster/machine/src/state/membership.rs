@@ -106,6 +106,7 @@ impl ControlPlaneMembership {
                 config.advertise_address.get_or_insert(self.address);
             }
         }
+
         Ok(machine)
     }
 

@@ -59,6 +59,7 @@ pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
         None if machine.control_plane.store == Store::Memory => None,
         None => recorded(dir)?,
     };
+
     match (stored, &machine.node.name) {
         (Some(stored), Some(requested)) if stored != *requested => Err(format!(
             "--node-name {requested}: this machine is the node {stored}, to which its volumes and pods are bound. To give them up, remove {}",

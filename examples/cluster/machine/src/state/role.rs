@@ -58,6 +58,7 @@ impl PersistedJoinState {
         let membership = ControlPlaneMembership::read(dir)?;
         let mut records =
             Self { role: MachineRole::New, joined, membership, was_restored: former_join::was_restored(dir) };
+
         let is_learner =
             |membership: &ControlPlaneMembership| membership.sponsor.is_some() && !membership.votes;
         records.role = match (&records.joined, &records.membership) {

@@ -81,6 +81,7 @@ impl PublishedSettings {
             gateway_api,
             ingress_trusted_proxies,
         } = self.features.clone();
+
         let mut settings = ClusterSettings {
             disable,
             ingress_class,
@@ -91,6 +92,7 @@ impl PublishedSettings {
             cluster_domain: self.domain.clone(),
             ..Default::default()
         };
+
         if let Some(ports) = self.ingress_ports {
             [settings.ingress_http_port, settings.ingress_https_port] = ports;
         }
@@ -123,6 +125,7 @@ impl PublishedSettings {
         for (key, value) in first.as_object().into_iter().flatten() {
             cluster[key] = value.clone();
         }
+
         // Enable `serverTLSBootstrap`, because only kubelet serving certificates from the cluster CA are trusted.
         let mut kubelet = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
             "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": true},
@@ -130,11 +133,13 @@ impl PublishedSettings {
             "authorization": {"mode": "Webhook"}, "clusterDNS": self.dns, "clusterDomain": self.domain,
             "rotateCertificates": true, "serverTLSBootstrap": true, "staticPodPath": "/etc/kubernetes/manifests"});
         self.kubelet.iter().for_each(|(field, value)| kubelet[field] = value.clone());
+
         let map = |(name, key): (&str, &str), content: &Value| {
             let text = serde_saphyr::to_string(content).unwrap_or_else(|_| content.to_string());
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},
                 "data": {key: text}})
         };
+
         let mut first = map(CLUSTER, &cluster);
         let annotations = [
             (LOAD_BALANCER_CIDR, self.load_balancer_cidr.map(|range| range.to_string())),
@@ -146,6 +151,7 @@ impl PublishedSettings {
         for (key, value) in annotations.into_iter().filter_map(|(key, value)| Some((key, value?))) {
             first["metadata"]["annotations"][key] = value.into();
         }
+
         [first, map(KUBELET, &kubelet)]
     }
 
@@ -155,8 +161,10 @@ impl PublishedSettings {
             kube_api_compat::yaml::from_str::<Value>(text)
                 .map_err(|error| format!("kube-system/{name}: {error}"))
         };
+
         let cluster_config = content(cluster, CLUSTER)?;
         let kubelet_config = content(kubelet, KUBELET)?;
+
         // A dual-stack cluster lists two comma-separated CIDRs.
         let nth = |name: &str, n| {
             cluster_config["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
@@ -167,6 +175,7 @@ impl PublishedSettings {
         let dns = kubelet_config["clusterDNS"].as_array().into_iter().flatten();
         let cluster_domain =
             kubelet_config["clusterDomain"].as_str().and_then(|text| domain::parse(text).ok());
+
         let published = Self {
             cluster_cidr: range("podSubnet")?,
             service_cidr: range("serviceSubnet")?,
@@ -187,6 +196,7 @@ impl PublishedSettings {
             ingress_ports: annotation(INGRESS_PORTS).and_then(|text| serde_json::from_str(text).ok()),
             owners: annotation(OWNERS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
         };
+
         Ok(published
             .with_first_machine_as_owner(cluster_config["controlPlaneEndpoint"].as_str().unwrap_or_default()))
     }
@@ -231,6 +241,7 @@ pub(crate) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet
     let settings = object(map)
         .zip(no_kubelet)
         .and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok());
+
     settings
         .map(|read| {
             (

@@ -74,6 +74,7 @@ pub(crate) fn check(spec: &StoreSpec) -> Result<(), Failure> {
     let dir = spec.data_dir.join(dir_name);
     let other = spec.data_dir.join(other);
     format.check(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+
     if Format::found_in(&dir)?.is_empty() && Format::found_in(&other)?.contains(&other_format) {
         let other = other.display();
         return Err(format!(

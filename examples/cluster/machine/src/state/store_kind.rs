@@ -21,6 +21,7 @@ pub(crate) async fn check_custom(spec: &StoreSpec) -> Result<(), Failure> {
 
     let store = opening.await?;
     refuse_unfinished_restore(&*store).await?;
+
     if peek(&*store, "core/namespaces/default").await?.is_null() {
         return Err(format!(
             "this program's own store is empty, and the cluster in {} has its objects in another store: copy them \

@@ -59,6 +59,7 @@ impl StoredCidrs {
             Some(store) => kube_api::peek(store, "/registry/core/namespaces/default".into()).await?.is_none(),
             None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
         };
+
         match (Self::from_data_dir(dir)?, store) {
             _ if is_new => Ok(None),
             (Some(stored), _) => Ok(Some(stored)),
@@ -83,10 +84,12 @@ impl StoredCidrs {
         let service = peek(store, "core/services/default/kubernetes").await?;
         let node = peek(store, &format!("core/nodes/{}", machine.node_name())).await?;
         let address = |text: &Value| text.as_str()?.split('/').next()?.parse().ok();
+
         let (mut ranges, second) =
             settings::published_ranges(peek(store, "core/configmaps/kube-system/kubeadm-config").await?);
         let recorded = peek(store, "networking.k8s.io/servicecidrs/kubernetes").await?;
         ranges[0] = ranges[0].or_else(|| recorded["spec"]["cidrs"][0].as_str()?.parse().ok());
+
         Ok(Self {
             ranges,
             second,
@@ -100,6 +103,7 @@ impl StoredCidrs {
             let (_, value) = manifest.split_once(flag)?;
             value.split(|c: char| !c.is_ascii_hexdigit() && !".:/".contains(c)).next()?.parse().ok()
         };
+
         let services = range("kube-apiserver", "--service-cluster-ip-range=");
         Self {
             ranges: [services, range("kube-controller-manager", "--cluster-cidr="), None],

@@ -54,9 +54,11 @@ impl<'a> AddonApplier<'a> {
         let required = |pointer: &str| {
             text(pointer).ok_or_else(|| format!("{} is not set", pointer[1..].replace('/', ".")))
         };
+
         let version = required("/apiVersion")?;
         let kind = required("/kind")?;
         let name = required("/metadata/name")?;
+
         let root = format!("/{}/{version}", if version.contains('/') { "apis" } else { "api" });
         let resource = self
             .discover_resource(version, kind)
@@ -70,12 +72,14 @@ impl<'a> AddonApplier<'a> {
             ),
             false => format!("{root}/{}", resource.name),
         };
+
         let params = PatchParams::apply(FIELD_MANAGER).force().validation_strict();
         let request = Request::new(&path).patch_metadata(name, &params, &Patch::Apply(object))?;
         let stored: PartialObjectMeta = match self.client.request(request).await {
             Err(kube::Error::Api(status)) => return Err(status.message.into()),
             stored => stored?,
         };
+
         Ok((
             stored.metadata.uid.unwrap_or_default(),
             AppliedObject { path, name: name.to_owned(), directory: self.directory.to_owned() },
@@ -93,6 +97,7 @@ impl<'a> AddonApplier<'a> {
                 listed => self.discovered.insert(version.to_owned(), listed?.resources),
             };
         }
+
         let mut resources = self.discovered.get(version).into_iter().flatten();
         Ok(resources.find(|resource| resource.kind == kind && !resource.name.contains('/')).cloned())
     }
@@ -110,6 +115,7 @@ impl<'a> AddonApplier<'a> {
         if NEVER_PRUNED.contains(&path.rsplit('/').next().unwrap_or_default()) {
             return Ok(());
         }
+
         let params = DeleteParams::background()
             .preconditions(Preconditions { uid: Some(uid.to_owned()), resource_version: None });
         match self.client.request_text(Request::new(path).delete(name, &params)?).await {

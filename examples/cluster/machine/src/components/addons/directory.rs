@@ -42,6 +42,7 @@ fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileSizesAndMtimes) -
             entry.map(|entry| (entry.path(), entry.file_name().to_string_lossy().into_owned()))?;
         let is_manifest =
             [".yaml", ".yml", ".json"].iter().any(|extension| name.to_lowercase().ends_with(extension));
+
         if name.starts_with('.') {
             continue;
         } else if path.is_dir() && prefix.matches('/').count() < MAX_DEPTH {
@@ -74,6 +75,7 @@ fn parse(text: &str) -> Result<Option<Vec<Value>>, Failure> {
     if text.trim().is_empty() {
         return Err("the file is empty: no addon is pruned until it is filled or deleted".into());
     }
+
     let mut documents = kube_api_compat::yaml::documents::<Value>(text)?;
     documents.retain(|document| !document.is_null());
     if documents.is_empty() {

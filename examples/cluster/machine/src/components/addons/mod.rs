@@ -57,6 +57,7 @@ pub(crate) fn start(
         inventory_path,
         changed_at: Instant::now(),
     };
+
     supervisor.spawn_until_shutdown("addons", addons.run());
     Ok(())
 }
@@ -84,8 +85,10 @@ impl AddonManager {
         let mut last_listing = None;
         let mut next_sync = Instant::now();
         let mut logged = BTreeSet::new();
+
         loop {
             let listing = directory::list(&self.dir).map_err(|error| error.to_string());
+
             // Syncs only after two identical listings in a row, because a file may be in the middle of a save.
             if last_listing.as_ref() != Some(&listing) {
                 last_listing = Some(listing);
@@ -98,11 +101,13 @@ impl AddonManager {
                     Ok(listing) => is_in_sync = self.sync(&listing, &mut problems).await,
                     Err(error) => _ = problems.insert(error),
                 }
+
                 next_sync = Instant::now() + if is_in_sync { RESYNC_PERIOD } else { RETRY_INTERVAL };
 
                 for problem in problems.difference(&logged) {
                     tracing::warn!("{}: {problem}", self.dir.display());
                 }
+
                 self.health
                     .report(Reason::AddonFailed, problems.iter().map(|problem| format!("addon {problem}")));
                 logged = problems;
@@ -115,6 +120,7 @@ impl AddonManager {
     async fn sync(&mut self, listing: &ManifestListing, problems: &mut BTreeSet<String>) -> bool {
         let mut applier = AddonApplier::new(&self.admin, &listing.identity);
         let mut current = AddonInventory::new();
+
         for file in listing.files.keys() {
             let objects =
                 self.read_objects(file).map_err(|error| problems.insert(format!("{file}: {error}")));
@@ -131,6 +137,7 @@ impl AddonManager {
 
         let mut obsolete = self.applied.clone();
         obsolete.retain(|uid, _| !current.contains_key(uid));
+
         // Prunes only if there were no errors, because an object may have moved to a file that failed.
         if !obsolete.is_empty() && problems.is_empty() {
             let would_delete = obsolete.values().any(|(_, applied)| applied.directory == listing.identity);
@@ -141,12 +148,14 @@ impl AddonManager {
 
         let is_pruned = obsolete.is_empty();
         current.append(&mut obsolete);
+
         if current != self.applied {
             problems.extend(
                 json_file::write(&self.inventory_path, &current).err().map(|error| error.to_string()),
             );
             self.applied = current;
         }
+
         is_pruned && problems.is_empty()
     }
 
@@ -166,6 +175,7 @@ impl AddonManager {
         let listed = listing.clone();
         let search = tokio::task::spawn_blocking(move || writers::find_open_file(&dir, &listed));
         let Ok(open_file) = search.await else { return false };
+
         if let Some(file) = open_file {
             problems.insert(format!(
                 "{file}: the file is open for writing: no addon is pruned until it is closed"

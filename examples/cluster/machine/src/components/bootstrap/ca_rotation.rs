@@ -36,6 +36,7 @@ pub(crate) async fn wait_for_ca_change(dir: &Path) -> String {
                 follower.client = None;
             }
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -48,10 +49,12 @@ struct CaRotationWatcher<'d> {
 impl CaRotationWatcher<'_> {
     async fn sync(&mut self) -> Result<Option<&'static str>, Failure> {
         let mut joined = JoinRecord::read(self.dir)?.ok_or("the node has left")?;
+
         let client = self.client(&joined).await?;
         let published = objects::namespaced::<ConfigMap>(&client, "kube-system").get(CONFIG_MAP).await?;
         let ca = published.data["data"]["ca.crt"].as_str().unwrap_or_default();
         let client_file = discover::config(&joined, self.dir).client_file();
+
         if TrustedKeys::cas(ca) != TrustedKeys::cas(&joined.ca) {
             // Reject a bundle that lacks the CA of this node's certificate, which would lock the node out.
             signing_ca_index(&client_file, ca).ok_or("the published CAs do not vouch for this node")?;
@@ -59,6 +62,7 @@ impl CaRotationWatcher<'_> {
             joined.write(self.dir)?;
             return Ok(Some("the cluster's CAs have changed"));
         }
+
         let is_outdated = |file: &Path| signing_ca_index(file, ca).is_some_and(|position| position > 0);
         if is_outdated(&client_file) || is_outdated(&self.dir.join(SERVING_CERT_FILE)) {
             let unused = client.clone();
@@ -66,13 +70,16 @@ impl CaRotationWatcher<'_> {
                 Ok(unused.clone())
             })
             .await?;
+
             // The leading controller manager may not have switched to the new CA yet.
             if is_outdated(&client_file) {
                 return Ok(None);
             }
+
             json_file::remove(&self.dir.join(SERVING_CERT_FILE))?;
             return Ok(Some("the node's certificates are now of the new CA"));
         }
+
         if self.dir.join(SERVING_CERT_FILE).exists() {
             TrustedKeys::cas(ca).annotate(&client, &joined.node_name).await?;
         }

@@ -54,13 +54,16 @@ pub(crate) async fn discover(
 ) -> Result<DiscoveredCluster, Failure> {
     let server = url(invitation.address)?;
     let DiscoveryParams { token, ca_hash, .. } = invitation;
+
     // The server is not verified yet, so send no credentials and validate the response.
     let mut anonymous = Config::new(server.parse()?);
     anonymous.accept_invalid_certs = true;
     anonymous.root_cert = Some(Vec::new());
+
     let published = fetch_cluster_info(&server, anonymous).await?;
     let info = ClusterInfo::verified(&published, token, ca_hash)
         .map_err(|reason| verification_error(&server, &reason))?;
+
     let client = bootstrap_client(&info.server, &info.ca_pem, token).await?;
     let read = async {
         Ok::<_, Failure>((
@@ -124,6 +127,7 @@ pub(crate) async fn identity(
         Some(token) => Some(bootstrap(&joined.server, &joined.ca, token)?),
         None => None,
     };
+
     let servers = servers.clone();
     let connect = move |config| Ok(servers.client(config));
     node_identity::obtain_with(&kubeconfig_path, bootstrap, &config, connect)
@@ -144,11 +148,13 @@ pub(crate) fn url(address: &str) -> Result<String, Failure> {
     let host = address.trim_start_matches("https://").trim_end_matches('/');
     let uri = format!("https://{host}").parse::<http::Uri>().ok().filter(|uri| uri.path() == "/");
     let uri = uri.filter(|uri| uri.host().is_some_and(|host| !host.is_empty()));
+
     // Reject an invalid port, which `Uri` would treat as absent.
     let has_valid_port =
         |uri: &http::Uri| uri.port_u16().is_some() || uri.authority().map(|all| all.as_str()) == uri.host();
     let uri = uri.filter(has_valid_port);
     let uri = uri.ok_or_else(|| format!("{address:?} is not a valid address, such as 192.0.2.1:6443"))?;
+
     let port = uri.port_u16().unwrap_or(6443);
     Ok(format!("https://{}:{port}", uri.host().unwrap_or_default()))
 }
@@ -177,6 +183,7 @@ async fn get_cluster_info(server: &str, config: Config) -> Result<BTreeMap<Strin
             format!("{server} does not publish the cluster-info ConfigMap ({})", response.status()).into()
         );
     }
+
     let body = Limited::new(response.into_body(), MAX_INFO_BYTES).collect().await?.to_bytes();
     let map: Value = serde_json::from_slice(&body).map_err(|_| format!("{server} is not an API server"))?;
     Ok(serde_json::from_value(map["data"].clone()).unwrap_or_default())

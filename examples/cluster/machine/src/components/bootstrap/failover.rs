@@ -81,12 +81,14 @@ impl ApiServerFailover {
     pub(crate) fn client(&self, config: Config) -> Client {
         let servers = self.clone();
         let mut cached = None::<((Uri, Option<RecoveryEpoch>), Client)>;
+
         let send = move |request: Request<Body>| {
             let (url, cancel) = servers.current.lock().clone();
             let target = (url.clone(), servers.epoch());
             let reusable = cached.take().filter(|(key, _)| *key == target);
             let client = reusable.map_or_else(|| connect(&config, &url, target.1), |(_, client)| Ok(client));
             cached = client.as_ref().ok().map(|client| (target, client.clone()));
+
             async move {
                 let response = cancel.run_until_cancelled(client?.send(request)).await;
                 let response = response.ok_or_else(|| format!("no answer from {url}: reconnecting"))??;
@@ -94,6 +96,7 @@ impl ApiServerFailover {
                 Ok::<_, Failure>(response.map(|body| StreamBody::new(BodyStream::new(body).take_until(end))))
             }
         };
+
         Client::new(tower::service_fn(send), "default")
     }
 
@@ -105,6 +108,7 @@ impl ApiServerFailover {
         others.push(self.initial_config.cluster_url.clone());
         self.fenced.lock().retain(|url| *url == current || others.contains(url));
         others.retain(|url| *url != current);
+
         if self.probe_ready(current.clone()).await.is_some() {
             // Reconnect, because after an outage TCP may take minutes to deliver the missed watch events.
             if self.failed_probes.swap(0, Ordering::Relaxed) >= RECONNECT_THRESHOLD {
@@ -112,8 +116,10 @@ impl ApiServerFailover {
             }
             return;
         }
+
         self.failed_probes
             .store(self.failed_probes.load(Ordering::Relaxed).saturating_add(1), Ordering::Relaxed);
+
         let probes: FuturesUnordered<_> = others.into_iter().map(|url| self.probe_ready(url)).collect();
         if let Some(next) = probes.filter_map(std::future::ready).next().await {
             self.failed_probes.store(0, Ordering::Relaxed);
@@ -132,11 +138,13 @@ impl ApiServerFailover {
                 (ProbeClient { url: url.clone(), client, since: Instant::now() }, epoch)
             }
         };
+
         let request = Request::get("/readyz").body(Body::empty()).ok()?;
         let response = tokio::time::timeout(TIMEOUT, probe.client.send(request)).await.ok()?.ok()?;
         if !response.status().is_success() || epoch < self.epoch() {
             return None;
         }
+
         if std::mem::replace(&mut *self.epoch.lock(), epoch) != epoch {
             // Close open connections, which may lead to a server that predates the recovery.
             std::mem::take(&mut self.current.lock().1).cancel();
@@ -154,6 +162,7 @@ impl ApiServerFailover {
         );
         let Some(Ok(mut offered)) = handshake.await else { return self.epoch() };
         let offered = offered.pop();
+
         let seen = self.epoch();
         if offered < seen && self.fenced.lock().insert(url.clone()) {
             tracing::warn!(
@@ -170,6 +179,7 @@ fn connect(config: &Config, url: &Uri, epoch: Option<RecoveryEpoch>) -> kube::Re
     config.cluster_url = url.clone();
     config.headers.retain(|(name, _)| name != http::header::USER_AGENT);
     config.headers.push(reach::user_agent("kubelet"));
+
     // Verify the certificate against `kubernetes.default.svc`, which no node can get a certificate for. A
     // node may have taken over a former API server's IP and hold a certificate for that IP.
     if url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok()) {

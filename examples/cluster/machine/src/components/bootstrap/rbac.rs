@@ -54,6 +54,7 @@ pub(crate) async fn allow_joining(
         let cluster_info = cluster_info.clone();
         async move { apply_join_objects(&admin, cluster_info.as_ref()).await }
     };
+
     assembly.reconcile_once("the objects that machines need to join", write).await;
     Ok(())
 }
@@ -75,6 +76,7 @@ async fn apply_join_objects(client: &Client, cluster_info: Option<&ClusterInfo>)
     let map = |name| ("", "configmaps", name);
     let anonymous = [("User", "system:anonymous")];
     let nodes = [("Group", BOOTSTRAPPERS), ("Group", NODES)];
+
     grant_get(client, "kube-public", "kubeadm:bootstrap-signer-clusterinfo", map("cluster-info"), &anonymous)
         .await?;
     grant_get(client, "kube-system", "kubeadm:nodes-kubeadm-config", map("kubeadm-config"), &nodes).await?;
@@ -88,10 +90,12 @@ async fn apply_join_objects(client: &Client, cluster_info: Option<&ClusterInfo>)
         &nodes[..1],
     )
     .await?;
+
     for (name, role, group) in BINDINGS {
         bind(client, name, role, json!({"kind": "Group", "apiGroup": RBAC, "name": group})).await?;
     }
     apply_custom_roles(client).await?;
+
     // Publish `cluster-info` last, because machines can join as soon as it is signed for their token.
     let Some(cluster_info) = cluster_info else { return Ok(()) };
     publish_cluster_info(client, cluster_info).await
@@ -111,8 +115,10 @@ async fn apply_custom_roles(client: &Client) -> Result<(), Failure> {
         json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"],
             "resourceNames": [api_server_names::CONFIG_MAP]}),
     ];
+
     let node_rule = |verb: &str| [json!({"verbs": [verb], "apiGroups": [""], "resources": ["nodes"]})];
     let account = json!({"kind": "ServiceAccount", "name": APPROVER, "namespace": "kube-system"});
+
     for (name, rules, subject) in [
         ("kubeadm:get-nodes", &node_rule("get")[..], group(BOOTSTRAPPERS)),
         // Admission restricts this permission: a node may delete only its own Node, and only if the deletion
@@ -148,6 +154,7 @@ async fn grant_get(
         json!({"verbs": ["get"], "apiGroups": [group], "resources": [resource], "resourceNames": [object]});
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [rule]});
     apply(&objects::namespaced::<Role>(client, namespace), &role).await?;
+
     let subjects = readers.iter().map(|(kind, name)| json!({"kind": kind, "apiGroup": RBAC, "name": name}));
     let subjects: Vec<_> = subjects.collect();
     let binding = json!({"apiVersion": version, "kind": "RoleBinding", "metadata": metadata,

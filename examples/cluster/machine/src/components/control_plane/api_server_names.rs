@@ -37,6 +37,7 @@ pub(crate) async fn publish(node_name: &str, names: &[String], assembly: &Compon
 async fn sync_config_map(admin: Client, local_node: String, names: String) -> Result<(), Failure> {
     let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
     let stored = maps.get_opt(CONFIG_MAP).await?.map(|map| map.data["data"].clone()).unwrap_or_default();
+
     let mut changes =
         Map::from_iter((stored[&local_node] != names).then(|| (local_node.clone(), names.into())));
     for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != local_node) {
@@ -47,6 +48,7 @@ async fn sync_config_map(admin: Client, local_node: String, names: String) -> Re
     if changes.is_empty() {
         return Ok(());
     }
+
     let object = json!({"metadata": {"name": CONFIG_MAP}, "data": changes});
     match stored.is_null() {
         true => objects::put(&maps, object).await,

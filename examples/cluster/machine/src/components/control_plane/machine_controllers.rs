@@ -43,6 +43,7 @@ pub(crate) async fn start(
             })
             .await;
     }
+
     if membership.is_some() && !spec.store.is_external {
         let dir = spec.node.data_dir.clone();
         let record = move |admin| member_removal::record(dir.clone(), admin);
@@ -87,6 +88,7 @@ impl LeaderElectedControllers {
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
         let Some(membership) = membership else { return self.run_controllers(shutdown).await };
+
         let mut result = Ok(());
         while result.is_ok() && !shutdown.is_cancelled() {
             let this = &self;
@@ -114,6 +116,7 @@ impl LeaderElectedControllers {
                 member_removal::run(&self.spec.node.data_dir, &admin).await;
             }
         });
+
         tokio::join!(publish, members, self.run_controllers(cancel.clone())).2
     }
 

@@ -25,6 +25,7 @@ pub(crate) async fn start(spec: &ControlPlaneSpec, assembly: &ComponentAssembler
     if !spec.arguments.has_metrics_api {
         return;
     }
+
     if spec.static_pods && spec.has_rbac {
         assembly
             .reconcile(
@@ -33,6 +34,7 @@ pub(crate) async fn start(spec: &ControlPlaneSpec, assembly: &ComponentAssembler
             )
             .await;
     }
+
     progress.ready("metrics", "for kubectl top and autoscalers");
 }
 
@@ -43,6 +45,7 @@ pub(crate) async fn remove_legacy_objects(admin: &Client) -> Result<(), Failure>
     let is_managed = |slice: &DynamicObject| {
         slice.labels().get("endpointslice.kubernetes.io/managed-by").is_some_and(|by| by == "cluster")
     };
+
     if slices.get_opt(LEGACY_SERVICE).await?.as_ref().is_some_and(is_managed) {
         let is_unlabelled = |object: &DynamicObject| object.labels().is_empty();
         objects::delete_if(&objects::all::<APIService>(admin), "v1beta1.metrics.k8s.io", is_unlabelled)

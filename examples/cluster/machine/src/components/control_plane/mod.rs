@@ -60,10 +60,12 @@ pub(crate) async fn start(
 
     let pki = pki::open(&spec.node.data_dir)?;
     let controllers = InProcessControllers::new(spec)?;
+
     let (proxies, builder) =
         with_api_server(Cluster::builder().store(store.wrapped.clone()), spec, &pki, supervisor)?;
     let builder = controllers.configure(builder).await?;
     let builder = if spec.arguments.has_metrics_api { builder.metrics_api() } else { builder };
+
     // The built-in stores and an external etcd have their own compaction settings.
     let builder = if spec.store.custom.is_some() {
         builder
@@ -78,6 +80,7 @@ pub(crate) async fn start(
             "Backends::cluster has replaced the store, which backups would miss: use Backends::store".into(),
         );
     }
+
     let control_plane = ControlPlaneHandle { assembly: startup.cluster().assembly().clone(), pki };
     listen(spec, &control_plane, proxies, startup.cluster().api()).await?;
     progress.ready("kube-apiserver", &spec.endpoint.url());
@@ -122,6 +125,7 @@ fn with_api_server(
     let mut headers = RequestHeaders::default();
     let options = spec.arguments.api_server_options()?;
     headers.allowed_names.push(pki::FRONT_PROXY.into());
+
     let config = kube_api::Config {
         service_cidr: spec.node.ranges.services,
         secondary_service_cidr: spec.node.ranges.second_services,
@@ -135,10 +139,12 @@ fn with_api_server(
     let ca = pki.ca_pem().to_owned();
     let trusted = proxies.clone();
     let supervisor = supervisor.clone();
+
     let builder = builder.api_config(|api| *api = config).try_api_server(|api| async move {
         let applied = options.apply(api).await?;
         let api = applied.builder;
         let audit = applied.audit;
+
         if let Some((sink, shutdown)) = audit.zip(Some(supervisor.shutdown())) {
             supervisor.spawn_infallible("audit", async move {
                 shutdown.cancelled().await;
@@ -147,6 +153,7 @@ fn with_api_server(
         }
         Ok(api.client_authority(ca).front_proxies(&trusted, headers).proxy_client_files(proxy_client))
     });
+
     Ok((proxies, builder.node_connector(Arc::new(pki::kubelet_connector(pki)?))))
 }
 
@@ -184,6 +191,7 @@ async fn install_objects(spec: &ControlPlaneSpec, assembly: &ComponentAssembler)
             })
             .await;
     }
+
     ensure_storage_classes(&spec.controllers.storage, assembly).await;
 }
 
@@ -195,6 +203,7 @@ pub(crate) fn with_cluster_controllers(
 ) -> ControllerManager {
     let range = spec.load_balancers.cidr;
     let explicit_range = spec.load_balancers.range;
+
     if spec.load_balancers.is_enabled {
         manager = manager.with_account("service-controller", move |informers| {
             let balancers = match explicit_range {

@@ -27,6 +27,7 @@ impl ControlPlaneArguments {
     pub(crate) fn api_server_options(&self) -> Result<kube_apiserver::ApiServerOptions, Failure> {
         let mut arguments = self.api_server_arguments(&self.data_dir.join("pki"));
         let modes: Vec<_> = self.authorization_modes.iter().map(ToString::to_string).collect();
+
         for default_argument in [
             format!("--authorization-mode={}", modes.join(",")),
             "--enable-bootstrap-token-auth=true".to_owned(),
@@ -35,6 +36,7 @@ impl ControlPlaneArguments {
                 arguments.push(default_argument);
             }
         }
+
         API_SERVER.read(&arguments)
     }
 
@@ -49,6 +51,7 @@ impl ControlPlaneArguments {
     /// here instead of crashing a static pod.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
         let options = self.api_server_options()?;
+
         let builder = async || {
             let builder = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
             // `peer-ca-file` needs a proxy client certificate, but this server has no peer to present it to.

@@ -61,6 +61,7 @@ pub(crate) async fn follow(spec: &VersionSpec, assembly: &ComponentAssembler) ->
         else {
             continue;
         };
+
         if stored <= served {
             continue;
         }

@@ -36,6 +36,7 @@ impl Handover {
             };
             Ok(Self { sockets: DnsSockets::bind(address, control)?, predecessor: None })
         };
+
         spawn_blocking(open).await?
     }
 
@@ -45,8 +46,10 @@ impl Handover {
         if snapshots.changed().await.is_err() {
             return;
         }
+
         // The write fails only if the standby has already ended.
         _ = self.predecessor.map(|mut predecessor| predecessor.write_all(&[standby::RETIRE]));
+
         while let Err(error) = feed(&self.sockets, &mut snapshots, &data_dir).await {
             tracing::warn!(%error, "the standby of cluster DNS has failed, starting another");
             let stopped = async { while snapshots.changed().await.is_ok() {} };
@@ -90,6 +93,7 @@ async fn feed(
         let snapshot = snapshots.borrow_and_update().clone();
         stream.write_u32(snapshot.len().try_into().map_err(io::Error::other)?).await?;
         stream.write_all(&snapshot).await?;
+
         tokio::select! {
             changed = snapshots.changed() => if changed.is_err() { return Ok(()) },
             _ = stream.read_u8() => return Err(io::Error::other("it has ended")),

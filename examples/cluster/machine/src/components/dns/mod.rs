@@ -39,6 +39,7 @@ pub(crate) async fn add(
     if let Some(reason) = reason.filter(|_| spec.is_enabled) {
         progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
     }
+
     if !spec.is_enabled || reason.is_some() {
         if spec.node.runs_pods() {
             stop_standby().await?;
@@ -75,6 +76,7 @@ async fn bind(spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failur
             .ok(),
         false => stop_standby().await.map(|()| None)?,
     };
+
     let Some(handover) = handover else { return Ok(ClusterDnsServer::bind(address, config).await?) };
 
     let (udp, tcp) = handover.sockets.register()?;

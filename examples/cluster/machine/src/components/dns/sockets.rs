@@ -69,6 +69,7 @@ impl DnsSockets {
                 RecvFlags::CMSG_CLOEXEC,
             )
         })?;
+
         let descriptors = match message.drain().next() {
             Some(RecvAncillaryMessage::ScmRights(descriptors)) => descriptors.collect(),
             _ => Vec::new(),

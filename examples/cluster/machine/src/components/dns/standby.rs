@@ -66,8 +66,10 @@ fn run(data_dir: &Path) -> Result<(), Failure> {
     let feed = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let sockets = DnsSockets::receive(&feed)?;
     let snapshot = last_snapshot(&feed).ok_or("no snapshot received")?;
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let connection = runtime.block_on(serve(&snapshot, &sockets, data_dir))?;
+
     // The peer binds the port as soon as its connection closes.
     drop((runtime, sockets));
     drop(connection);
@@ -87,11 +89,13 @@ async fn serve(
             sleep(STATE_POLL_INTERVAL).await;
         }
     };
+
     let (message, connection) = tokio::select! {
         () = kube_netproxy::dns::serve_snapshot(snapshot, udp, tcp)? => return Ok(None),
         () = abandoned => return Ok(None),
         dismissed = hand_over(sockets) => dismissed?,
     };
+
     if message == RETIRE {
         sleep(DRAIN_PERIOD).await;
     }
@@ -117,11 +121,13 @@ fn last_snapshot(mut feed: impl Read) -> Option<Vec<u8>> {
     let next = || {
         let mut length = [0; 4];
         let mut snapshot = Vec::new();
+
         feed.read_exact(&mut length).ok()?;
         let length = u32::from_be_bytes(length);
         feed.by_ref().take(length.into()).read_to_end(&mut snapshot).ok()?;
         (u32::try_from(snapshot.len()) == Ok(length)).then_some(snapshot)
     };
+
     std::iter::from_fn(next).last()
 }
 
@@ -129,6 +135,7 @@ fn last_snapshot(mut feed: impl Read) -> Option<Vec<u8>> {
 /// failed to start.
 async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStream)> {
     let listener = UnixListener::from_std(sockets.control.try_clone()?)?;
+
     loop {
         let stream = listener.accept().await?.0.into_std()?;
         if check_peer(&stream).and_then(|()| sockets.send(&stream)).is_ok() {

@@ -67,6 +67,7 @@ pub(crate) fn start(spec: &EncryptionSpec, admin: Client, supervisor: &TaskSuper
     let node = spec.node_name.clone();
     let mut embedded_store = (!spec.has_external_store)
         .then(|| EmbeddedStore { data_dir: spec.data_dir.clone(), erased_for: None });
+
     let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
     let mut cache = WatchedMap::<ConfigMap, _>::of(
         source.fields(format!("metadata.name={}", published::NAME)),
@@ -76,10 +77,12 @@ pub(crate) fn start(spec: &EncryptionSpec, admin: Client, supervisor: &TaskSuper
     supervisor.spawn_until_shutdown("encryption", async move {
         let mut is_settled = true;
         let mut outage = Outage::default();
+
         loop {
             let published = cache.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();
             let result = sync_keyring(published, &pki, embedded_store.as_mut(), &node, &admin).await;
             is_settled = matches!(result, Ok(true));
+
             match result {
                 Ok(_) => outage.recovered(),
                 Err(error) => outage::record_failure(&mut outage, "follow the encryption keys", &*error),
@@ -114,10 +117,12 @@ async fn sync_keyring(
         // because joining nodes depend on it.
         _ => return PublishedKeyring::put(admin, published, &local, pki).await.map(|()| true),
     };
+
     local.write(pki)?;
     if published.confirmed_by(node) == local.generation {
         return Ok(true);
     }
+
     let metrics = admin.request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
     let is_loaded = metrics.contains(&local.digest());
     if is_loaded {
@@ -128,6 +133,7 @@ async fn sync_keyring(
             local_store::erase_history(&store.data_dir).await?;
             store.erased_for = Some(local.generation);
         }
+
         PublishedKeyring::confirm(admin, node, local.generation).await?;
     }
     Ok(is_loaded)

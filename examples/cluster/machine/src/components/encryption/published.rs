@@ -34,12 +34,14 @@ pub(crate) struct PublishedKeyring {
 fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
     let path = pki.join(SHARED_SECRET_FILE);
     let secrets = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+
     let cipher = |secret: &str| {
         let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(secret.as_bytes());
         Ok(LessSafeKey::new(
             extracted.expand(&[], &AES_256_GCM).map_err(|_| "failed to derive a key")?.into(),
         ))
     };
+
     secrets.split("-----BEGIN").skip(1).map(cipher).collect()
 }
 
@@ -65,14 +67,17 @@ impl PublishedKeyring {
     ) -> Result<(), Failure> {
         let nonce = random::<NONCE_LEN>()?;
         let mut text = serde_json::to_vec(keyring)?;
+
         let ciphers = ciphers(pki)?;
         let sealed = ciphers
             .first()
             .ok_or_else(|| format!("pki/{SHARED_SECRET_FILE} holds no key"))?
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text);
         sealed.map_err(|_| "failed to encrypt the keys")?;
+
         let data = json!({"generation": keyring.generation.to_string(), "sealed": STANDARD.encode([&nonce[..], &text].concat())});
         let map = json!({"metadata": {"name": NAME, "resourceVersion": before.map(|before| &before.resource_version)}, "data": data});
+
         let maps = objects::namespaced::<ConfigMap>(admin, "kube-system");
         match before {
             Some(_) => maps.patch(NAME, &PatchParams::default(), &Patch::Merge(map)).await?,
@@ -98,6 +103,7 @@ impl PublishedKeyring {
                 .ok()
                 .map(|text| text.to_vec())
         });
+
         Ok(serde_json::from_slice(&text.ok_or_else(|| {
             format!("pki/{SHARED_SECRET_FILE} does not decrypt the ConfigMap kube-system/{NAME}")
         })?)?)

@@ -49,6 +49,7 @@ impl EtcdMembershipClient {
     pub(crate) async fn add(&self) -> Result<(), Failure> {
         let Some(sponsor) = self.membership.sponsor else { return Ok(()) };
         let learner = json!({"peerURLs": [self.membership.peer_url()], "isLearner": true});
+
         match self.find_own_member(sponsor).await? {
             // Retry, because etcd allows only one learner at a time.
             None => retry(|| self.call(sponsor, "add", learner.clone())).await.map(drop),
@@ -65,6 +66,7 @@ impl EtcdMembershipClient {
     pub(crate) async fn promote(&self) -> Result<(), Failure> {
         let endpoint = self.membership.sponsor.unwrap_or(self.membership.address);
         let own_url = self.membership.peer_url();
+
         retry(|| async {
             match self.find_own_member(endpoint).await?.filter(|own| !own.name.is_empty()) {
                 None => Err(format!("the etcd member at {own_url} has not started").into()),
@@ -112,6 +114,7 @@ impl EtcdMembershipClient {
     /// Probes the other voters in the local member's list, whether or not the local member is running.
     pub(crate) async fn probe_peers(&self, dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
         let Some(view) = LocalMemberList::read(dir).await? else { return Ok(Vec::new()) };
+
         let probe = async |member: &EtcdMember| {
             let state = match member.address() {
                 Some(address) => self.probe_peer(address).await,
@@ -119,6 +122,7 @@ impl EtcdMembershipClient {
             };
             ControlPlanePeer { name: member.name.clone(), state }
         };
+
         Ok(join_all(view.other_voters().map(probe)).await)
     }
 
@@ -132,6 +136,7 @@ impl EtcdMembershipClient {
         if self.has_quorum(address).await {
             return PeerState::HasQuorum;
         }
+
         let response = self.call(address, "list", json!({})).await;
         response.map_or_else(|error| PeerState::Unknown(error.to_string()), |_| PeerState::Running)
     }

@@ -70,6 +70,7 @@ impl LocalMemberList {
         if !store::exists(dir) {
             return Ok(None);
         }
+
         let engine = store::open(dir).await?;
         let members = RaftStore::stored_members(&engine)?.into_iter().map(EtcdMember::from).collect();
         Ok(RaftStore::identity(&engine)?.map(|(_, id)| Self { own_id: id.to_string(), members }))

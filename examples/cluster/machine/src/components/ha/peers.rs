@@ -30,6 +30,7 @@ pub(crate) fn check_recovery(peers: &[ControlPlanePeer], force: bool) -> Result<
             peer.name
         )));
     }
+
     let running =
         Vec::from_iter(peers.iter().filter(|peer| peer.state == PeerState::Running).map(|peer| &*peer.name));
     match force {
@@ -60,6 +61,7 @@ fn refuse_possible_quorum(peers: &[ControlPlanePeer]) -> Result<(), Refusal> {
     if peers.iter().filter(|peer| peer.state != PeerState::Stopped).count() < quorum(peers) {
         return Ok(());
     }
+
     let unknown = peers.iter().filter_map(|peer| match &peer.state {
         PeerState::Unknown(error) => Some(format!("{}: {error}", peer.name)),
         _ => None,

@@ -31,6 +31,7 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
         Some(membership) => membership,
         None => send_request(dir).await?,
     };
+
     retry(|| async {
         let node = objects::all::<Node>(admin).get(&membership.node).await?;
         node.labels()
@@ -47,12 +48,14 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
 async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
     let request = dir.join(REQUEST_FILE);
     kubeconfig::replace(&request, "")?;
+
     let response = retry(|| async {
         let refusal = fs::read_to_string(&request).ok().filter(|reason| !reason.is_empty());
         let response = ControlPlaneMembership::read(dir)?.map(Ok).or(refusal.map(Err));
         response.ok_or_else(|| format!("no `cluster` runs with {}", dir.display()).into())
     })
     .await;
+
     json_file::remove(&request)?;
     Ok(response??)
 }

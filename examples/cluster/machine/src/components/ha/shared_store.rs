@@ -66,6 +66,7 @@ pub(crate) async fn admit(store: &dyn Store, node: &LocalNode) -> Result<(), Fai
 
     let token = membership.cluster_token();
     let is_promotion = membership.is_new() && membership.sponsor.is_none();
+
     match store.get(CONTROL_PLANE_KEY).await? {
         Some(marker) if marker.value == token => Ok(()),
         None if is_promotion => Ok(store.put(CONTROL_PLANE_KEY, token.to_owned()).await.map(drop)?),

@@ -30,6 +30,7 @@ impl HealthBoard {
             Some(condition) => reported.insert(reason, condition).is_none(),
             None => reported.remove(&reason).is_some(),
         };
+
         if has_changed {
             self.0.changed.notify_one();
         }

@@ -48,6 +48,7 @@ impl HealthMetrics {
         let help = "The build that this machine runs; always 1";
         let mut family = encoder.encode_descriptor("cluster_build_info", help, None, MetricType::Gauge)?;
         ConstGauge::new(1_i64).encode(family.encode_family(&[("build", health.build.as_str())])?)?;
+
         let help = "1 while the machine has this fault, else 0";
         let mut family =
             encoder.encode_descriptor("cluster_health_condition", help, None, MetricType::Gauge)?;
@@ -64,6 +65,7 @@ impl HealthMetrics {
         let Some(store) = self.store.lock().clone() else { return Ok(()) };
         let [size, quota] =
             [store.size_bytes, store.quota_bytes].map(|n| i64::try_from(n).unwrap_or(i64::MAX));
+
         encode_gauge(
             encoder,
             "cluster_store_size_bytes",
@@ -91,10 +93,12 @@ fn encode_files(encoder: &mut DescriptorEncoder<'_>, files: FileFacts) -> fmt::R
         let end = file.certificate.map_or(0, |certificate| certificate.not_after.as_second());
         ConstGauge::new(end).encode(family.encode_family(&labels)?)?;
     }
+
     let Some(backups) = files.backups else { return Ok(()) };
     let last = backups.last.map(|last| last.created.as_second());
     let help = "When the newest backup was taken, or 0";
     encode_gauge(encoder, "cluster_backup_last_success_timestamp_seconds", help, last.unwrap_or(0))?;
+
     let help = "The interval of scheduled backups, or 0 if they are disabled";
     encode_gauge(encoder, "cluster_backup_interval_seconds", help, backups.interval.as_secs())
 }

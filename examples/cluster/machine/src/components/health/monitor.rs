@@ -51,6 +51,7 @@ async fn follow(
         {
             tracing::debug!(%error, "failed to publish the machine's health, retrying");
         }
+
         drop(timeout(POLL_INTERVAL, board.changed()).await);
     }
 }

@@ -98,6 +98,7 @@ fn backups(spec: &HealthSpec) -> Option<BackupFacts> {
     let data_dir = &spec.data_dir;
     let schedule = spec.maintenance.schedule();
     let state = DataDirState::read(data_dir).ok()?;
+
     let takes_backups = match state.external_store {
         true => spec.maintenance.requests_backups(),
         false => state.has_store && spec.has_store_on_disk,
@@ -110,6 +111,7 @@ fn backups(spec: &HealthSpec) -> Option<BackupFacts> {
     let written = data_dir.join(history::FILE).metadata().and_then(|file| file.modified()).ok();
     let dir = spec.maintenance.backup_dir(data_dir);
     let node = spec.node_name.clone();
+
     Some(BackupFacts {
         last: BackupFileName::in_folder(&dir).into_iter().rfind(|backup| backup.node == node),
         dir,
@@ -122,11 +124,13 @@ async fn store(dir: &Path) -> Result<StoreFacts, Failure> {
     let status = local_store::call(dir, "maintenance/status", json!({})).await?;
     let list = local_store::call(dir, "cluster/member/list", json!({})).await?;
     let list = list["members"].as_array().map_or(&[][..], Vec::as_slice);
+
     let peers = ControlPlaneMembership::read(dir)?.filter(|_| list.len() > 1);
     let peers = peers.map(|membership| EtcdMembershipClient::new(dir, &membership)).transpose()?;
     let members = join_all(list.iter().map(|entry| member(entry, &status, peers.as_ref())));
     let (members, has_quorum) =
         tokio::join!(members, async { peers.is_none() || local_store::has_quorum(dir).await });
+
     Ok(StoreFacts {
         revision: number(&status["header"]["revision"]),
         size_bytes: number(&status["dbSizeInUse"]),
@@ -142,6 +146,7 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
     let peer_url = text(&entry["peerURLs"][0]);
     let address =
         peer_url.trim_start_matches("https://").parse::<SocketAddr>().ok().map(|address| address.ip());
+
     let is_reachable = match peers.zip(address) {
         Some((peers, address)) => peers.is_reachable(address).await,
         None => true,
@@ -152,6 +157,7 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
         true if entry["ID"] == status["leader"] => MemberState::Leader,
         true => MemberState::Follower,
     };
+
     MemberFacts {
         name: text(&entry["name"]),
         id: format!("{:x}", number(&entry["ID"])),
@@ -176,6 +182,7 @@ async fn api(spec: &HealthSpec, client: &Client, members: &[MemberFacts]) -> Res
         facts.failed_checks = failed.map(str::to_owned).collect();
         facts.components = components(client, &name).await?;
     }
+
     let shares_store = ControlPlaneMembership::read(dir)?.is_some_and(|own| own.shared_store.is_some());
     if members.len() > 1 || shares_store {
         (facts.builds, facts.versions) = (builds(client).await?, versions(dir, members).await?);

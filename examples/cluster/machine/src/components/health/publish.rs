@@ -61,6 +61,7 @@ impl HealthPublisher {
                 ("Normal", format!("{}Resolved", condition.reason), format!("resolved: {}", condition.cause))
             }
         };
+
         // A fixed name makes it harmless to repeat a request whose answer was lost.
         let name = format!("{EVENT_PREFIX}{}.{:x}", reason.to_lowercase(), at.as_nanosecond());
         let node = &self.node;

@@ -48,6 +48,7 @@ async fn listen(dir: &Path, board: &HealthBoard) -> io::Result<Infallible> {
     let handle = File::open(dir)?;
     let _file = SocketFile(dir.join(FILE));
     let listener = UnixListener::bind(short_path(&handle))?;
+
     loop {
         let (mut client, _) = listener.accept().await?;
         let json = serde_json::to_vec(&board.reported())?;

@@ -45,6 +45,7 @@ impl ConditionTracker {
         let by_reason = |condition: Condition| Some((Reason::from_name(&condition.reason)?, condition));
         let observed = BTreeMap::from_iter(observed.into_iter().filter_map(by_reason));
         let mut changes = self.remove_ended(&observed);
+
         for (reason, condition) in observed {
             let tracked = self.0.entry(reason).or_insert_with(|| TrackedCondition {
                 condition: Condition {
@@ -55,6 +56,7 @@ impl ConditionTracker {
                 is_announced: false,
             });
             tracked.condition.cause = condition.cause;
+
             if now >= tracked.next_announcement {
                 let change = if tracked.is_announced { Change::Persists } else { Change::Began };
                 tracked.is_announced = true;
@@ -62,6 +64,7 @@ impl ConditionTracker {
                 changes.push((change, tracked.condition.clone()));
             }
         }
+
         changes.into_iter().map(|(change, condition)| Transition { change, condition, at }).collect()
     }
 
@@ -78,6 +81,7 @@ impl ConditionTracker {
     fn remove_ended(&mut self, observed: &BTreeMap<Reason, Condition>) -> Vec<(Change, Condition)> {
         let is_hidden = |part: &str| observed.keys().any(|reason| reason.hidden_parts().contains(&part));
         let mut ended = Vec::new();
+
         self.0.retain(|reason, tracked| {
             let lasts =
                 observed.contains_key(reason) || (tracked.is_announced && is_hidden(reason.row().part));

@@ -110,6 +110,7 @@ pub(crate) fn watch_overlapping_networks(ranges: &ClusterCidrs) -> watch::Receiv
 pub(crate) async fn wait_for_address_change(spec: &AddressSpec) -> String {
     let node_ip = spec.node.ip;
     let mut lost_at = None;
+
     loop {
         sleep(POLL).await;
         let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));
@@ -117,6 +118,7 @@ pub(crate) async fn wait_for_address_change(spec: &AddressSpec) -> String {
         let is_member =
             || ControlPlaneMembership::read(&spec.node.data_dir).is_ok_and(|membership| membership.is_some());
         let next = || if is_member() { detect_node_ip(&spec.node) } else { Some(select_node_ip(&spec.node)) };
+
         let Some(new) = (spec.configured_node_ip.is_none() && is_gone())
             .then(next)
             .flatten()
@@ -133,6 +135,7 @@ pub(crate) async fn wait_for_address_change(spec: &AddressSpec) -> String {
             if !spec.has_memory_store {
                 return change;
             }
+
             tracing::warn!(
                 "{change}, which the node cannot follow: an in-memory store does not survive a restart"
             );

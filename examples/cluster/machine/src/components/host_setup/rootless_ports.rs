@@ -29,6 +29,7 @@ pub(super) async fn publish(
     supervisor.spawn_until_shutdown("host ports", forward(api, api_port));
 
     let mut published = vec![format!("API 127.0.0.1:{api_port}")];
+
     for (name, flag, port) in optional_ports(ports) {
         match bind_or_shift(port).await {
             Ok(listener) => {

@@ -25,6 +25,7 @@ const BUFFER_SIZE: usize = 16 << 10;
 pub(super) fn environment(data_dir: &Path) -> Vec<(String, String)> {
     let pki = data_dir.join("pki");
     let file = |name: &str| etcd_member::pki_dir(&pki).join(name).display().to_string();
+
     [
         ("ETCDCTL_ENDPOINTS", server::URL.to_owned()),
         ("ETCDCTL_CACERT", file("ca.crt")),
@@ -40,11 +41,13 @@ pub(super) fn environment(data_dir: &Path) -> Vec<(String, String)> {
 fn resolve_tool(command: &[String]) -> Result<&str> {
     let failed =
         |reason: String| Err(Error::Failed(format!("unable to start container process: exec: {reason}")));
+
     let Some((program, arguments)) = command.split_first() else { return failed("no command".to_owned()) };
     let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if !binaries::names().any(|known| known == name) {
         return failed(format!("{program:?}: executable file not found in $PATH"));
     }
+
     let has_only_info_flags =
         !arguments.is_empty() && arguments.iter().all(|word| INFO_FLAGS.contains(&word.as_str()));
     if name != "etcdctl" && !has_only_info_flags {
@@ -63,17 +66,21 @@ pub(super) fn run(request: &ExecRequest, environment: &[(String, String)]) -> Re
 
     let failed = || Error::io(format!("run {name}"));
     let piped_if = |piped_if: bool| if piped_if { Stdio::piped() } else { Stdio::null() };
+
     let mut command = Command::new("/proc/self/exe");
     command.arg0(name).args(request.command.iter().skip(1)).current_dir("/").kill_on_drop(true);
     command.env_clear().envs(environment.iter().cloned());
     command.stdin(piped_if(request.stdin)).stdout(piped_if(request.stdout)).stderr(piped_if(request.stderr));
+
     let tty_output = if request.tty { Some(merge_output(&mut command).map_err(failed())?) } else { None };
     let mut child = command.spawn().map_err(failed())?;
     // Drop the command, because its copies of the pipe ends would keep the pipes open.
     drop(command);
+
     let stdin = child.stdin.take().map(|stdin| Box::new(stdin) as _);
     let stdout = tty_output.or_else(|| Some(Box::new(child.stdout.take()?) as _));
     let stderr = child.stderr.take().map(|stderr| Box::new(stderr) as _);
+
     let exit = async move {
         let status = child.wait().await.map_err(Error::io("wait for a command"))?;
         Ok(status.code().unwrap_or(137))
@@ -97,6 +104,7 @@ fn translate_newlines(mut from: impl AsyncRead + Send + Unpin + 'static) -> Outp
         let mut buffer = vec![0; BUFFER_SIZE];
         while let Ok(n @ 1..) = from.read(&mut buffer).await {
             let lines = buffer.get(..n).unwrap_or_default().split_inclusive(|byte| *byte == b'\n');
+
             let text = lines.flat_map(|line| match line.strip_suffix(b"\n") {
                 Some(line) => [line, b"\r\n"],
                 None => [line, b""],
@@ -107,6 +115,7 @@ fn translate_newlines(mut from: impl AsyncRead + Send + Unpin + 'static) -> Outp
             }
         }
     });
+
     Box::new(reader)
 }
 

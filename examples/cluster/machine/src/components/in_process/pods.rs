@@ -20,12 +20,14 @@ pub(super) fn pods(spec: &NodeSpec, command: &[String], since: &str) -> Result<V
         let labels = json!({"component": name, "tier": "control-plane"});
         let annotations = json!({"cluster.local/process-started": since});
         let container = json!({"name": name, "image": NAME, "imagePullPolicy": "Never", "command": command});
+
         let metadata =
             json!({"name": name, "namespace": "kube-system", "labels": labels, "annotations": annotations});
         let spec = json!({"hostNetwork": true, "hostPID": true, "hostIPC": true,
             "priorityClassName": "system-node-critical", "containers": [container]});
         Ok(kube_ctrl_json::from_value(&json!({"metadata": metadata, "spec": spec}))?)
     };
+
     COMPONENTS.into_iter().filter(is_in_process).map(pod).collect()
 }
 

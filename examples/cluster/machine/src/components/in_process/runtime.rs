@@ -76,6 +76,7 @@ impl RuntimeWrapper for InProcessRuntime {
         if config.annotations.get(SOURCE_ANNOTATION.0).map(String::as_str) != Some(SOURCE_ANNOTATION.1) {
             return self.inner.run_sandbox(config).await;
         }
+
         let id = SandboxId(format!("this-process-{}-{}", config.pod.uid, config.attempt));
         let status = SandboxStatus {
             id: id.clone(),
@@ -87,6 +88,7 @@ impl RuntimeWrapper for InProcessRuntime {
             labels: config.labels.clone(),
             annotations: config.annotations.clone(),
         };
+
         self.state.lock().sandboxes.insert(id.clone(), status);
         Ok(id)
     }
@@ -114,10 +116,12 @@ impl RuntimeWrapper for InProcessRuntime {
         if !self.is_sandbox(sandbox) {
             return self.inner.create_container(sandbox, config, sandbox_config).await;
         }
+
         let id = ContainerId(format!("{}-{}", sandbox.0, config.attempt));
         let log_path = sandbox_config.log_dir.join(&config.log_path);
         role_logs::open(&config.name, &log_path)
             .map_err(Error::io(format!("write {}", log_path.display())))?;
+
         let status = ContainerStatus {
             id: id.clone(),
             sandbox: sandbox.clone(),
@@ -132,6 +136,7 @@ impl RuntimeWrapper for InProcessRuntime {
             log_path,
             ..ContainerStatus::default()
         };
+
         self.state.lock().containers.insert(id.clone(), status);
         Ok(id)
     }

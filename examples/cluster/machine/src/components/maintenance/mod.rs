@@ -39,10 +39,12 @@ pub(crate) async fn prepare(spec: &DataDirSpec, progress: &Progress) -> Result<(
     if let Err(error) = Restore::remove_abandoned(dir) {
         tracing::warn!(%error, "failed to remove the files of a killed restore");
     }
+
     if on_disk {
         state.check_no_data_loss(dir)?;
         refuse_removed(dir)?;
     }
+
     disk_space::release_reserve_if_full(dir);
     restore_lost_epoch(dir)?;
 
@@ -54,6 +56,7 @@ pub(crate) async fn prepare(spec: &DataDirSpec, progress: &Progress) -> Result<(
             taken.map_err(|error| format!("the backup before an upgrade failed ({advice}): {error}"))?;
         progress.say(&format!("  another build ran this data last; backed up to {}", file.display()));
     }
+
     if dir.join("pki/ca.crt").exists() {
         // Renew an expiring CA up front. Renewing it after startup would cause an immediate restart.
         Pki::open(dir.join("pki"), Timestamp::now())?;
@@ -93,6 +96,7 @@ pub(crate) async fn run(spec: &MaintenanceSpec, health: &HealthBoard) -> Result<
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && spec.has_store_on_disk;
     let takes_backups = on_disk || (state.external_store && spec.backups.requests_backups());
+
     state.is_ready = true;
     state.has_store = state.has_store || on_disk;
     if state.keys.is_some() {

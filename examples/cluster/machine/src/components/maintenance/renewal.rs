@@ -25,6 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(super) async fn run(spec: &MaintenanceSpec, health: &HealthBoard, loaded: Option<&str>) -> String {
     let dir = &spec.data_dir;
     let mut last_inputs = None;
+
     loop {
         let inputs = Some(renewal_inputs(dir));
         if std::mem::replace(&mut last_inputs, inputs.clone()) != inputs {
@@ -33,11 +34,13 @@ pub(super) async fn run(spec: &MaintenanceSpec, health: &HealthBoard, loaded: Op
             if has_changed && !spec.has_memory_store {
                 return "a CA or a service account key has changed".to_owned();
             }
+
             if !renewal_pass(spec, health, loaded.is_some()).await {
                 last_inputs = None;
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

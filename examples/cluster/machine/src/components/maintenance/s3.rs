@@ -63,6 +63,7 @@ mod present {
 
     fn bucket(config: &MaintenanceConfig) -> Result<Option<Bucket>, Failure> {
         let Some(url) = &config.target.backup_s3_url else { return Ok(None) };
+
         let variable = |name| {
             std::env::var(name).map_err(|_| format!("--backup-s3-url needs {name} in the environment"))
         };
@@ -71,6 +72,7 @@ mod present {
             variable("AWS_SECRET_ACCESS_KEY")?,
             variable("AWS_SESSION_TOKEN").ok(),
         );
+
         let region =
             super::region(config.target.backup_s3_region.as_deref(), |name| std::env::var(name).ok());
         Ok(Some(Bucket::new(url, &region, keys, reach::client)?))

@@ -53,6 +53,7 @@ async fn try_publish(spec: &CertificatesSpec) -> Result<(), Failure> {
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
     let binding = json!({"metadata": metadata, "roleRef": {"apiGroup": rbac, "kind": "Role", "name": CONFIG_MAP},
         "subjects": [{"apiGroup": rbac, "kind": "Group", "name": "system:nodes"}]});
+
     for (api, object) in [
         (objects::namespaced::<Role>(&admin, "kube-system"), json!({"metadata": metadata, "rules": [rule]})),
         (objects::namespaced::<RoleBinding>(&admin, "kube-system"), binding),

@@ -58,6 +58,7 @@ pub(crate) fn add(
     let mesh = Mesh::new(assembly.component("kube-proxy"), config(spec, &spec.node.name))?
         .with_node_client(assembly.admin());
     let others = mesh.others();
+
     reach::proxy::bypass(
         [spec.node.ranges.cluster_cidrs(), spec.node.ranges.proxied_cidrs()].concat(),
         mesh.others(),

@@ -98,6 +98,7 @@ pub(crate) async fn start(
             None => Ok(agent),
         }
     });
+
     if let ControlPlaneHosting::StaticPods(_, api_ready) = role {
         node = node.hosts_api_server(api_ready);
     }
@@ -130,6 +131,7 @@ pub(crate) async fn wait_for_network(
         } else {
             is_ready_in_time(name, wait_until_ready(ready)).await
         };
+
         if is_ready? {
             progress.ready(name, &detail);
         }
@@ -209,6 +211,7 @@ async fn listen(
             let serving = ServingIdentity::open(identity)?;
             let supervisor = assembly.supervisor();
             let tls = limits.config_with(serving.resolver(), ca_pem)?;
+
             supervisor.spawn_infallible(
                 "serving certificate",
                 serving.run(assembly.admin(), supervisor.shutdown()),
@@ -216,5 +219,6 @@ async fn listen(
             tls
         }
     };
+
     Ok(node.listen(bind(wildcard_address(spec.port)).await?, tls))
 }

@@ -32,9 +32,11 @@ pub(crate) fn add(node: Node, spec: &ProxySpec, supervisor: &TaskSupervisor) -> 
     let ports = HealthPorts::new(spec.node.ips(), settings.sync_period * 2);
     let spared = host_setup::watch_overlapping_networks(&spec.node.ranges);
     let supervisor = supervisor.clone();
+
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);
+
         let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
         proxy.with_excluded_networks(spared).with_health_checks(ports)

@@ -74,6 +74,7 @@ async fn open_built_in(
             }
 
             let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
+
             progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
             last_runtime::save(&node.data_dir, &Runtime::Embedded)?;
             Arc::new(runtime)
@@ -86,6 +87,7 @@ async fn open_built_in(
         RuntimeKind::Cri(socket) => {
             let runtime = open_cri(socket, spec.cgroup_driver).await?;
             let runtime = pod_network::attach_to_cri(&spec.network, runtime, policies, supervisor)?;
+
             supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &runtime)?);
             if spec.static_pods {
                 containerd::import_roles(socket, &*runtime.images()).await?;
@@ -93,12 +95,14 @@ async fn open_built_in(
 
             let info = runtime.info().await?;
             progress.ready("containers", &format!("{} {} at {}", info.name, info.version, socket.display()));
+
             if spec.network.is_built_in() {
                 progress.ready("pod network", "built in, as the runtime's CNI plugin");
             } else if !info.network_ready {
                 progress
                     .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
             }
+
             last_runtime::save(&node.data_dir, &Runtime::Cri(socket.clone()))?;
             Arc::new(runtime)
         }

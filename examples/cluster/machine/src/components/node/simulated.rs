@@ -26,6 +26,7 @@ pub(crate) async fn start(
 
     let spec = spec.clone();
     let (all_ready, ready) = watch::channel(false);
+
     let adding = supervisor.shutdown().run_until_cancelled_owned(async move {
         for n in 0..count {
             let mut config = base_config(
@@ -37,13 +38,16 @@ pub(crate) async fn start(
             config.files = PodFilesMode::Skip;
             config.seed = n as u64 + 1;
             config.labels = [volume_label()].into();
+
             cluster
                 .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
                 .await?;
         }
+
         all_ready.send_replace(true);
         Ok::<_, Failure>(())
     });
+
     supervisor.spawn("simulated nodes", async move { adding.await.unwrap_or(Ok(())) });
 
     if is_ready_in_time("the set of simulated nodes", wait_until_ready(ready)).await? {

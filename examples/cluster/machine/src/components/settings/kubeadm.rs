@@ -12,6 +12,7 @@ use crate::host::local_node::LocalNode;
 pub(super) fn local_paths(spec: &StoreSpec) -> Value {
     let dir = |name: &str| spec.data_dir.join(name);
     let mut fields = json!({"certificatesDir": dir("pki")});
+
     fields["etcd"] = match &spec.kind {
         _ if spec.custom.is_some() => return fields,
         Store::Memory => return fields,

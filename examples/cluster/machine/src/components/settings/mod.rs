@@ -62,6 +62,7 @@ async fn write(spec: SettingsSpec, admin: Client) -> Result<(), Failure> {
                 map["metadata"]["resourceVersion"] = version.into();
             }
         }
+
         // Write `kubeadm-config` last, because it records which node set each setting. Until it is written,
         // this machine's change counts as new and is retried.
         for map in [kubeadm::proxy(&spec.node), kubelet_map, cluster_map] {
@@ -169,6 +170,7 @@ pub(crate) async fn wait_for_change(spec: &SettingsSpec, assembly: &ComponentAss
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(current) = fetch_changed(spec, assembly).await else { continue };
+
         // Always wait at least a second, because the two ConfigMaps are not written atomically.
         sleep(delay(&spec.node.name, &current) + Duration::from_secs(1)).await;
         if let Some(current) = fetch_changed(spec, assembly).await

@@ -21,6 +21,7 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let current = failed_containers(runtime).await;
+
         for container in current.iter().filter(|container| reported.iter().all(|old| old.id != container.id))
         {
             let role = &container.name;
@@ -29,6 +30,7 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
             let cause = last_line(log).await.unwrap_or_else(|_| container.message.clone());
             tracing::error!(log = %log.display(), "{role} exited with code {code}: {cause}");
         }
+
         reported = current;
     }
 }

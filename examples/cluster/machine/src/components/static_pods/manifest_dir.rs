@@ -27,12 +27,14 @@ const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(10);
 pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Result<(), Failure> {
     fs::create_dir_all(dir)?;
     update_address(dir, plan.advertise_address)?;
+
     for &role in roles {
         let path = dir.join(format!("{role}.yaml"));
         let aside = dir.join(format!("{role}.yaml.old"));
         if !path.exists() && aside.exists() {
             fs::rename(&aside, &path)?;
         }
+
         let existing = match fs::read_to_string(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             text => Some(text.map_err(|error| format!("{}: {error}", path.display()))?),
@@ -48,6 +50,7 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
             Some(text) => text.clone(),
             None => plan.manifest(role)?,
         };
+
         let mut text = with_build_annotation(&text, &revision::compute(plan.data_dir, role, plan.program));
         if plan.membership.is_some_and(|membership| membership.votes) {
             // Switch `--initial-cluster-state` away from `new`, or an etcd member that lost its data would
@@ -55,6 +58,7 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
             text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
         }
         let text = manifest_patch::patch_manifest(text, role, &plan.options)?;
+
         if existing.as_ref() != Some(&text) {
             put(dir, role, &text)?;
         }
@@ -72,6 +76,7 @@ fn update_address(dir: &Path, new: IpAddr) -> Result<(), Failure> {
     else {
         return Ok(());
     };
+
     let flags = |address| {
         let url = |port| format!("=https://{}", SocketAddr::new(address, port));
         [
@@ -80,6 +85,7 @@ fn update_address(dir: &Path, new: IpAddr) -> Result<(), Failure> {
             url(2380),
         ]
     };
+
     for (name, text) in NAMES.iter().zip(texts).filter_map(|(name, text)| Some((name, text?))) {
         let changes = flags(old).into_iter().zip(flags(new));
         replace_atomically(dir, name, &changes.fold(text, |text, (old, new)| text.replace(&old, &new)))?;
@@ -114,6 +120,7 @@ pub(crate) fn generated_roles(dir: &Path) -> Vec<&'static str> {
 pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, Failure> {
     let dir = node.manifests();
     let mut roles = Vec::new();
+
     for role in components.iter().rev() {
         let path = dir.join(format!("{role}.yaml"));
         if path.exists() {
@@ -121,6 +128,7 @@ pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, 
             roles.push(role);
         }
     }
+
     if roles.is_empty() || !host::is_root() {
         return Ok(!roles.is_empty());
     }
@@ -131,6 +139,7 @@ pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, 
         }
         _ => Box::new(open_embedded(&node.data_dir, &[node.ranges.pods]).await?),
     };
+
     for role in roles {
         stop_pod(&*runtime, role, &node.name).await?;
     }
@@ -145,10 +154,12 @@ async fn stop_pod(runtime: &dyn Runtime, role: &str, node: &str) -> Result<(), F
         if sandbox.pod.namespace != "kube-system" || !is_component_pod {
             continue;
         }
+
         let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
         for container in runtime.containers(&filter).await? {
             runtime.stop_container(&container.id, TERMINATION_GRACE_PERIOD, None).await?;
         }
+
         runtime.stop_sandbox(&sandbox.id).await?;
         runtime.remove_sandbox(&sandbox.id).await?;
     }

@@ -77,6 +77,7 @@ impl ManifestPatch {
             *mounts.entry(directory.unwrap_or(file).to_owned()).or_default() |=
                 role::name(argument) == "audit-log-path";
         }
+
         arguments.retain(|argument| !argument.is_empty());
         Self { role: role.name, arguments, mounts }
     }
@@ -90,6 +91,7 @@ impl ManifestPatch {
             .chain(earlier.displaced)
             .partition(|word| role::overrides(&self.arguments, word));
         container["command"] = json!([kept, self.arguments.clone()].concat());
+
         // Add an unlimited startup probe, so that the API server waits while etcd has no quorum instead of
         // entering CrashLoopBackOff.
         if self.role == API_SERVER.name
@@ -100,11 +102,13 @@ impl ManifestPatch {
             container["startupProbe"]["periodSeconds"] = json!(1);
             container["startupProbe"]["failureThreshold"] = json!(i32::MAX);
         }
+
         self.replace_entries(
             &mut container["volumeMounts"],
             |path, is_written| json!({"mountPath": path, "readOnly": !is_written}),
         );
         self.replace_entries(&mut pod["spec"]["volumes"], |path, _| json!({"hostPath": {"path": path}}));
+
         pod["metadata"]["annotations"][ANNOTATION] =
             serde_json::to_string(&AppliedPatch { added: self.arguments.clone(), displaced })?.into();
         Ok(())
@@ -131,16 +135,19 @@ pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]
             && pod["metadata"].is_object()
             && (annotations.is_object() || annotations.is_null())
     };
+
     let pod = kube_api_compat::yaml::from_str::<Value>(&text).ok().filter(is_managed);
     let Some((patch, mut pod)) = patches.iter().find(|one| one.role == role).zip(pod) else {
         return Ok(text);
     };
+
     let earlier =
         pod["metadata"]["annotations"][ANNOTATION].as_str().map(serde_json::from_str::<AppliedPatch>);
     let earlier = earlier.transpose()?.unwrap_or_default();
     if earlier.added == patch.arguments {
         return Ok(text);
     }
+
     patch.apply(&mut pod, earlier)?;
     Ok(serde_saphyr::to_string(&pod)?)
 }

@@ -63,11 +63,13 @@ impl ManifestParams<'_> {
     fn pod(&self, name: &str, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: [Value; 2]) -> Value {
         let [live, ready] = probes;
         let command: Vec<String> = std::iter::once(name.to_owned()).chain(flags).collect();
+
         let mounted = |mount: &HostPathMount<'_>| json!({"name": mount.name, "mountPath": mount.to, "readOnly": mount.read_only});
         let volume = |mount: &HostPathMount<'_>| {
             let path = self.data_dir.join(mount.from);
             json!({"name": mount.name, "hostPath": {"path": path.display().to_string()}})
         };
+
         let mut env = vec![("RUST_LOG", "info,kube_client=off".to_owned())];
         if name == "kube-apiserver" {
             env.extend(kube_cluster_programs::reach::proxy::variables([
@@ -77,6 +79,7 @@ impl ManifestParams<'_> {
             ]));
         }
         let env = Vec::from_iter(env.iter().map(|(name, value)| json!({"name": name, "value": value})));
+
         json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "namespace": "kube-system", "labels": {"component": name, "tier": "control-plane"},
             "annotations": {PROGRAM: self.program}},
@@ -96,6 +99,7 @@ impl ManifestParams<'_> {
             self.membership.map_or([127, 0, 0, 1].into(), ControlPlaneMembership::listen_address),
             2379,
         );
+
         let mut flags = vec![
             format!("--advertise-client-urls=https://{}", SocketAddr::new(self.advertise_address, 2379)),
             format!("--cert-file={dir}/server.crt"),
@@ -108,6 +112,7 @@ impl ManifestParams<'_> {
             format!("--trusted-ca-file={dir}/ca.crt"),
         ];
         flags.extend(self.membership.iter().flat_map(|membership| membership.etcd_flags(&dir)));
+
         let mounts = [
             HostPathMount { name: "etcd-data", from: "store", to: "/var/lib/etcd", read_only: false },
             HostPathMount { name: "etcd-certs", from: "pki/etcd", to: &dir, read_only: true },
@@ -115,6 +120,7 @@ impl ManifestParams<'_> {
         ];
         let probes = [probe("HTTP", 2381, "/livez", 10), probe("HTTP", 2381, "/readyz", 1)];
         let mut pod = self.pod("etcd", flags, &mounts, probes);
+
         // Set the `ETCDCTL_*` variables, so that `etcdctl` needs no flags.
         let file = |name: &str| format!("{dir}/{name}");
         let variables = [
@@ -124,6 +130,7 @@ impl ManifestParams<'_> {
             ("ETCDCTL_KEY", file("server.key")),
         ];
         let variables = variables.iter().map(|(name, value)| json!({"name": name, "value": value}));
+
         if let Some(env) = pod["spec"]["containers"][0]["env"].as_array_mut() {
             env.extend(variables);
         }
@@ -154,6 +161,7 @@ impl ManifestParams<'_> {
         if self.service_cidr.contains(':') {
             flags.insert(2, "--bind-address=::".to_owned());
         }
+
         let mounts = [
             HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
             HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
@@ -179,6 +187,7 @@ impl ManifestParams<'_> {
             "--secure-port=10257".to_owned(),
             "--use-service-account-credentials=true".to_owned(),
         ];
+
         let mounts = [
             HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
             HostPathMount {
@@ -202,6 +211,7 @@ impl ManifestParams<'_> {
             "--leader-elect=true".to_owned(),
             "--secure-port=10259".to_owned(),
         ];
+
         let mounts = [HostPathMount {
             name: "kubeconfig",
             from: "scheduler.kubeconfig",

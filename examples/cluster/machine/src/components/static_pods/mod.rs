@@ -89,6 +89,7 @@ async fn start_at_address(
         supervisor.clone(),
     );
     let control_plane = ControlPlaneHandle { assembly, pki: pki::open(&spec.node.data_dir)? };
+
     let node = start_node(spec, &control_plane, node_spec, health, progress).await?;
     progress.ready(
         "control plane",
@@ -116,6 +117,7 @@ async fn start_node(
     let program = build_id(&*runtime).await?;
 
     let api_ready = until_api_is_ready(assembly.clone(), spec.control_plane.has_rbac).boxed().shared();
+
     let started = async {
         let node = node::start(
             node_spec,
@@ -129,6 +131,7 @@ async fn start_node(
         api_ready.await;
         pod_network::wait_for_node(node_spec.network(), node.ready.clone()).await.map(|_| node)
     };
+
     let running = async {
         tokio::select! {
             node = started => node,

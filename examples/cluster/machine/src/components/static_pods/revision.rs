@@ -63,6 +63,7 @@ pub(super) async fn wait_for_rollout(data_dir: &Path, admin: &Client, node: &str
                 sleep(Duration::from_millis(200)).await;
             }
         };
+
         if timeout(TIMEOUT, ready).await.is_err() {
             return tracing::warn!(pod = name, "the static pod is not ready");
         }

@@ -74,6 +74,7 @@ pub(crate) async fn erase_history(dir: &Path) -> Result<(), Failure> {
     // Use a read rather than a status request, because a read makes the member catch up first.
     let read = call(dir, "kv/range", json!({"key": "AA==", "count_only": true})).await?;
     compact(dir, &read["header"]["revision"]).await?;
+
     // Defragment twice, because the first request may only finish a defragmentation that began before the
     // compaction.
     for _ in 0..2 {
@@ -95,9 +96,11 @@ pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
         let saved = EndpointClient::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_TIMEOUT).await;
         return saved.map_err(|error| format!("failed to save the etcd snapshot: {error}").into());
     }
+
     if !exists(dir) {
         return Err(format!("{} has no store: is this a control plane node?", dir.display()).into());
     }
+
     let path = dir.join("store");
     match Format::found_in(&path)?.is_empty() {
         #[cfg(feature = "rocksdb")]

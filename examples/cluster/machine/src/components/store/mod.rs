@@ -66,6 +66,7 @@ async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), F
         Store::Etcd(urls) => {
             let dialer = install_egress_selector(spec.egress_selector_file.as_deref())?;
             let flags = spec.etcd.with_dialer(dialer);
+
             // After a power failure, the machines of the other etcd members may come back at any time.
             let store = match ControlPlaneMembership::read(&spec.data_dir)? {
                 Some(membership) if !membership.is_new() => flags.open_with_quorum(urls).await?,

@@ -38,9 +38,11 @@ pub(crate) async fn run(dir: PathBuf) {
         tokio::time::sleep(POLL_INTERVAL).await;
         // Skip this round: an unresponsive store is reported by its other clients.
         let Ok(status) = local_store::call(&dir, "maintenance/status", json!({})).await else { continue };
+
         let used = number(&status["dbSizeInUse"]);
         let quota = number(&status["dbSizeQuota"]);
         let is_near_quota = is_near_quota(used, quota);
+
         if let Err(error) = compact_and_disarm(&dir, &status, &previous, is_near_quota).await {
             tracing::debug!(%error, "failed to free space in the store");
         }
@@ -65,6 +67,7 @@ async fn compact_and_disarm(
     if (is_near_quota || has_alarm) && !previous.is_null() {
         local_store::compact(dir, &previous["header"]["revision"]).await?;
     }
+
     if has_alarm && !is_near_quota {
         let raised =
             local_store::call(dir, "maintenance/alarm", json!({"action": "GET", "alarm": "NOSPACE"})).await?;

@@ -34,6 +34,7 @@ pub(crate) async fn serve(
 
     make_private(&node.data_dir.join("etcd"))?;
     let socket = StoreSocket::open(&node.data_dir)?;
+
     let mut listeners = Vec::new();
     for (url, client) in [(URL.to_owned(), "etcdctl"), (socket.url(), "`cluster backup`")] {
         match etcd_member::listen(&url, Some(&tls)).await {
@@ -50,6 +51,7 @@ pub(crate) async fn serve(
         space_alarm_blocks_puts: false,
         ..ServerConfig::default()
     };
+
     Ok(async move {
         if listeners.is_empty() {
             return Ok(());

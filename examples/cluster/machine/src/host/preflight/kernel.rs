@@ -43,6 +43,7 @@ pub(crate) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
             "use --runtime auto, or run as root",
         )
     });
+
     PreflightCheckResult::problems_or_ok(
         [version(), check_modules(&release()), simulated].into_iter().flatten(),
         format!("Linux {}", release()),
@@ -64,6 +65,7 @@ fn check_modules(release: &str) -> Option<PreflightCheckResult> {
     let lists =
         ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).unwrap_or_default());
     let config = fs::read_to_string(format!("/boot/config-{release}")).unwrap_or_default();
+
     // Skip the check if no module is loaded, since a monolithic kernel has no module list. A kernel whose
     // module files an upgrade removed still lists its loaded modules in `/proc/modules`.
     let has_loaded = fs::read_to_string("/proc/modules").is_ok_and(|loaded| !loaded.is_empty());
@@ -72,6 +74,7 @@ fn check_modules(release: &str) -> Option<PreflightCheckResult> {
             || Path::new("/sys/module").join(module).exists()
             || lists.iter().any(|list| list.contains(&format!("/{module}.ko")))
     };
+
     let missing: Vec<_> =
         REQUIRED_OPTIONS.iter().filter(|option| !is_available(option)).map(|(_, module)| *module).collect();
     let remedy = format!("install the modules of Linux {release}, or reboot if the kernel was upgraded");
@@ -94,6 +97,7 @@ fn cgroup_failures(mounted: &CgroupHierarchies) -> Vec<PreflightCheckResult> {
         let remedy = "mount them writable; a container must be privileged";
         return vec![PreflightCheckResult::failure("the cgroups are read-only", remedy)];
     }
+
     let missing = LIMIT_CONTROLLERS.into_iter().filter(|name| !mounted.has_controller(name)).map(|name| {
         let remedy = format!("add cgroup_enable={name} to the kernel's command line, or delegate the controller to this container");
         PreflightCheckResult::failure(format!("no {name} controller"), remedy)

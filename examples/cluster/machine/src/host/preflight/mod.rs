@@ -43,6 +43,7 @@ impl PreflightCheckResult {
             Some(Severity::Warning) => "warning",
             Some(Severity::Error) => "FAILED",
         };
+
         let remedy = if self.remedy.is_empty() {
             String::new()
         } else {

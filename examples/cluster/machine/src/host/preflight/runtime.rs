@@ -55,6 +55,7 @@ pub(crate) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
             Err(error) => vec![PreflightCheckResult::failure(error.to_string(), "")],
         };
     }
+
     match machine.runtime() {
         Runtime::Embedded => PreflightCheckResult::problems_or_ok(probe(dir), "overlayfs and veth work"),
         Runtime::Cri(_) | Runtime::Fake => Vec::new(),
@@ -90,6 +91,7 @@ fn missing_capabilities(effective: CapabilitySet) -> Option<PreflightCheckResult
 fn overlay_failure(error: &io::Error, dir: &Path, file_system: Option<&str>) -> Option<PreflightCheckResult> {
     let dir = dir.display();
     let remedy = "set --data-dir to a directory on another file system";
+
     Some(match (Errno::from_io_error(error)?, file_system) {
         (Errno::NODEV, _) => PreflightCheckResult::failure("the kernel has no overlayfs", MODULES_REMEDY),
         (Errno::INVAL, Some(name)) => PreflightCheckResult::failure(format!("{dir} is on {name}"), remedy),

@@ -31,6 +31,7 @@ pub(super) fn delegate(holder: &Process, has_scope: bool) -> Option<String> {
             own.ancestors().filter(|group| is_writable(group)).last()?.join(format!("kube-{}", holder.pid))
         }
     };
+
     let leaf = directory(&delegated)?.join("holder");
     let moved =
         fs::create_dir_all(&leaf).and_then(|()| fs::write(leaf.join("cgroup.procs"), holder.pid.to_string()));

@@ -30,12 +30,14 @@ pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
             format!("the pods of {} are rootless: run --clean as its owner", data_dir.display()).into()
         );
     }
+
     let holder = Holder::find_or_start(data_dir).await?;
     let status =
         entry::command(&holder, Command::new(entry::program()?)).arg(ARGUMENT).arg(data_dir).status()?;
     if !status.success() {
         return Err(format!("removing the pods has failed ({status})").into());
     }
+
     members::kill_all(&holder.process).await?;
     cgroup::remove(holder.cgroup.as_deref());
     Ok(remove_state(data_dir)?)

@@ -30,12 +30,15 @@ pub(crate) fn enter(holder: &str) -> Result<(), Failure> {
     if fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))? {
         let program = program()?;
         let dir = std::env::current_dir();
+
         let namespaces = Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION;
         move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
         let _inaccessible = dir.and_then(std::env::set_current_dir);
+
         // Shims run from a clone of the executable's mount, which must belong to this mount namespace.
         return Err(Command::new(program).args(std::env::args_os().skip(1)).exec().into());
     }
+
     HOST_NETWORKS.get_or_init(|| HostNetwork::read().unwrap_or_default().networks);
     host_network::keep()?;
     Ok(move_into_thread_name_spaces(pidfd.as_fd(), Namespace::NETWORK)?)

@@ -32,11 +32,13 @@ fn set_up(data_dir: &Path) -> Result<(), Failure> {
     rustix::process::setsid()?;
     next_step()?;
     node::unshare_user()?;
+
     let delegated = next_step()?;
     node::unshare_node()?;
     if !delegated.is_empty() {
         cgroup::mount_as_root(&delegated)?;
     }
+
     next_step()?;
     runtime::check_host(data_dir)?;
     probe_nftables()

@@ -36,6 +36,7 @@ impl Holder {
         if let Some(holder) = Self::find(data_dir)? {
             return Ok(holder);
         }
+
         if let Some(former) = json_file::read::<Self>(&record(data_dir))? {
             // Pods that outlived a killed holder are connected to its network namespace, not to the new one.
             if let Some(survivor) = members::find_survivor(former.user_namespace, data_dir) {
@@ -43,9 +44,11 @@ impl Holder {
             }
             cgroup::remove(former.cgroup.as_deref());
         }
+
         let (holder, mut starting) = StartingHolder::start(data_dir)?;
         make_private(&state_dir(data_dir))?;
         json_file::write(&record(data_dir), &holder)?;
+
         starting.send("")?;
         starting.is_kept = true;
         Ok(holder)
@@ -71,10 +74,12 @@ impl StartingHolder {
         let scoped = scope.and_then(|command| Self::spawn(command, dir).ok());
         let has_scope = scoped.is_some();
         let mut starting = scoped.map_or_else(|| Self::spawn(Command::new(&program), dir), Ok)?;
+
         let process = Process::find(starting.child.id()).ok_or(EXITED)?;
         starting.cgroup = cgroup::delegate(&process, has_scope);
         starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
         starting.step("")?;
+
         let user_namespace = members::user_namespace(&process).ok_or(EXITED)?;
         Ok((Holder { process, user_namespace, cgroup: starting.cgroup.clone() }, starting))
     }

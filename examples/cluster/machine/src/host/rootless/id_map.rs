@@ -19,6 +19,7 @@ pub(super) fn write(holder: &Process) -> Result<(), Failure> {
     let uid = geteuid().as_raw();
     let gid = getegid().as_raw();
     let dir = holder.proc_dir();
+
     if !map_range("newuidmap", "/etc/subuid", holder, uid) {
         fs::write(dir.join("uid_map"), format!("0 {uid} 1"))?;
     }
@@ -38,6 +39,7 @@ fn map_range(helper: &str, file: &str, holder: &Process, own: u32) -> bool {
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
+
     tracing::warn!(error, "{helper} failed");
     false
 }
@@ -55,6 +57,7 @@ fn subordinate_range(file: &str) -> Option<SubordinateRange> {
         .and_then(|line| line.split(':').next())
         .map(str::to_owned)
         .or_else(|| std::env::var("USER").ok());
+
     largest_range(&fs::read_to_string(file).ok()?, [&uid, name.as_ref().unwrap_or(&uid)])
 }
 

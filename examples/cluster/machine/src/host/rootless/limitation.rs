@@ -52,6 +52,7 @@ pub(crate) fn survey(data_dir: &Path, dir: &Path) -> Result<Vec<Limitation>, Fai
         Some(holder) => (holder, None),
         None => StartingHolder::start(dir).map(|(holder, trial)| (holder, Some(trial)))?,
     };
+
     let delegated = holder.cgroup.and_then(|group| cgroup::directory(group.as_ref()));
     let limitations = [
         ids(UserNamespace::read(&holder.process.proc_dir()).as_ref()),
@@ -63,6 +64,7 @@ pub(crate) fn survey(data_dir: &Path, dir: &Path) -> Result<Vec<Limitation>, Fai
 
 pub(crate) fn ids(namespace: Option<&UserNamespace>) -> Option<Limitation> {
     namespace.filter(|namespace| namespace.uids.last() == 0 || namespace.gids.last() == 0)?;
+
     let first = match id_map::has_helpers() {
         true => "give your user a range in /etc/subuid and /etc/subgid",
         false => "install newuidmap (package uidmap or shadow-utils)",

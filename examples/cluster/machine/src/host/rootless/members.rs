@@ -29,6 +29,7 @@ pub(super) async fn kill_all(member: &Process) -> Result<(), Failure> {
     if !member.is_running() || inode == fs::metadata("/proc/self/ns/user")?.ino() {
         return Ok(());
     }
+
     let killed = async {
         while members(inode).inspect(kill).count() > 0 {
             tokio::time::sleep(Duration::from_millis(20)).await;

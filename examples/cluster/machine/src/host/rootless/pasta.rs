@@ -31,6 +31,7 @@ const MESSAGE: &str = "pods cannot connect to anything outside the cluster";
 /// Starts pasta unless it runs, and keeps trying: it may crash, be installed later, or wait for the host's network.
 pub(crate) async fn start(data_dir: &Path, supervisor: &TaskSupervisor) -> Result<(), Limitation> {
     let started = ensure_running(data_dir).await;
+
     let data_dir = data_dir.to_owned();
     supervisor.spawn_until_shutdown("pasta", async move {
         loop {
@@ -62,6 +63,7 @@ async fn ensure_running(data_dir: &Path) -> Result<(), Limitation> {
     if UdpSocket::bind("0.0.0.0:0").is_ok_and(has_interface) {
         return Ok(());
     }
+
     launch(find()?, netns_file(data_dir)).await.map_err(|error| {
         Limitation::new(
             format!("{MESSAGE} (pasta: {error})"),
@@ -75,8 +77,10 @@ async fn launch(program: PathBuf, netns: PathBuf) -> io::Result<()> {
     let mut command = Command::new(program);
     command.args(OPTIONS.split(' ')).args(["--ns-ifname", INTERFACE, "--gateway", GATEWAY]);
     command.arg("--address").arg(LoopbackFallbacks::ADDRESS.to_string()).arg("--netns").arg(netns);
+
     let run = move || command.stdin(Stdio::null()).output();
     let output = host_network::run(async move { tokio::task::spawn_blocking(run).await? }).await?;
+
     let errors = String::from_utf8_lossy(&output.stderr);
     match errors.lines().rfind(|line| !line.is_empty() && !line.contains("syslog")) {
         _ if output.status.success() => Ok(()),

@@ -88,6 +88,7 @@ pub(crate) fn check_options(machine: &MachineConfig) -> Result<(), Failure> {
         ("--load-balancer-range", cluster.load_balancer_range.is_some()),
         ("IPv6", machine.ranges.has_ipv6()),
     ];
+
     match options.into_iter().find(|(_, is_set)| *is_set) {
         Some((option, _)) => Err(format!("a rootless node does not support {option}").into()),
         None => Ok(()),

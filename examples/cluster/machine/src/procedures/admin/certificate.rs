@@ -19,6 +19,7 @@ pub fn check_certificates(dir: &Path) -> Result<(), Failure> {
     if files.is_empty() {
         return Err(format!("{} has no certificates", dir.display()).into());
     }
+
     let rows = files.iter().filter_map(|file| {
         let certificate = file.certificate.as_ref()?;
         let renewed_by = if file.is_renewed() { "cluster" } else { "operator" };
@@ -33,6 +34,7 @@ pub fn check_certificates(dir: &Path) -> Result<(), Failure> {
         ])
     });
     Progress::new().say(&format_table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
+
     let warnings: Vec<String> = files.iter().filter_map(|file| file.warning(now)).collect();
     if warnings.is_empty() { Ok(()) } else { Err(warnings.join("\n").into()) }
 }
@@ -49,6 +51,7 @@ pub fn rotate_certificates(dir: &Path) -> Result<(), Failure> {
         )
         .into());
     }
+
     for path in certificates::reissue(dir, Timestamp::now())? {
         Progress::new().say(&format!("{} is issued again", path.display()));
     }

@@ -60,6 +60,7 @@ pub async fn encryption(administrator: &ClusterAdminAccess, action: EncryptionAc
         }
         (EncryptionAction::Disable, _) => session.switch_to(None).await?,
     }
+
     Progress::new().say(&session.status().await?);
     Ok(())
 }
@@ -81,9 +82,11 @@ impl EncryptionKeyUpdater {
             )
             .into());
         }
+
         let admin =
             client::from_kubeconfig(&kubeconfig.clone().unwrap_or_else(|| data_dir.join("admin.kubeconfig")))
                 .await?;
+
         let local = Keyring::read(&pki)?;
         let newer = PublishedKeyring::get(&admin)
             .await?
@@ -97,8 +100,10 @@ impl EncryptionKeyUpdater {
         let previous = std::mem::replace(&mut self.keyring.active, key.clone());
         self.keyring.is_rewritten = false;
         self.publish(KEY_LOAD_TIMEOUT).await?;
+
         let count = self.rewrite_secrets().await?;
         Progress::new().say(&format!("{count} Secrets are rewritten"));
+
         if previous != key {
             self.keyring
                 .keys
@@ -106,6 +111,7 @@ impl EncryptionKeyUpdater {
         }
         self.keyring.is_rewritten = true;
         self.publish(if key.is_some() { ERASE_TIMEOUT } else { KEY_LOAD_TIMEOUT }).await?;
+
         if key.is_some() {
             Progress::new().say(match DataDirState::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
                 true => "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`",
@@ -122,8 +128,10 @@ impl EncryptionKeyUpdater {
         if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
             return Err("another `cluster encryption` is changing the keys".into());
         }
+
         self.keyring.generation += 1;
         PublishedKeyring::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
+
         let activity = Activity::start(match timeout == ERASE_TIMEOUT {
             true => "waiting for earlier versions of Secrets to be erased",
             false => "waiting for the keys to be loaded",
@@ -147,11 +155,13 @@ impl EncryptionKeyUpdater {
     async fn lagging_nodes(&self) -> Result<Option<String>, Failure> {
         let Some(published) = PublishedKeyring::get(&self.admin).await? else { return Ok(None) };
         let nodes = objects::all::<Node>(&self.admin).list(&ListParams::default().labels(ha::LABEL)).await?;
+
         // The Node of a non-HA control plane may or may not have the control plane label.
         let is_ha = self.pki.parent().map(ControlPlaneMembership::read).transpose()?.flatten().is_some();
         let names = nodes.iter().filter(|_| is_ha).map(ResourceExt::name_any);
         let lagging: Vec<_> =
             names.filter(|node| published.confirmed_by(node) != self.keyring.generation).collect();
+
         Ok(match lagging.is_empty() {
             true => (!published.is_confirmed()).then(|| "the API server".to_owned()),
             false => Some(lagging.join(", ")),
@@ -164,6 +174,7 @@ impl EncryptionKeyUpdater {
         let mut page = ListParams::default().limit(100);
         let mut count = 0;
         let activity = Activity::start("rewriting Secrets");
+
         loop {
             let secrets = objects::all::<Secret>(&self.admin).list(&page).await?;
             for secret in &secrets.items {
@@ -182,6 +193,7 @@ impl EncryptionKeyUpdater {
                     }
                 }
             }
+
             let Some(token) = secrets.metadata.continue_.filter(|token| !token.is_empty()) else {
                 return Ok(count);
             };
@@ -197,6 +209,7 @@ impl EncryptionKeyUpdater {
         if !is_rewritten && !keys.is_empty() {
             text += "\nthe last change is unfinished: run its command again";
         }
+
         Ok(text
             + &self
                 .lagging_nodes()

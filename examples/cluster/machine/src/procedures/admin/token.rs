@@ -112,6 +112,7 @@ impl ClusterAdminAccess {
                 format!("{} --control-plane --certificate-key {key}", join_command(&cluster_info, &token)?)
             }
         };
+
         Progress::new().say(&line);
         Ok(())
     }
@@ -190,6 +191,7 @@ impl ClusterAdminAccess {
             )
             .into());
         }
+
         client::from_kubeconfig(&kubeconfig).await
     }
 }
@@ -204,6 +206,7 @@ struct SignedToken {
 impl SignedToken {
     fn into_issued(self) -> Result<IssuedToken, Failure> {
         let info = ClusterInfo::read(&serde_json::from_value(self.cluster_info)?)?;
+
         let request = JoinRequest {
             address: Some(info.server.trim_start_matches("https://").to_owned()),
             token: Some(self.token.clone()),
@@ -234,12 +237,14 @@ fn token_secret(
 ) -> Value {
     let mut data = json!({"token-id": token.id(), "token-secret": token.secret(), "auth-extra-groups": BOOTSTRAPPERS,
         "usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true"});
+
     if let Some(expiration) = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero()) {
         data["expiration"] = expiration.round(jiff::Unit::Second).unwrap_or(expiration).to_string().into();
     }
     if let Some(description) = description {
         data["description"] = description.into();
     }
+
     json!({"metadata": {"name": format!("{SECRET_NAME_PREFIX}{}", token.id())}, "type": SECRET_TYPE, "stringData": data})
 }
 
@@ -257,6 +262,7 @@ async fn create_signed_token(
 
     let maps = objects::namespaced::<ConfigMap>(client, "kube-public");
     let signature = format!("jws-kubeconfig-{}", token.id());
+
     for _ in 0..MAX_POLLS {
         let map = maps.get_opt("cluster-info").await?;
         if let Some(map) = map.filter(|map| map.data["data"][&signature].is_string()) {
@@ -264,6 +270,7 @@ async fn create_signed_token(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     Err("kube-public/cluster-info has not been signed with the new token: is kube-controller-manager running?"
         .into())
 }
@@ -273,6 +280,7 @@ fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure>
     let info = ClusterInfo::read(&serde_json::from_value(data.clone())?)?;
     let server = info.server.trim_start_matches("https://");
     let hash = KeyHash::of_certificate(&info.ca_pem)?;
+
     let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
     if host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         return Err(format!(
@@ -280,6 +288,7 @@ fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure>
         )
         .into());
     }
+
     Ok(format!("cluster join {server} --token {} --ca-hash {hash}", format_token(token)))
 }
 
@@ -318,6 +327,7 @@ fn format_token_table(tokens: &[DynamicObject]) -> String {
             field(token, "description")
         )
     }));
+
     lines.iter().map(|line| line.trim_end()).collect::<Vec<_>>().join("\n")
 }
 

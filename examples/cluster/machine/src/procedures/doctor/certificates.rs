@@ -28,6 +28,7 @@ fn check_expiry(files: &[CertificateFile], now: Timestamp) -> Vec<PreflightCheck
             false => condition.into(),
         }
     });
+
     let earliest_expiry = files.iter().filter_map(|file| Some(file.certificate.as_ref()?.not_after)).min();
     let ok_message = earliest_expiry
         .map(|until| format!("{}, valid until {} or later", files.len(), until.strftime("%F")));
@@ -38,6 +39,7 @@ pub(super) async fn clock(dir: &Path) -> Vec<PreflightCheckResult> {
     let now = Timestamp::now();
     let remedy = "timedatectl set-ntp true, or install chrony";
     let now_text = now.strftime("%F %T UTC");
+
     let issued_at =
         CertificateFile::all(dir).into_iter().filter_map(|file| Some(file.certificate?.not_before)).max();
     if let Some(issued_at) = issued_at.filter(|issued_at| *issued_at > now) {
@@ -46,6 +48,7 @@ pub(super) async fn clock(dir: &Path) -> Vec<PreflightCheckResult> {
             remedy,
         )];
     }
+
     let result =
         Command::new("timedatectl").args(["show", "--property=NTPSynchronized", "--value"]).output().await;
     vec![match result.map(|output| output.stdout).unwrap_or_default().trim_ascii() {

@@ -18,12 +18,14 @@ pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
             return vec![PreflightCheckResult::failure(format!("{}: {error}", dir.display()), remedy)];
         }
     };
+
     let options = space.f_flag.contains(StatVfsMountFlags::NOEXEC).then_some("noexec");
     let condition = observe::disk(dir).and_then(|facts| checks::disk(&facts));
     let problems = unsupported_file_system(dir)
         .into_iter()
         .chain(options)
         .map(|problem| PreflightCheckResult::failure(format!("{} is {problem}", dir.display()), remedy));
+
     let free = space.f_bavail.saturating_mul(space.f_frsize) as f64 / GIB;
     PreflightCheckResult::problems_or_ok(
         problems

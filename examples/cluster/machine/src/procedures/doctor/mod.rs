@@ -94,6 +94,7 @@ pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Resu
     if options.config_errors.is_empty() || configuration.level.is_some() {
         findings.push(("config", configuration));
     }
+
     match PreflightCheckContext::new(machine.clone()) {
         Ok(target) => findings.extend(check_host_and_data(&target).await),
         Err(error) => findings.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
@@ -139,6 +140,7 @@ async fn check_host_and_data(target: &PreflightCheckContext) -> Vec<(&'static st
         ("store", store::check(target).await),
         ("health", if target.is_running { check_health(&target.machine).await } else { Vec::new() }),
     ];
+
     let with_subject =
         |(subject, findings): (_, Vec<_>)| findings.into_iter().map(move |finding| (subject, finding));
     checks.into_iter().flat_map(with_subject).collect()
@@ -150,6 +152,7 @@ async fn check_health(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
         Ok(report) => report,
         Err(error) => return vec![PreflightCheckResult::failure(error.to_string(), "")],
     };
+
     let own = report.conditions.into_iter().filter(|it| it.node == report.node).map(|it| it.condition);
     let unchecked = own.filter(|condition| {
         !["disk", "certificates"].contains(&condition.part.as_str())

@@ -14,6 +14,7 @@ pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckR
     if target.is_worker || target.is_new || !target.machine.has_store_on_disk() {
         return Vec::new();
     }
+
     let state = DataDirState::read(data_dir).unwrap_or_default();
     if target.is_running && state.external_store {
         return Vec::new();
@@ -21,10 +22,12 @@ pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckR
     if let Err(error) = state.check_no_data_loss(data_dir) {
         return vec![PreflightCheckResult::failure(error.to_string(), "")];
     }
+
     let dir = data_dir.join("store");
     if !dir.is_dir() {
         return Vec::new();
     }
+
     let verify = async || {
         let dir = dir.clone();
         tokio::task::spawn_blocking(move || LogEngine::verify(&dir)).await?
@@ -36,6 +39,7 @@ pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckR
     if target.is_running && !verify().await.is_err_and(|again| again.to_string() == error.to_string()) {
         return vec![PreflightCheckResult::ok("it is being written; stop the cluster to verify all of it")];
     }
+
     let cause = format!("{}: {error}", dir.display());
     vec![match error.kind() {
         ErrorKind::InvalidData => Reason::StoreCorrupt.because(cause).into(),

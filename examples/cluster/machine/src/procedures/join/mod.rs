@@ -36,17 +36,21 @@ pub(crate) async fn run(
     let reporter = &Reporter::new(progress.clone());
     let (facts, enrollment) = observe::observe(machine, request).await?;
     let steps = plan::plan(&facts)?;
+
     if request.dry_run {
         reporter.show_dry_run(&steps);
         return Ok(JoinOutcome::Nothing);
     }
+
     let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
         return Ok(JoinOutcome::StartOwnCluster);
     };
+
     let lock = DataDir::inspect(&machine.data_dir)?.open()?;
     let executor = JoinExecutor { machine, request, enrollment };
     for (step, _activity) in reporter.steps(steps, false) {
         executor.apply(step, reporter).await?;
     }
+
     Ok(JoinOutcome::StartNode { joined: Box::new(executor.enrollment.joined), lock })
 }

@@ -75,6 +75,7 @@ pub(super) async fn observe(
             Err(error) => facts.control_plane = ControlPlaneJoinOutcome::Failed(reach::explained(&*error)),
         }
     }
+
     Ok((facts, Some(enrollment)))
 }
 
@@ -110,6 +111,7 @@ async fn observe_new_cluster(
     let Some(DiscoveredCluster { info, settings, .. }) = run_discovery(facts, None, request).await else {
         return Ok(None);
     };
+
     let joined = JoinRecord::new(info, settings, machine);
     check_ranges(&joined, machine)?;
     if request.certificate_key.is_none() {
@@ -133,6 +135,7 @@ async fn observe_joined_cluster(
             .filter_map(|ca| KeyHash::of_certificate(ca).ok()),
     );
     facts.is_hash_known = request.ca_hash.is_none_or(|hash| hashes.contains(&hash));
+
     let certificate = std::fs::read_to_string(discover::config(&joined, &facts.dir).client_file());
     let is_current = request.ca_hash.as_ref() == hashes.first()
         && certificate.ok().is_none_or(|certificate| is_signed_by(&certificate, &joined.ca));
@@ -144,6 +147,7 @@ async fn observe_joined_cluster(
         joined.ca = info.ca_pem;
         return Ok(joined);
     }
+
     let Some(requested) = request.address.as_deref().map(discover::url).transpose()? else {
         return Ok(joined);
     };
@@ -183,12 +187,14 @@ async fn run_discovery(
         },
         Err(error) => DiscoveryOutcome::Failed(reach::explained(&**error)),
     };
+
     discovered.ok()
 }
 
 /// Uses a Node's trusted CAs annotation to decide whether the Node belongs to the machine that trusts `ca_pem`.
 pub(super) fn classify_node(trusted_cas: Option<&str>, ca_pem: &str) -> ExistingNodeOwnership {
     let Some(listed) = trusted_cas else { return ExistingNodeOwnership::Unattributed };
+
     let own = split_certificates(ca_pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
     match own
         .map(|hash| short_hash(hash.to_string().as_bytes()))
@@ -262,6 +268,7 @@ fn check_ranges(joined: &JoinRecord, machine: &MachineConfig) -> Result<(), Fail
     let config = joined.apply(machine.clone());
     let server =
         joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
+
     ranges::refuse_overlap(
         config.ranges.primary(),
         &addresses::host_networks(&config.ranges, config.cluster.pod_network)?,

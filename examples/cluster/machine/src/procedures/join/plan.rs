@@ -125,6 +125,7 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         }
         _ => {}
     }
+
     let mut steps = match &facts.joined_server {
         None => first_join(facts)?,
         Some(server) => rejoin(facts, server)?,
@@ -137,6 +138,7 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         _ if promotion.contains(&JoinStep::VerifyStore) => JoinStep::StartControlPlane,
         _ => JoinStep::StartLearner,
     };
+
     // A control plane node signs its own certificates.
     steps.retain(|step| *step != JoinStep::RequestCertificate || start == JoinStep::StartWorker);
     Ok([steps, promotion, vec![JoinStep::Save, start]].concat())
@@ -149,6 +151,7 @@ fn interrupted(facts: &JoinPlanInput) -> String {
 fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
     let dir = facts.dir.display();
     let name = &facts.node;
+
     match &facts.discovery {
         DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => {
             Err(Error::Refused(interrupted(facts)))
@@ -198,6 +201,7 @@ fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, E
             )
         }
     };
+
     let dir = facts.dir.display();
     let name = &facts.node;
     let text =
@@ -230,6 +234,7 @@ fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         }
         ControlPlaneJoinOutcome::Available(conflicts) => conflicts,
     };
+
     let removals = conflicts.iter().map(replace_member);
     removals.chain([JoinStep::WriteMembership, JoinStep::WriteKeys].map(Ok)).collect()
 }

@@ -170,6 +170,7 @@ pub(crate) async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
     if let Some(process) = holder(dir) {
         kill_process(process, Signal::TERM).map_err(|error| format!("stopping the kubelet: {error}"))?;
     }
+
     let started = Instant::now();
     loop {
         match StateDir::lock(dir) {

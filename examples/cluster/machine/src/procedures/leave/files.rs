@@ -88,10 +88,12 @@ fn move_dir(dir: &Path, name: &str, aside: &Path) -> Result<(), Failure> {
     let copied = removal
         .paths()
         .try_for_each(|path| copy(&path, &aside.join(path.strip_prefix(dir).unwrap_or(&path))));
+
     if let Err(error) = copied.and_then(|()| Ok(rustix::fs::syncfs(File::open(aside)?)?)) {
         let _incomplete = fs::remove_dir_all(&target).and_then(|()| fs::remove_dir(aside));
         return Err(format!("copy {} to {}: {error}", source.display(), target.display()).into());
     }
+
     removal.run().map(drop)
 }
 

@@ -34,6 +34,7 @@ pub(super) async fn observe(leave: &LeaveProcedure, records: &PersistedJoinState
         MachineRole::Worker | MachineRole::Enrolling => joined_server.or(sponsor),
         _ => own_server.or(joined_server),
     };
+
     LeavePlanInput {
         dir: dir.to_owned(),
         node: records.node().unwrap_or_default().to_owned(),
@@ -77,6 +78,7 @@ async fn dry_run_node_deletion(dir: &Path, joined: &JoinRecord) -> NodeDeletionC
             result => Ok::<_, Failure>(result.map(|_| NodeDeletionCheck::Allows)?),
         }
     };
+
     let result = tokio::time::timeout(TIMEOUT, delete).await;
     let result = result.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into()));
     result.unwrap_or_else(|error| NodeDeletionCheck::Unreachable(reach::explained(&*error)))
@@ -128,6 +130,7 @@ async fn observe_members(
         (Err(_), Some(local)) => (local.members.clone(), false),
         (Err(error), None) => return Err(error),
     };
+
     let describe = async |member: EtcdMember| -> Result<ObservedEtcdMember, Failure> {
         let address =
             member.address().ok_or_else(|| format!("the etcd member {} has no IP address", member.name))?;
@@ -137,6 +140,7 @@ async fn observe_members(
             // that address.
             None => address == own.address && (member.name.is_empty() || member.name == own.node),
         };
+
         let EtcdMember { id, name, is_learner, .. } = member;
         let has_quorum = has_quorum && !is_own && !is_learner && etcd.has_quorum(address).await;
         Ok(ObservedEtcdMember {
@@ -149,5 +153,6 @@ async fn observe_members(
             has_quorum,
         })
     };
+
     join_all(members.into_iter().map(describe)).await.into_iter().collect()
 }

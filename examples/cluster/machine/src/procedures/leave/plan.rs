@@ -123,6 +123,7 @@ pub(super) fn plan(facts: &LeavePlanInput) -> Result<Vec<LeaveStep>, Refusal> {
         MembershipStatus::SharedStore(successor) => leave_shared_store(facts, successor)?,
         MembershipStatus::Departed(departure) => (leave_node(facts, None, None), departure.clone()),
     };
+
     let set_aside = departure.keeps_data.then_some(LeaveStep::SetDataAside);
     steps.extend([LeaveStep::RecordDeparture(departure), LeaveStep::CleanHost]);
     steps.extend(set_aside);
@@ -194,16 +195,19 @@ fn leave_control_plane(
             return Ok((steps.concat(), departure(&facts.server, true)));
         }
     };
+
     let own = members.iter().find(|member| member.is_own);
     let server = Some(successor.server.as_str());
     // The Node with this name may already belong to a replacement machine.
     let is_replaced = members.iter().any(|member| !member.is_own && member.name == facts.node);
     let through = server.filter(|_| !is_replaced);
+
     let mut steps = leave_node(facts, through.filter(|_| own.is_some()), through);
     // Stop the components while etcd still serves them, so that they release their Leases and the API server
     // withdraws from its Service's endpoints.
     steps.push(LeaveStep::StopRoles);
     steps.extend(own.map(|own| LeaveStep::RemoveMember { id: own.id.clone(), through: successor.address }));
+
     // Keep the data of a member that a recovery removed, because it may hold writes that the cluster lacks.
     Ok((steps, departure(&successor.server, own.is_none())))
 }
@@ -212,6 +216,7 @@ fn leave_control_plane(
 fn successor(members: &[ObservedEtcdMember]) -> Result<&ObservedEtcdMember, String> {
     let others = Vec::from_iter(members.iter().filter(|member| !member.is_own && !member.is_learner));
     let reachable = Vec::from_iter(others.iter().filter(|member| member.has_quorum));
+
     match (reachable.first(), reachable.len(), others.len()) {
         (Some(successor), up, all) if up > all / 2 => Ok(successor),
         (.., 0) => Err("it is the last control plane node".to_owned()),

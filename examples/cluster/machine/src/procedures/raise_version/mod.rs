@@ -117,6 +117,7 @@ fn plan(
             "the cluster is at {stored}, and a version is never lowered: restore a backup from before"
         )));
     }
+
     let mut steps = Vec::new();
     if version > stored {
         if let Some(obstacle) = obstacle {
@@ -127,6 +128,7 @@ fn plan(
         }
         steps = vec![VersionUpgradeStep::Backup, VersionUpgradeStep::Store(version)];
     }
+
     let behind = servers.iter().filter(|server| server.served_version.is_some_and(|serves| serves < version));
     steps.extend(behind.map(|ApiServerInfo { node, url, .. }| VersionUpgradeStep::Await {
         node: node.clone(),
@@ -145,6 +147,7 @@ fn check_servers(servers: &[ApiServerInfo]) -> Result<(), String> {
             down.node
         ));
     }
+
     let other = servers.iter().find(|server| servers.first().is_some_and(|own| own.build != server.build));
     other.map_or(Ok(()), |other| {
         Err(format!(
@@ -187,6 +190,7 @@ impl VersionUpgradeProcedure {
         for (step, _activity) in reporter.steps(steps, self.dry_run) {
             apply(&self.data_dir, step, reporter).await?;
         }
+
         if !self.dry_run {
             reporter.say(&format!("the cluster is at {}", self.version));
         }
@@ -203,6 +207,7 @@ impl VersionUpgradeProcedure {
         } else if state.external_store || !state.has_store {
             return Ok(VersionUpgradePlanInput::OtherStore);
         }
+
         let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
         let record = ClusterVersionRecord::read(store).await?;
         let checked = match record.check_raise(store, self.version).await {
@@ -210,6 +215,7 @@ impl VersionUpgradeProcedure {
             Err(error) => Err(error.into()),
         };
         let obstacle = checked.err().map(|error| explained(&*error));
+
         let servers = list_api_servers(dir, state.server).await?;
         Ok(VersionUpgradePlanInput::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
     }
@@ -229,6 +235,7 @@ async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Fa
 async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {
     let admin = admin_client(dir).await?;
     let machine = MachineConfig::stored(dir)?;
+
     let mut urls = vec![(machine.node_name(), own_url)];
     let mut builds = BTreeMap::new();
     if let Some(membership) = ControlPlaneMembership::read(dir)? {
@@ -279,6 +286,7 @@ async fn apply(dir: &Path, step: VersionUpgradeStep, reporter: &Reporter) -> Res
             let behind = |serves| {
                 format!("{node} still serves {serves}: restart its `cluster`, and run this again").into()
             };
+
             retry(|| async {
                 fetch_served_version(&machine, &url)
                     .await

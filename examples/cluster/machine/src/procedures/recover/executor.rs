@@ -33,6 +33,7 @@ impl RecoverExecutor {
     pub(super) async fn apply(&self, step: RecoverStep, reporter: &Reporter) -> Result<(), Failure> {
         let machine = &self.machine;
         let dir = &self.machine.data_dir;
+
         match step {
             RecoverStep::StopEtcd => stop_static_pods(machine, &["etcd"]).await?,
             RecoverStep::RemoveEtcdManifest => {
@@ -108,6 +109,7 @@ impl RecoverExecutor {
     async fn reissue_certificate(&self) -> Result<(), Failure> {
         let dir = &self.machine.data_dir;
         fence::reissue(dir)?;
+
         let address = SocketAddr::from(([127, 0, 0, 1], self.machine.control_plane.secure_port)).to_string();
         let ca = std::fs::read_to_string(dir.join("pki/ca.crt"))?;
         retry(|| async {

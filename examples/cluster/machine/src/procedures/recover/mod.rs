@@ -88,6 +88,7 @@ impl QuorumRecoveryProcedure {
                 EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await?,
             ),
         };
+
         let has_epoch = !fence::read_epochs(dir)?.is_empty();
         Ok(RecoveryPlanInput { member, has_epoch, is_running, force: self.force })
     }

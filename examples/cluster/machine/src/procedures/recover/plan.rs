@@ -46,6 +46,7 @@ pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, Refusa
     let peers = lost_peers(facts)?;
     let mut steps =
         vec![if facts.is_running { RecoverStep::RemoveEtcdManifest } else { RecoverStep::StopEtcd }];
+
     // If the etcd member list has no peers, an interrupted recovery has already taken the backup and recorded
     // the recovery epoch (the fencing timestamp).
     steps.extend((!peers.is_empty()).then_some(RecoverStep::BackUp));
@@ -53,6 +54,7 @@ pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, Refusa
     // the recovered store fences off the old nodes.
     steps.extend((!peers.is_empty() || !facts.has_epoch).then_some(RecoverStep::AdvanceEpoch));
     steps.push(RecoverStep::ForceNewCluster(peers.iter().map(|peer| peer.name.clone()).collect()));
+
     steps.extend([
         RecoverStep::ReissueCertificate,
         RecoverStep::RenewKubeconfigs,

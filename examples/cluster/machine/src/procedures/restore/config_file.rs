@@ -38,6 +38,7 @@ impl ConfigFileSummary {
         let value =
             |key: &str| entries.get(key).map(|value| value.get(0).unwrap_or(value)).and_then(Value::as_str);
         let ip = value("node-ip").and_then(|list| list.split(',').next()?.parse().ok());
+
         Self {
             keys: entries.keys().cloned().collect(),
             node_name: value("node-name").map(str::to_lowercase),
@@ -95,6 +96,7 @@ fn comment_out_keys(text: &str, keys: &[&str]) -> String {
         }
         if is_removed && !line.trim().is_empty() { format!("# {line}") } else { line.to_owned() }
     }));
+
     let mut expected = entries(text);
     expected.retain(|key, _| !keys.contains(&key.as_str()));
     if entries(&commented) == expected { commented } else { format!("{:#}\n", Value::Object(expected)) }

@@ -43,6 +43,7 @@ impl RestoreExecutor {
         let machine = &self.machine;
         let dir = &self.machine.data_dir;
         let staged = self.staged.as_mut().ok_or("the backup is installed already");
+
         match step {
             RestoreStep::ExpectStore => expect_store(machine)?,
             RestoreStep::KeepNodeName(name) => keep_node_name(machine, staged?, name)?,
@@ -82,6 +83,7 @@ impl RestoreExecutor {
             Some(_) => staged.install_without_store()?,
             None => staged.install(&[])?,
         };
+
         if let Some(kept) = kept {
             reporter.say(&format!("what it replaces is in {}", kept.display()));
         }

@@ -40,8 +40,10 @@ pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
     if let Ok(Some(published)) = settings::cached(dir) {
         machine.cluster = published.settings();
     }
+
     machine.node.name = machine.node.name.take().or_else(|| node_name::recorded(dir).ok().flatten());
     machine = node_name::apply(machine);
+
     let membership = ControlPlaneMembership::read(dir).ok().flatten();
     membership.and_then(|membership| membership.apply(machine.clone()).ok()).unwrap_or(machine)
 }
@@ -53,12 +55,14 @@ pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force:
     let is_node = role != RestoreTargetKind::Founder
         || ["kubelet", NODE_FILE].iter().any(|name| dir.join(name).exists());
     let [own_ca, restored_ca] = [dir, staged.dir()].map(|dir| read_ca(dir).map(|pem| TrustedKeys::cas(&pem)));
+
     let backup = staged.manifest().map(|manifest| BackupMetadata {
         node: manifest.node.clone(),
         config: ConfigFileSummary::read(staged.dir(), dir),
         has_addons: staged.dir().join("addons").exists(),
     });
     let unopened = CustomStoreFacts { contents: StoreContents::Unknown, can_raise_revision: false };
+
     RestorePlanInput {
         role,
         node_name: machine.node.name.clone().filter(|_| is_node),
@@ -112,6 +116,7 @@ fn damaged_files(machine: &MachineConfig) -> Vec<&'static str> {
         (NODE_FILE, machine.node.name.is_some() || node_name::recorded(dir).is_ok()),
         (fence::FILE, fence::read_epochs(dir).is_ok()),
     ];
+
     files
         .into_iter()
         .filter(|(name, is_intact)| !is_intact && dir.join(name).exists())
@@ -129,6 +134,7 @@ pub(super) async fn preflight(
     let (members, servers) =
         tokio::join!(probe_members(&current.data_dir), running_servers(current, &restored.data_dir, staged));
     let unknown = members.as_ref().and(servers.as_ref()).err().map(ToString::to_string);
+
     // Skip the overlap check on a machine that has run pods, where the CIDRs would overlap the cluster's own
     // networks.
     let networks = (!current.data_dir.join("kubelet").exists())
@@ -139,6 +145,7 @@ pub(super) async fn preflight(
         }
         Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
     });
+
     PreflightResults {
         members: members.unwrap_or_default(),
         servers: servers.unwrap_or_default(),
@@ -169,11 +176,13 @@ async fn running_servers(
     staged: &dyn Store,
 ) -> Result<Vec<ControlPlanePeer>, Failure> {
     let Some(ca) = read_ca(staged_dir).or_else(|| read_ca(&current.data_dir)) else { return Ok(Vec::new()) };
+
     // Exclude this machine's own API server: its static pods may still be running behind an address that is
     // on no interface.
     let own_server = DataDirState::read(&current.data_dir).unwrap_or_default().server;
     let mut addresses = api_addresses(staged).await?;
     addresses.retain(|address| !is_local(address.ip()) && own_server != format!("https://{address}"));
+
     let probe = async |address: &SocketAddr| {
         let handshake = epochs::fetch_epochs(&address.to_string(), &ca).await;
         handshake.ok().map(|_| ControlPlanePeer { name: address.ip().to_string(), state: PeerState::Running })
@@ -190,10 +199,12 @@ async fn api_addresses(store: &dyn Store) -> Result<Vec<SocketAddr>, Failure> {
         let port = u16::try_from(subset["ports"][0]["port"].as_u64()?).ok()?;
         Some(SocketAddr::new(address["ip"].as_str()?.parse().ok()?, port))
     };
+
     let map = store::peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
     let text = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
     let configuration: Value = kube_api_compat::yaml::from_str(text).unwrap_or_default();
     let first = configuration["controlPlaneEndpoint"].as_str().and_then(|address| address.parse().ok());
+
     Ok(subset["addresses"].as_array().into_iter().flatten().filter_map(address).chain(first).collect())
 }
 

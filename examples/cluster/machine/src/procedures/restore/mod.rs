@@ -111,6 +111,7 @@ impl Restore {
         } else {
             self.restore(&inspected, reporter).await.map(|()| None)
         };
+
         if is_new && !dir.join(history::FILE).exists() {
             Removal::all(dir).run()?;
             // Opening a custom store may have created its files here.
@@ -153,6 +154,7 @@ impl Restore {
             Ok(steps) => reporter.show_dry_run(steps),
             Err(refusal) => reporter.say(&format!("dry run: a restore here would be refused now: {refusal}")),
         }
+
         report::volumes(&facts, &inventory).iter().for_each(|line| reporter.say(line));
         if holder(&self.data_dir).is_some() {
             reporter.say("`cluster` is running: stop it before a restore");
@@ -167,6 +169,7 @@ impl Restore {
         let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
             return Ok(Staged::stage(&self.file, dir, &config).await?);
         };
+
         let copy = backups::create_temp_file(dir)?;
         s3::download(&self.target.clone().or_stored(dir)?, &name.parse()?, copy.path()).await?;
         Ok(Staged::stage(copy.path(), dir, &config).await?)
@@ -178,6 +181,7 @@ impl Restore {
             backends: self.backends.clone(),
             ..facts::read_config_best_effort(&self.data_dir)
         };
+
         let store = EmbeddedStore::open(staged.dir().join("store"), Config::default()).await?;
         if store.get(RESTORE_MARKER_KEY).await?.is_some() {
             return Err("the file was saved during an unfinished restore; nothing was changed".into());
@@ -196,6 +200,7 @@ impl Restore {
         } else if self.dry_run {
             facts.custom_store = inspect_stopped_store(&machine).await?.or(facts.custom_store);
         }
+
         Ok(PreparedRestore {
             executor: RestoreExecutor::new(machine, staged, custom_store),
             facts,

@@ -158,6 +158,7 @@ fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
             restore on a control plane node, or run `cluster leave --force` first, or use --force"
             .into()));
     }
+
     let is_repeated =
         facts.custom_store.is_some_and(|custom| custom.contents == StoreContents::UnfinishedRestore);
     if facts.store == StoreKind::External && facts.ca_differs && !is_repeated {
@@ -165,8 +166,10 @@ fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
             nothing was changed: restore into another --data-dir, or use --force"
             .into()));
     }
+
     peers::check_restore(members)?;
     peers::check_restore(servers)?;
+
     match (unknown, overlap) {
         (Some(error), _) => Err(Refusal::NeedsForce(format!(
             "cannot tell whether the other control plane nodes run ({error}): stop them, and use --force"
@@ -186,10 +189,12 @@ fn config_steps(facts: &RestorePlanInput) -> Vec<RestoreStep> {
         let keys = config.incompatible_keys(facts.node_name.as_deref());
         return Vec::from_iter((!keys.is_empty()).then_some(RestoreStep::CommentOutBackupKeys(keys)));
     }
+
     let keys = Vec::from_iter(
         JOIN_KEYS.into_iter().filter(|key| facts.config.as_ref().is_some_and(|own| own.has(key))),
     );
     let has_other = facts.backup.as_ref().is_some_and(|backup| backup.config.is_some());
+
     let steps = [
         has_other.then_some(RestoreStep::KeepOwnConfig),
         (!keys.is_empty()).then_some(RestoreStep::CommentOutOwnKeys(keys)),

@@ -65,6 +65,7 @@ async fn list(
             objects.insert(name, object);
         }
     }
+
     Ok(objects)
 }
 
@@ -91,10 +92,12 @@ pub(super) fn notes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInventory
             dir.display()
         )
     });
+
     let others = Vec::from_iter(former_control_plane(facts, inventory)).join(", ");
     let others = (!others.is_empty()).then(|| {
         format!("no longer control plane nodes: {others}; on one that still exists, run `cluster leave --force` and join again")
     });
+
     let risk = facts.may_repeat_revisions().then(|| REVISION_RISK.to_owned());
     addons.into_iter().chain(others).chain(volumes(facts, inventory)).chain(risk).collect()
 }
@@ -114,6 +117,7 @@ pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInvento
     let node_name = facts.future_node_name();
     let dir = inventory.volumes_dir();
     let former = former_control_plane(facts, inventory);
+
     let mut lost = BTreeMap::<_, Vec<_>>::new();
     let mut empty = Vec::new();
     for (name, volume) in &inventory.persistent_volumes {
@@ -127,12 +131,14 @@ pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInvento
             _ => {}
         }
     }
+
     let mut lines = Vec::from_iter(lost.iter().map(|(node, volumes)| lost_node(facts, node, volumes)));
     let heading = format!(
         "these PersistentVolumes of this node have no data in {}; copy it there before the start",
         dir.display()
     );
     lines.extend(format_list(&heading, &empty));
+
     let heading =
         "no PersistentVolume refers to these volumes; delete them, or create PersistentVolumes for them";
     lines.extend(format_list(heading, &unreferenced(inventory)));
@@ -164,11 +170,13 @@ fn pinned_node<'v>(volume: &'v Value, inventory: &'v NodeAndVolumeInventory) -> 
     let [term] = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array()?[..] else {
         return None;
     };
+
     let is_hostname = |expression: &&Value| expression["key"] == HOSTNAME && expression["operator"] == "In";
     let [host] = &term["matchExpressions"].as_array()?.iter().find(is_hostname)?["values"].as_array()?[..]
     else {
         return None;
     };
+
     let labelled = inventory.nodes.iter().find(|(_, node)| node["metadata"]["labels"][HOSTNAME] == *host);
     labelled.map(|(name, _)| name.as_str()).or(host.as_str())
 }

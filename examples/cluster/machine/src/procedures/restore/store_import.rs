@@ -36,6 +36,7 @@ impl StoreImport {
                 return Ok(Self { store, marker: response.revision, leases: HashMap::new() });
             }
         }
+
         Err("this program's own store is no longer empty: stop every machine that uses it".into())
     }
 
@@ -50,6 +51,7 @@ impl StoreImport {
             let page = source.list_page("", after, BATCH_KEYS, None).await?;
             after = page.kvs.last().map(|kv| kv.key.clone());
             self.copy_page(source, page.kvs).await?;
+
             if !page.more {
                 // No client may read or watch from a revision at which the store was half filled.
                 return self.compact().await;
@@ -82,6 +84,7 @@ impl StoreImport {
     async fn copy_page(&mut self, source: &dyn Store, page: Vec<KeyValue>) -> Result<(), Failure> {
         let mut batch = Vec::new();
         let mut bytes = 0;
+
         // Without this key, former control plane nodes do not start on the restored store.
         for kv in page.into_iter().filter(|kv| kv.key != CONTROL_PLANE_KEY) {
             let Some(lease) = self.copy_lease(source, kv.lease).await? else { continue };
@@ -89,9 +92,11 @@ impl StoreImport {
                 self.write(std::mem::take(&mut batch)).await?;
                 bytes = 0;
             }
+
             bytes += kv.bytes();
             batch.push(PutRequest::new(kv.key, kv.value).with_lease(lease).into());
         }
+
         self.write(batch).await
     }
 
@@ -109,11 +114,13 @@ impl StoreImport {
             Err(Error::Precondition(Precondition::LeaseNotFound(_))) => return Ok(None),
             other => return Err(format!("unexpected response to a lease request: {:?}", other?).into()),
         };
+
         let LeaseResponse::Granted { id: copy, .. } =
             self.store.lease(LeaseRequest::Grant { id: 0, ttl }).await?
         else {
             return Err("the store did not grant a lease".into());
         };
+
         self.leases.insert(id, copy);
         Ok(Some(copy))
     }

@@ -155,6 +155,7 @@ impl CaRotationProcedure {
         let dir = &self.data_dir;
         let pki = self.data_dir.join("pki");
         let own = TrustedKeys::read(dir)?;
+
         let mut facts = RotationPlanInput {
             reached_step: Rotation::step(&pki)?,
             interrupted: Rotation::interrupted(&pki)?,
@@ -164,6 +165,7 @@ impl CaRotationProcedure {
             blocking_nodes: Ok(Vec::new()),
             force: self.force,
         };
+
         if plan::needs_node_check(phase, &facts) {
             facts.blocking_nodes =
                 self.wait_for_nodes(phase, &own).await.map_err(|error| reach::explained(&*error));
@@ -178,12 +180,14 @@ impl CaRotationProcedure {
             RotationPhase::Finish => !own.is_shared_by(node.annotations(), RotationStep::Switched),
             _ => !own.is_shared_by(node.annotations(), RotationStep::Trusted),
         };
+
         let deadline = Instant::now()
             + if self.dry_run || *phase == RotationPhase::Abort { Duration::ZERO } else { TIMEOUT };
         loop {
             let api = objects::all::<Node>(&admin_client::admin_client(&self.data_dir).await?);
             let nodes = timeout(TIMEOUT, api.list(&Default::default())).await??;
             let names = Vec::from_iter(nodes.iter().filter(is_blocking).map(ResourceExt::name_any));
+
             if names.is_empty() || Instant::now() >= deadline {
                 return Ok(names);
             }

@@ -57,6 +57,7 @@ pub(super) fn needs_node_check(phase: &RotationPhase, facts: &RotationPlanInput)
         // Only another control plane node can have switched to the new keys.
         RotationPhase::Abort => is_trusted && facts.has_peers,
     };
+
     matters && !facts.force && check_files(phase, facts).is_ok()
 }
 

@@ -24,6 +24,7 @@ pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
 /// Chooses a new cluster's CIDRs: the explicit value, else the default, else the first free fallback.
 pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, String> {
     validate_explicit(explicit, host)?;
+
     let mut taken: Vec<_> = explicit.into_iter().flatten().collect();
     let mut ranges = KINDS.map(|kind| kind.default);
     for ((kind, explicit), range) in KINDS.iter().zip(explicit).zip(&mut ranges) {
@@ -33,6 +34,7 @@ pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result
         let fallbacks = FALLBACK_POOLS
             .iter()
             .flat_map(|pool| pool.subnets(kind.fallback_prefix_len).into_iter().flatten());
+
         let found = explicit.or_else(|| [kind.default].into_iter().chain(fallbacks).find(is_free));
         *range = found.ok_or_else(|| {
             format!("no private range is free for {}: set one with --{}", kind.users, kind.flag)
@@ -45,6 +47,7 @@ pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result
 fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), String> {
     let explicit: Vec<_> =
         KINDS.iter().zip(explicit).filter_map(|(kind, range)| Some((kind.flag, range?))).collect();
+
     for (n, (flag, range)) in explicit.iter().enumerate() {
         let other = explicit.iter().take(n).find(|(_, other)| overlap(*range, *other));
         let other = other.map(|(flag, range)| format!("--{flag} {range}"));
@@ -82,6 +85,7 @@ pub(super) fn resolve_existing(
             _ => {}
         }
     }
+
     Ok(ranges)
 }
 
@@ -114,5 +118,6 @@ pub(crate) fn conflicts(ranges: PrimaryCidrs, host: &HostNetwork) -> Vec<String>
         let network = host.networks.iter().filter(|network| network.overlaps(range)).find(is_foreign)?;
         Some(format!("the range of {}, {range}, overlaps this machine's {network}", kind.users))
     };
+
     KINDS.iter().zip(ranges).filter_map(conflict).collect()
 }

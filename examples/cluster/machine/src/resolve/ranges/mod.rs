@@ -34,6 +34,7 @@ pub(crate) async fn resolve_and_save(
         }
         Some(stored) => apply_stored(machine, stored)?,
     };
+
     json_file::write(&machine.data_dir.join(stored_cidrs::FILE), &RangesFile::from(&settled))?;
     Ok((settled, stored.is_none()))
 }
@@ -66,6 +67,7 @@ pub(crate) fn choose_initial(
 ) -> Result<PrimaryCidrs, Failure> {
     second::check_families(machine)?;
     let host = host_networks(&machine.ranges, machine.cluster.pod_network)?;
+
     let mut explicit = explicit_cidrs(machine);
     explicit[2] = explicit[2].or(machine
         .ranges
@@ -73,8 +75,10 @@ pub(crate) fn choose_initial(
         .addr()
         .is_ipv6()
         .then_some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6));
+
     let ranges = choice::choose(explicit, &host)?;
     second::refuse_overlap(machine.ranges.secondary(), ranges[2], &host)?;
+
     for ((kind, range), explicit) in KINDS.iter().zip(ranges).zip(explicit) {
         if let (None, Some(network)) = (explicit, host.overlap(kind.default)) {
             report(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));

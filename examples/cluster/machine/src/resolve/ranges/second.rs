@@ -28,6 +28,7 @@ pub(super) fn refuse_overlap(
         if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(range)?))) {
             return Err(format!("--{flag} {range} overlaps {other}: choose another CIDR"));
         }
+
         taken.push(range);
     }
     Ok(())
@@ -49,5 +50,6 @@ pub(super) fn resolve_existing(
         };
         return Err(format!("--{} {refusal}; leave the flag out", kind.flag));
     }
+
     Ok([explicit[0].or(stored[0]), explicit[1].or(stored[1])])
 }

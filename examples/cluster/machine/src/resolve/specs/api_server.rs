@@ -73,6 +73,7 @@ pub(super) fn reserved_names(machine: &MachineConfig) -> Vec<String> {
         }
         _ => vec![machine.ranges.load_balancers],
     };
+
     let ranges = ips.chain(machine.service_cidrs()).chain(balancers).map(|range| range.to_string());
     names.into_iter().map(str::to_owned).chain(ranges).collect()
 }

@@ -121,6 +121,7 @@ impl ProxySpec {
     pub(crate) fn rules_config(&self) -> Result<kube_netproxy::Config, Failure> {
         let options: ProxyOptions = PROXY.read(&self.arguments)?;
         let defaults = kube_netproxy::Config::default();
+
         Ok(kube_netproxy::Config {
             ignores_external_ips: options.ignores_external_ips(),
             node_port_addresses: options.nodeport_addresses,

@@ -53,6 +53,7 @@ pub(crate) async fn reconcile_address(spec: &StaticPodsSpec, progress: &Progress
             }
             AddressChangeDecision::Follow(new) => return Err(move_to_address(&spec.node.data_dir, membership, new).await),
         }
+
         has_waited = true;
         sleep(POLL).await;
     }
@@ -96,6 +97,7 @@ async fn update_peer_url_on_peers(dir: &Path, moved: &ControlPlaneMembership) ->
     if view.other_voters().next().is_none() {
         return Ok(());
     }
+
     let etcd = EtcdMembershipClient::new(dir, moved)?;
     let peers = Vec::from_iter(view.other_voters().filter_map(EtcdMember::address));
     match retry_for(QUORUM_TIMEOUT, || etcd.update_peer_url(&view.own_id, &peers)).await {
@@ -118,6 +120,7 @@ pub(crate) async fn publish_peer_url(dir: PathBuf, membership: ControlPlaneMembe
         let candidates = Vec::from_iter(candidates);
         EtcdMembershipClient::new(&dir, &membership)?.update_peer_url(&view.own_id, &candidates).await
     };
+
     while let Err(error) = publish().await {
         tracing::debug!(%error, "failed to check this member's peer URL, retrying");
         sleep(POLL).await;
@@ -129,6 +132,7 @@ pub(crate) async fn publish_peer_url(dir: PathBuf, membership: ControlPlaneMembe
 pub(crate) async fn wait_until_unreachable(membership: &ControlPlaneMembership) -> Failure {
     let address = membership.address;
     let mut since = Instant::now();
+
     while since.elapsed() < FORWARDING_TIMEOUT {
         sleep(POLL).await;
         if !HostNetwork::read().is_ok_and(|host| !host.has(address))
@@ -139,6 +143,7 @@ pub(crate) async fn wait_until_unreachable(membership: &ControlPlaneMembership) 
             since = Instant::now();
         }
     }
+
     format!(
         "this control plane node has the address {address}, which no interface has and no NAT forwards to it: bring that address \
          back, or state the new one (--advertise-address for `cluster`, --node-ip for `cluster join`)"

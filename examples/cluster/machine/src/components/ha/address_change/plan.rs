@@ -51,6 +51,7 @@ pub(super) fn decide(facts: &ObservedNodeAddresses) -> Result<AddressChangeDecis
         }
         (None, None, _) => return Ok(AddressChangeDecision::Wait),
     };
+
     if new.is_ipv4() != recorded.is_ipv4() {
         return Err(format!(
             "the other control plane nodes know this one as {recorded}, and {new} is of another IP family: state the old address again"

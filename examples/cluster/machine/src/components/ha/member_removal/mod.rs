@@ -50,6 +50,7 @@ async fn reconcile(dir: &Path, admin: &Client, grace: &mut RemovalGraceTimer) ->
     if let Some(member) = grace.expired(plan::member_to_remove(&facts), Instant::now()) {
         let name = &member.name;
         let id = member.id.parse::<u64>()?;
+
         let removed = local_store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await;
         removed.inspect_err(
             |error| tracing::warn!(%error, "failed to remove the etcd member {name}, retrying"),
@@ -58,6 +59,7 @@ async fn reconcile(dir: &Path, admin: &Client, grace: &mut RemovalGraceTimer) ->
             "removed the etcd member {name} ({id:x}): its Node was deleted, and it does not answer"
         );
     }
+
     write_records(admin, &facts).await
 }
 
@@ -66,13 +68,16 @@ async fn observe(dir: &Path, admin: &Client) -> Result<MemberRemovalInput, Failu
     // just joined is not mistaken for a stale entry.
     let map = config_maps(admin).get_opt(CONFIG_MAP).await?;
     let records = map.and_then(|map| BTreeMap::deserialize(&map.data["data"]).ok()).unwrap_or_default();
+
     let list = local_store::call(dir, "cluster/member/list", json!({"linearizable": true})).await?;
     let members: Vec<EtcdMember> = Vec::deserialize(&list["members"])?;
+
     let mut facts = MemberRemovalInput { records, members: Vec::new() };
     for EtcdMember { id, name, is_learner, .. } in members.iter().cloned() {
         let node_uid = node_uid(admin, &name).await?;
         facts.members.push(ObservedEtcdMember { id, name, is_learner, node_uid, is_listening: true });
     }
+
     if plan::needs_probe(&facts) {
         let probes = join_all(members.iter().map(EtcdMember::is_listening)).await;
         facts

@@ -51,9 +51,11 @@ pub(super) fn record_changes(facts: &MemberRemovalInput) -> BTreeMap<&str, Optio
             !facts.records.contains_key(&member.id) && facts.others_with_same_name(member).next().is_none();
         member.node_uid.is_some() && (member.is_listening || is_only_candidate)
     };
+
     let changed = facts.members.iter().filter(owns_node);
     let changed = changed.filter(|member| facts.records.get(&member.id) != member.node_uid.as_ref());
     let stale = facts.records.keys().filter(|id| facts.members.iter().all(|member| member.id != **id));
+
     changed
         .map(|member| (&*member.id, member.node_uid.as_deref()))
         .chain(stale.map(|id| (&**id, None)))
@@ -68,6 +70,7 @@ pub(super) fn member_to_remove(facts: &MemberRemovalInput) -> Option<&ObservedEt
         let is_replaced =
             member.node_uid.as_ref().is_some_and(|uid| facts.records.get(&member.id) != Some(uid))
                 && facts.others_with_same_name(member).any(|other| other.is_listening);
+
         let voters = Vec::from_iter(facts.others(member).filter(|other| !other.is_learner));
         let listening = voters.iter().filter(|voter| voter.is_listening).count();
         (is_deleted || is_replaced) && listening > voters.len() / 2

@@ -28,6 +28,7 @@ const LONG_RUN: SignedDuration = SignedDuration::from_mins(10);
 pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
     let files = &facts.files;
     let now = facts.files.now;
+
     let mut conditions = Vec::from_iter(files.disk.as_ref().and_then(disk));
     conditions.extend(certificates(&files.certificates, now));
     match &facts.store {
@@ -37,6 +38,7 @@ pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
         }
         None => {}
     }
+
     conditions.extend(files.backups.as_ref().and_then(|facts| backups(facts, now)));
     match &facts.api {
         Some(Ok(facts)) => conditions.extend(api(facts, now)),
@@ -47,6 +49,7 @@ pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
         ),
         None => {}
     }
+
     conditions
 }
 
@@ -77,6 +80,7 @@ fn store(facts: &StoreFacts) -> Vec<Condition> {
     let failures =
         facts.errors.iter().filter(|error| !error.contains("alarm:") && !error.contains("no leader"));
     let unreachable = facts.members.iter().filter(|member| member.state == MemberState::Unreachable);
+
     let conditions = [
         has_alarm("CORRUPT").then(|| Reason::StoreCorrupt.because("the store has raised the alarm CORRUPT")),
         Reason::StoreWritesFailing.because_of_any(failures.map(|error| format!("the store fails: {error}"))),
@@ -92,6 +96,7 @@ fn store_size(facts: &StoreFacts, has_alarm: bool) -> Option<Condition> {
     let used = facts.size_bytes;
     let quota = facts.quota_bytes;
     let usage = format!("the store uses {} of its {}", format_bytes(used), format_bytes(quota));
+
     if has_alarm {
         Some(Reason::StoreQuotaExceeded.because(format!("{usage}, and has raised the alarm NOSPACE")))
     } else if quota::is_near_quota(used, quota) {
@@ -106,6 +111,7 @@ fn backups(facts: &BackupFacts, now: Timestamp) -> Option<Condition> {
     if facts.interval.is_zero() || now.duration_since(facts.running_since?) < BACKUP_DELAY {
         return None;
     }
+
     let max_age = facts.interval.saturating_mul(2).saturating_add(BACKUP_DELAY);
     let cause = match &facts.last {
         None => format!("{} has no backup of this machine", facts.dir.display()),
@@ -131,6 +137,7 @@ fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
             Reason::BuildSkew.because(format!("the control plane runs different builds: {list}"))
         }),
     ];
+
     let unregistered = || vec![Reason::NodeNotRegistered.because("the cluster has no Node for this machine")];
     control_plane.into_iter().flatten().chain(facts.node.as_ref().map_or_else(unregistered, node)).collect()
 }
@@ -141,6 +148,7 @@ fn crash(container: &Value, now: Timestamp) -> Option<String> {
     let exit = exit.into_iter().find(|exit| exit.is_object())?;
     let code = exit["exitCode"].as_i64()?;
     let restarts = container["restartCount"].as_u64()?;
+
     // A container that could not be started has the epoch as its start time.
     let time =
         |field: &str| exit[field].as_str()?.parse::<Timestamp>().ok().filter(|time| time.as_second() > 0);
@@ -148,6 +156,7 @@ fn crash(container: &Value, now: Timestamp) -> Option<String> {
     if time("startedAt").is_some_and(|started| finished.unwrap_or(now).duration_since(started) >= LONG_RUN) {
         return None;
     }
+
     let is_recent = finished.is_some_and(|time| now.duration_since(time) < STABLE_RUN);
     // After a reboot, a component may exit a few times until the API server is up.
     let is_crashing = if container["ready"] == true { is_recent && restarts >= 5 } else { restarts >= 2 };
@@ -167,11 +176,13 @@ pub(crate) fn node(status: &Value) -> Vec<Condition> {
     let find =
         |kind: &str| status["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind);
     let message = |condition: &Value| condition["message"].as_str().unwrap_or("no details").to_owned();
+
     let ready = find("Ready");
     let not_ready = ready.is_none_or(|ready| ready["status"] != "True").then(|| {
         Reason::NodeNotReady
             .because(format!("the node is NotReady: {}", message(ready.unwrap_or(&Value::Null))))
     });
+
     let faults = [
         ("DiskPressure", Reason::DiskPressure, "the node has DiskPressure and evicts pods: "),
         ("MemoryPressure", Reason::MemoryPressure, "the node has MemoryPressure and evicts pods: "),
@@ -182,6 +193,7 @@ pub(crate) fn node(status: &Value) -> Vec<Condition> {
         let condition = find(kind).filter(|condition| condition["status"] == "True")?;
         Some(reason.because(format!("{prefix}{}", message(condition))))
     });
+
     not_ready.into_iter().chain(faults).collect()
 }
 

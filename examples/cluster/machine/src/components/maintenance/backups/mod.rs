@@ -53,6 +53,7 @@ pub(crate) async fn take_from(
     let mut backup = Backup::new(dir, node_name::stored(dir)?, Timestamp::now());
     backup.recipients.clone_from(&config.target.backup_recipient);
     backup.addons = config.addons_dir.as_deref().and_then(addons::files_for_backup);
+
     [backup_dir.as_path()]
         .into_iter()
         .chain(file.as_deref().and_then(Path::parent))
@@ -60,19 +61,23 @@ pub(crate) async fn take_from(
     if file.is_none() && !backup_dir.exists() {
         make_private(&backup_dir)?;
     }
+
     let name = BackupFileName::of(&backup, reason);
     let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
+
     let staging_dir = staging::directory(dir, &file, name.encrypted);
     let snapshot = create_temp_file(&staging_dir)?;
     save_snapshot(source, dir, &snapshot, progress)
         .await
         .map_err(|error| staging::with_remedy(error, &staging_dir))?;
+
     let _activity = progress.activity("compressing and verifying the backup");
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
     if reason == BackupReason::Scheduled {
         tracing::info!(file = %file.display(), "took a scheduled backup");
     }
+
     for expired in config.schedule().expired(&list_local(&backup_dir), &name) {
         let expired = backup_dir.join(expired.to_string());
         json_file::remove(&expired)?;
@@ -116,6 +121,7 @@ fn list_local(dir: &Path) -> Vec<BackupFileName> {
 pub(super) async fn run_scheduled(spec: &MaintenanceSpec, health: &HealthBoard) -> Infallible {
     let interval = spec.backups.schedule().interval.unsigned_abs();
     let mut pending_upload = None;
+
     loop {
         sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
         let mut has_upload = false;
@@ -133,6 +139,7 @@ pub(super) async fn run_scheduled(spec: &MaintenanceSpec, health: &HealthBoard) 
             Err(ScheduledBackupError::Backup(error)) => (Some(error), None),
             Err(ScheduledBackupError::Expiry(error)) => (None, Some(error)),
         };
+
         let cause = |summary: &str, error: Failure| format!("{summary}: {}", reach::explained(&*error));
         if has_upload && failed.is_none() {
             let cause = expiry_failed.map(|error| cause("failed to delete expired backups", error));

@@ -52,6 +52,7 @@ async fn save_stopped(dir: &Path, backends: CustomBackends, file: File) -> Resul
             "this cluster's objects are in an external etcd or another program's store: start this machine first, \
              or take the backup with that program's backends".into()).into());
     };
+
     let store = opening.await?;
     save_cluster(&*store, file).await
 }

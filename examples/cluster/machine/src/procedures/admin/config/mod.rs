@@ -133,6 +133,7 @@ impl NodeStartMode {
         let Some(request) = request else {
             return role::refuse_joined(dir).map(|()| Self::FirstControlPlane);
         };
+
         let has_ca = dir.join("pki/ca.key").exists();
         match (joined::has_joined(dir), has_ca) {
             (false, true) if dir.join(former_join::FORMER_JOIN_FILE).exists() => Ok(Self::FirstControlPlane),
@@ -185,5 +186,6 @@ async fn check_control_plane(machine: &MachineConfig) -> Result<(), Failure> {
             *argument = "--audit-log-path=-".to_owned();
         }
     }
+
     arguments.check().await
 }

@@ -41,6 +41,7 @@ impl ConfigPreview {
             Some(joined) => resolution.merge_joined_state(joined)?,
             None => resolution.merge_first_machine_state()?,
         }
+
         resolution.apply_layer(
             stored::with_membership(resolution.machine.clone())?,
             &SettingSource::Cluster { owners: Vec::new() },
@@ -88,6 +89,7 @@ impl ConfigPreview {
 
         let mut machine = self.machine.clone();
         machine.node.name = Some(node_name::resolve(&machine)?);
+
         if cluster_exists(&machine) {
             self.set_origin(&["node-name"], &SettingSource::FirstStart);
             if let Some(remembered) = ranges::load_saved(&machine)? {
@@ -128,6 +130,7 @@ impl ConfigPreview {
     fn set_owners(&mut self, stored: &PublishedSettings) {
         let effective = json!(self.machine.cluster);
         let local_node = self.machine.node_name();
+
         for (key, value) in effective.as_object().into_iter().flatten() {
             let owners = stored
                 .owners

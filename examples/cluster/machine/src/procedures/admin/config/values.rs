@@ -18,6 +18,7 @@ pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
         json!(node.cni),
         json!(node.images),
     ];
+
     let parts = parts.into_iter().chain([node_values(machine), control_plane_values(machine)]);
     let fields =
         parts.filter_map(|part| if let Value::Object(fields) = part { Some(fields) } else { None }).flatten();
@@ -31,6 +32,7 @@ fn node_values(machine: &MachineConfig) -> Value {
     let node = &machine.node;
     let dir = &machine.data_dir;
     let registries = node.images.private_registry.clone().unwrap_or_else(|| dir.join("registries.yaml"));
+
     json!({
         "data-dir": dir.to_string_lossy(),
         "node-name": machine.node_name(),
@@ -48,6 +50,7 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
     let config = &machine.control_plane;
     let dir = &machine.data_dir;
     let schedule = machine.maintenance.schedule();
+
     json!({
         "service-cidr": machine.service_cidrs(),
         "cluster-cidr": machine.cluster_cidrs(),
@@ -79,6 +82,7 @@ fn format_value(flag: &str, value: &Value) -> String {
         _ if flag.ends_with("-arg") => (" ", "="),
         _ => (",", "="),
     };
+
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.trim_start_matches("--").to_owned(),

@@ -148,6 +148,7 @@ impl StatusReport {
         if process.state == ProcessState::Stopped {
             facts.files.backups.iter_mut().for_each(|backups| backups.running_since = None);
         }
+
         let mut report = Self {
             healthy: true,
             node: machine.node_name(),
@@ -160,6 +161,7 @@ impl StatusReport {
             conditions: Vec::new(),
             process,
         };
+
         report.add(&machine.node_name(), [reported, checks::machine(&facts)].concat());
         if let (Some(client), Some(Ok(_))) = (client, &facts.api)
             && let Err(error) = observe::within(TIMEOUT, report.add_cluster(dir, &client)).await
@@ -183,6 +185,7 @@ impl StatusReport {
             let follows_from_stop = self.process.state == ProcessState::Stopped
                 && node == self.node
                 && (condition.is(Reason::StoreUnavailable) || condition.is(Reason::ApiServerUnreachable));
+
             if !is_repeated && !follows_from_stop {
                 self.healthy &= condition.severity != Severity::Error;
                 self.conditions.push(NodeCondition { node: node.to_owned(), condition });
@@ -198,6 +201,7 @@ impl StatusReport {
             false => Vec::from_iter(api.get_opt(&self.node).await?),
         };
         nodes.sort_by_key(|node| !node.labels().contains_key(CONTROL_PLANE_LABEL));
+
         let requests = nodes.iter().enumerate().map(|(position, node)| {
             let is_asked = position < MAX_LIVE_MACHINES && node.name_any() != self.node;
             machine_health(node, is_asked.then_some(client))
@@ -215,6 +219,7 @@ impl StatusReport {
         let mut conditions = checks::node(status);
         let mut build = None;
         let ready = !conditions.iter().any(|condition| condition.is(Reason::NodeNotReady));
+
         if name == self.node {
             build = Some(self.process.build.clone());
         } else if let Some(health) = health {
@@ -224,6 +229,7 @@ impl StatusReport {
                 health.conditions.into_iter().filter(|it| !["node", "network"].contains(&it.part.as_str()));
             conditions.extend(own);
         }
+
         self.add(&name, conditions);
         let kubelet_version = status["nodeInfo"]["kubeletVersion"].as_str().map(printable);
         self.machines.push(MachineStatus { name, ready, kubelet_version, build });
@@ -234,6 +240,7 @@ impl StatusReport {
 async fn process(dir: &Path, state: DataDirState) -> (ProcessStatus, Vec<Condition>) {
     let mut build = state.version;
     let not_ready = |cause: String| vec![Reason::ProcessNotReady.because(cause)];
+
     let (state, conditions) = match (state_dir::holder(dir), socket::read(dir).await) {
         (None, _) => {
             let cause = format!("no `cluster` runs with {}", dir.display());

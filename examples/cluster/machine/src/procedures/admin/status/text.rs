@@ -19,6 +19,7 @@ pub(super) fn render(report: &StatusReport) -> String {
         ("etcd", report.store.as_ref().map(store)),
         ("API server", api),
     ];
+
     let sections = sections.into_iter().filter_map(|(subject, text)| {
         Some(format!("{subject:<14}{}", text?.replace('\n', "\n              ")))
     });
@@ -64,6 +65,7 @@ fn store(store: &StoreFacts) -> String {
         let state = format!("{:?}", member.state).to_lowercase();
         [member.name.clone(), member.id.clone(), member.peer_url.clone(), state]
     });
+
     let quota = (store.size_bytes * 100)
         .checked_div(store.quota_bytes)
         .map(|percent| format!(" of {} ({percent} %)", format_bytes(store.quota_bytes)));
@@ -75,6 +77,7 @@ fn store(store: &StoreFacts) -> String {
 fn machines(report: &StatusReport) -> String {
     let or_dash =
         |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned());
+
     let row = |MachineStatus { name, ready, kubelet_version, build }: &MachineStatus| {
         let own = report.conditions.iter().filter(|it| it.node == *name);
         [
@@ -85,6 +88,7 @@ fn machines(report: &StatusReport) -> String {
             or_dash(Some(Vec::from_iter(own.map(|it| it.condition.reason.as_str())).join(","))),
         ]
     };
+
     format_table(["NODE", "STATE", "KUBELET", "BUILD", "CONDITIONS"], report.machines.iter().map(row))
 }
 

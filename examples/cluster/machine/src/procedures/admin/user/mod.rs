@@ -62,14 +62,17 @@ impl UserKubeconfig {
         let default = || PathBuf::from(format!("{}.kubeconfig", self.user.replace('/', "_")));
         let file = self.output.clone().unwrap_or_else(default);
         self.validate(&file)?;
+
         let admin = administrator.client().await?;
         let info = objects::namespaced::<ConfigMap>(&admin, "kube-public").get("cluster-info").await?;
         let info = ClusterInfo::read(&serde_json::from_value(info.data["data"].clone())?)?;
         let server = self.server.as_ref().unwrap_or(&info.server);
+
         let roles = self.bound_roles(&admin).await?;
         let identity = self.issue(&admin).await?;
         let expiry =
             Certificate::parse(&identity.cert_pem).ok_or("the signer returned no certificate")?.not_after;
+
         let mut config: Value =
             serde_json::from_str(&kube_api::pki::kubeconfig(server, &info.ca_pem, &identity, &self.user))?;
         if let Some(namespace) = &self.namespace {
@@ -77,6 +80,7 @@ impl UserKubeconfig {
         }
         write_new(&file, &serde_saphyr::to_string(&config)?)
             .map_err(|error| format!("{}: {error}", file.display()))?;
+
         let file = file.display();
         let expiry = expiry.strftime("%F %R UTC");
         Progress::new()
@@ -91,6 +95,7 @@ impl UserKubeconfig {
             (1..=63).contains(&name.len())
                 && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
         };
+
         let refusal = if self.groups.iter().chain([&self.user]).any(is_invalid) {
             "a user or group name is empty, or has a control character".to_owned()
         } else if self.groups.iter().any(|group| group == "system:masters") {
@@ -119,10 +124,12 @@ impl UserKubeconfig {
         let requests = objects::all::<CertificateSigningRequest>(admin);
         let name =
             requests.create(&PostParams::default(), &serde_json::from_value(object)?).await?.name_any();
+
         let approval = json!({"status": {"conditions": [{"type": "Approved", "status": "True", "reason": "KubeconfigCreate"}]}});
         requests
             .patch_subresource("approval", &name, &PatchParams::default(), &Patch::Merge(approval))
             .await?;
+
         let _activity = Activity::start("waiting for the certificate");
         let signed = async {
             loop {
@@ -132,6 +139,7 @@ impl UserKubeconfig {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
+
         let unsigned = |_| {
             format!(
                 "the CertificateSigningRequest {name} was not signed: is kube-controller-manager running with the CA's key?"
@@ -158,6 +166,7 @@ impl UserKubeconfig {
             _ => false,
         };
         binding.data["subjects"].as_array()?.iter().find(is_match)?;
+
         let scope =
             binding.namespace().map_or("all namespaces".to_owned(), |name| format!("namespace {name}"));
         Some(format!(
@@ -174,6 +183,7 @@ impl UserKubeconfig {
             true => format!("{user} has only the permissions of every authenticated user"),
             false => format!("{user} has these roles:\n  {}", roles.join("\n  ")),
         };
+
         let is_plain = user.chars().all(|char| char.is_ascii_alphanumeric() || "-_.@:".contains(char));
         let word = if is_plain { user.as_str() } else { "USER" };
         format!(

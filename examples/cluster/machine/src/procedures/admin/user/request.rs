@@ -22,8 +22,10 @@ pub(super) fn generate(user: &str, groups: &[String]) -> Result<(String, String)
     let names = groups.iter().map(|group| name(&ORGANIZATION, group)).chain([name(&COMMON_NAME, user)]);
     let subject = der(SEQUENCE, &[&names.flatten().collect::<Vec<u8>>()]);
     let info = der(SEQUENCE, &[&VERSION_1, &subject, &key.subject_public_key_info(), &NO_ATTRIBUTES]);
+
     let algorithm = der(SEQUENCE, &[&der(OBJECT_IDENTIFIER, &[&ECDSA_WITH_SHA256])]);
     let request = der(SEQUENCE, &[&info, &algorithm, &der(BIT_STRING, &[&[0], &key.sign(&info)?])]);
+
     let lines = Vec::from_iter(request.chunks(48).map(|chunk| STANDARD.encode(chunk))).join("\n");
     let pem = format!("-----BEGIN CERTIFICATE REQUEST-----\n{lines}\n-----END CERTIFICATE REQUEST-----\n");
     Ok((key.serialize_pem(), pem))

@@ -41,6 +41,7 @@ type BundleFile = (String, String);
 pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) -> Result<(), Failure> {
     let dir = &machine.data_dir;
     let mut redactor = Redactor::new()?;
+
     let status = StatusReport::gather(dir).await.and_then(|it| Ok(serde_json::to_string_pretty(&it)?));
     let status = status.unwrap_or_else(|error| serde_json::json!({"error": error.to_string()}).to_string());
     let mut files = vec![
@@ -50,11 +51,13 @@ pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) 
         ("settings.txt".to_owned(), settings(machine, &mut redactor).await),
     ];
     files.extend(journal().await.into_iter().chain(component_logs(machine)));
+
     learn_local_secrets(machine, &mut redactor);
     if let Err(error) = observe::within(TIMEOUT, learn_cluster_secrets(dir, &mut redactor)).await {
         tracing::debug!(%error, "failed to read the Secrets, so they are recognized only by their form");
     }
     files.iter_mut().for_each(|(_, text)| *text = redactor.redact(text));
+
     archive(&files, file).map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
@@ -63,6 +66,7 @@ fn host() -> String {
     let build = health::build();
     let architecture = std::env::consts::ARCH;
     let now = Timestamp::now();
+
     format!(
         "build {build} for {architecture}, at {now}\n{}{}",
         read("/proc/version"),
@@ -80,6 +84,7 @@ fn process_words(dir: &Path, file: &str) -> Vec<String> {
 async fn settings(machine: &MachineConfig, redactor: &mut Redactor) -> String {
     let arguments = redactor.command_line(&process_words(&machine.data_dir, "cmdline"));
     let mut text = format!("# The running process has the arguments: {arguments}\n");
+
     match admin::effective_settings(machine.clone()).await {
         Ok(settings) => {
             for (key, setting) in settings.iter().filter(|(_, setting)| !setting.value.is_empty()) {
@@ -107,16 +112,19 @@ fn component_logs(machine: &MachineConfig) -> Vec<BundleFile> {
         let pods = entries(&machine.data_dir.join("logs"));
         let pods = pods.filter(|pod| pod.file_name().to_string_lossy().starts_with(&prefix));
         let mut logs = Vec::from_iter(pods.flat_map(|pod| entries(&pod.path().join(role))));
+
         logs.retain(|log| {
             log.file_type().is_ok_and(|kind| kind.is_file())
                 && log.path().extension().is_some_and(|it| it == "log")
         });
         logs.sort_by_key(|log| log.metadata().and_then(|file| file.modified()).ok());
+
         let newest = logs.iter().rev().take(LOGS_PER_COMPONENT).enumerate();
         Vec::from_iter(newest.filter_map(|(age, log)| {
             Some((format!("logs/{role}.{age}.log"), File::open(log.path()).and_then(tail).ok()?))
         }))
     };
+
     ROLES.into_iter().flat_map(of_role).collect()
 }
 
@@ -141,9 +149,11 @@ fn learn_local_secrets(machine: &MachineConfig, redactor: &mut Redactor) {
 /// Reads the values of the cluster's Secrets, only so that they are recognized in logs.
 async fn learn_cluster_secrets(dir: &Path, redactor: &mut Redactor) -> Result<(), Failure> {
     use base64::Engine;
+
     if !observe::is_control_plane(dir) {
         return Ok(());
     }
+
     let secrets = objects::all::<Secret>(&admin_client::admin_client(dir).await?);
     let mut query = ListParams::default().limit(SECRETS_PER_PAGE);
     for _ in 0..MAX_SECRET_PAGES {
@@ -155,6 +165,7 @@ async fn learn_cluster_secrets(dir: &Path, redactor: &mut Redactor) -> Result<()
             redactor.learn(encoded);
             redactor.learn(&String::from_utf8_lossy(&plain));
         }
+
         query.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         if query.continue_token.is_none() {
             break;
@@ -168,6 +179,7 @@ fn archive(files: &[BundleFile], path: &Path) -> io::Result<()> {
     // A temporary file is private to its owner, and is removed if writing fails.
     let temporary = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
     let mut archive = tar::Builder::new(GzEncoder::new(temporary, flate2::Compression::default()));
+
     for (name, text) in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
@@ -175,6 +187,7 @@ fn archive(files: &[BundleFile], path: &Path) -> io::Result<()> {
         header.set_mtime(Timestamp::now().as_second().unsigned_abs());
         archive.append_data(&mut header, format!("cluster-bundle/{name}"), text.as_bytes())?;
     }
+
     archive.into_inner()?.finish()?.persist_noclobber(&path)?;
     Ok(())
 }

@@ -71,8 +71,10 @@ impl Redactor {
         if PUBLIC_SETTINGS.split_whitespace().any(|public| public == key) {
             return value.to_owned();
         }
+
         self.learn_from(&format!("{key}={value}"));
         self.learn_from(value);
+
         let names = value.split(' ').filter_map(|word| word.split_once('=')).map(|(name, _)| name);
         let names = names.filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'));
         match key.ends_with("-arg") {
@@ -85,6 +87,7 @@ impl Redactor {
     pub(super) fn command_line(&mut self, words: &[String]) -> String {
         let mut flag = "";
         let mut shown = Vec::new();
+
         for word in words.iter().skip(1) {
             let is_value = flag.ends_with("-arg");
             let (name, value) = match word.strip_prefix("--").filter(|_| !is_value) {
@@ -92,6 +95,7 @@ impl Redactor {
                 None if word == "join" && shown.is_empty() => ("join", None),
                 None => ("", Some(word.as_str())),
             };
+
             if !name.is_empty() {
                 flag = name;
                 shown.push(word.split('=').next().unwrap_or_default().to_owned());
@@ -100,6 +104,7 @@ impl Redactor {
                 shown.push(self.setting(std::mem::take(&mut flag), value));
             }
         }
+
         shown.join(" ")
     }
 
@@ -111,6 +116,7 @@ impl Redactor {
         let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
         let mut secrets = Vec::from_iter(by_form.chain(known.map(|(at, secret)| at..at + secret.len())));
         secrets.sort_by_key(|secret| secret.start);
+
         let mut redacted = String::new();
         let mut done = 0;
         for secret in secrets {

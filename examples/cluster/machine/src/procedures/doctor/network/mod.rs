@@ -40,6 +40,7 @@ pub(super) async fn firewall(
         }
         open => PreflightCheckResult::ok(open.to_string()),
     });
+
     PreflightCheckResult::problems_or_ok(
         findings.chain(found.iter().filter_map(|finding| open_ports_hint(finding, machine))),
         "none that drops by default",
@@ -60,6 +61,7 @@ pub(super) fn ports(
     if *runs {
         return vec![PreflightCheckResult::ok("the cluster is running")];
     }
+
     // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
     let shares_network = !rootless::is_requested(machine);
     let ports = [
@@ -71,6 +73,7 @@ pub(super) fn ports(
         (2379, "etcdctl", None, false),
     ];
     let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);
+
     let is_in_use = |port| {
         TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
             .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
@@ -85,6 +88,7 @@ pub(super) fn ports(
             PreflightCheckResult::warning(message, remedy)
         }
     });
+
     let numbers: Vec<_> = ports.map(|(port, ..)| port.to_string()).collect();
     PreflightCheckResult::problems_or_ok(taken, format!("{} are free", numbers.join(", ")))
 }
@@ -100,6 +104,7 @@ pub(super) fn address_ranges(
             &addresses::host_networks(&machine.ranges, machine.cluster.pod_network)?,
         )
         .into_iter();
+
         let [services, pods, balancers] = chosen;
         let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
         Ok(PreflightCheckResult::problems_or_ok(
@@ -107,6 +112,7 @@ pub(super) fn address_ranges(
             ok_message,
         ))
     };
+
     checked().unwrap_or_else(|error: kube_cluster_compose::Failure| {
         let error = error.to_string();
         let (message, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));

@@ -21,6 +21,7 @@ pub(super) fn commands(firewall: &str, machine: &MachineConfig) -> Option<String
         }
         _ => return None,
     };
+
     Some(commands.join("; "))
 }
 
@@ -33,6 +34,7 @@ fn ports(machine: &MachineConfig) -> Vec<String> {
         cluster.ingress_https_port,
     ];
     let tcp = tcp.into_iter().filter(|port| *port != 0).map(|port| format!("{port}/tcp"));
+
     let udp = mesh::config(&PodNetworkSpec::detect(machine), "").tunnel_ports();
     tcp.chain(udp.into_iter().map(|port| format!("{port}/udp"))).collect()
 }
@@ -40,6 +42,7 @@ fn ports(machine: &MachineConfig) -> Vec<String> {
 fn firewalld_changes(machine: &MachineConfig) -> Vec<String> {
     let ports: Vec<_> = ports(machine).iter().map(|port| format!("--add-port={port}")).collect();
     let mut changes = vec![ports.join(" ")];
+
     match machine.cluster.pod_network {
         // Without a tunnel, packets for pods arrive in the zone of the node network. Trusting the pod CIDR as a
         // source is not enough: webhook calls and masqueraded node ports come from node IPs.
