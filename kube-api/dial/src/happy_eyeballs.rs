@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
@@ -13,6 +14,8 @@ use tokio::time::timeout;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 /// The maximum number of addresses that are tried.
 const MAX_ATTEMPTS: usize = 32;
+/// The default of Go's dialer.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Opens a direct TCP connection with `TCP_NODELAY`. It has no timeout, and is cancel safe.
 ///
@@ -23,7 +26,13 @@ const MAX_ATTEMPTS: usize = 32;
 /// Fails if the host name does not resolve, or with the first error if no address accepts the connection.
 pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let addresses = lookup_host(target).await?.collect();
-    let stream = connect_with(addresses, TcpStream::connect).await?;
+    configure(connect_with(addresses, TcpStream::connect).await?)
+}
+
+/// Without keepalive probes, a watch would never learn that its server has rebooted.
+pub(crate) fn configure(stream: TcpStream) -> io::Result<TcpStream> {
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
@@ -86,6 +95,13 @@ mod tests {
         let start = Instant::now();
         let found = connect_with(addresses.to_vec(), fake_dial).await.map_err(|error| error.to_string());
         assert_eq!((found, start.elapsed().as_millis()), (expected.map_err(str::to_owned), millis));
+    }
+
+    #[tokio::test]
+    async fn connection_sends_keepalive_probes() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = crate::host_network::connect(vec![listener.local_addr().unwrap()]).await.unwrap();
+        assert!(SockRef::from(&stream).keepalive().unwrap());
     }
 
     #[tokio::test(start_paused = true)]

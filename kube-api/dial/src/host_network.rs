@@ -65,7 +65,5 @@ pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// Connects like [`connect`](crate::connect), from the network namespace from which each address is reached.
 pub async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let dial = |address: SocketAddr| run_for(address.ip(), TcpStream::connect(address));
-    let stream = crate::connect_with(addresses, dial).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    crate::happy_eyeballs::configure(crate::connect_with(addresses, dial).await?)
 }

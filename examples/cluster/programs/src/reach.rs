@@ -8,11 +8,9 @@ use std::fmt;
 
 use http::HeaderValue;
 use http::header::USER_AGENT;
-use kube::client::ClientBuilder;
 use kube::{Client, Config};
 use kube_cluster_compose::MeasuredService;
 use tower::BoxError;
-use tower::util::MapErrLayer;
 
 pub use kube_cluster_compose::explained;
 
@@ -46,15 +44,10 @@ pub fn client(config: Config) -> kube::Result<Client> {
         true => source,
         false => UnreachableError { server: server.clone(), source }.into(),
     };
-    match ProxyRoute::for_config(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))? {
-        Some(route) => route.client(&config, add_server_context),
-        None => {
-            let host = host_label(&config);
-            let measured = tower::layer::layer_fn(|inner| MeasuredService::new(inner, &host));
-            let builder = ClientBuilder::try_from(config)?.with_layer(&MapErrLayer::new(add_server_context));
-            Ok(builder.with_layer(&measured).build())
-        }
-    }
+
+    let route =
+        ProxyRoute::for_config(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))?;
+    route.client(&config, add_server_context)
 }
 
 /// Returns the `host` label of the client's metrics, without any credentials in the URL.

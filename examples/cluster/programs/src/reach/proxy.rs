@@ -14,7 +14,7 @@ use kube::client::ConfigExt;
 use kube::client::retry::RetryPolicy;
 use kube::{Client, Config};
 use kube_api::ApiServer;
-use kube_api_dial::{Proxies, Proxy, Stream, host_network};
+use kube_api_dial::{Proxies, Proxy, Stream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::retry::RetryLayer;
@@ -72,11 +72,11 @@ pub fn variables<const N: usize>(ranges: [&str; N]) -> Vec<(&'static str, String
     read("HTTPS_PROXY").map(|proxy| vec![("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)]).unwrap_or_default()
 }
 
-/// The route to a server that `kube`'s own connector does not handle.
+/// The route to an API server.
 #[derive(Clone)]
 pub(super) enum ProxyRoute {
-    /// Connects directly to a host name. `kube` would wait for a dead address until the connect timeout, and
-    /// never try the next one of the same family.
+    /// Connects directly. `kube`'s own connector sends no keepalive probes, waits for a dead address until the
+    /// connect timeout, and cannot reach the host's network from a rootless node.
     Direct,
     /// Always uses the kubeconfig's `proxy-url`.
     Always(Proxy),
@@ -86,15 +86,11 @@ pub(super) enum ProxyRoute {
 }
 
 impl ProxyRoute {
-    pub(super) fn for_config(config: &Config, proxies: &Proxies) -> io::Result<Option<Self>> {
+    pub(super) fn for_config(config: &Config, proxies: &Proxies) -> io::Result<Self> {
         match &config.proxy_url {
-            Some(url) => Proxy::parse(&url.to_string()).map(Self::Always).map(Some),
-            None if matches!(proxy_for(proxies, &config.cluster_url), Ok(None)) => {
-                let host = host_and_port(&config.cluster_url).0.trim_matches(['[', ']']);
-                // `kube`'s own connector cannot reach the host's network from a rootless node.
-                Ok((host.parse::<IpAddr>().is_err() || host_network::is_separate()).then_some(Self::Direct))
-            }
-            None => Ok(Some(Self::Fallback(proxies.clone()))),
+            Some(url) => Proxy::parse(&url.to_string()).map(Self::Always),
+            None if matches!(proxy_for(proxies, &config.cluster_url), Ok(None)) => Ok(Self::Direct),
+            None => Ok(Self::Fallback(proxies.clone())),
         }
     }
 
