@@ -19,7 +19,7 @@ use kube_store::{
     RootedStore, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, async_trait,
 };
 
-/// One tenant's key range on an etcd. The etcd must compact itself (`--auto-compaction-retention`).
+/// One tenant's key range on an etcd. A compaction affects all tenants.
 ///
 /// Any database can take its place, if all machines see one order of revisions and each other's changes.
 #[derive(Debug)]

@@ -47,7 +47,8 @@ fn assert_refused(started: Result<Machine, Error>, cause: &str) {
     assert!(matches!(&started, Err(Error::Refused(text)) if text.contains(cause)), "{started:?}");
 }
 
-#[tokio::test]
+/// The store's task needs another thread while this one waits for a command.
+#[tokio::test(flavor = "multi_thread")]
 async fn control_plane_joins_only_over_same_store_and_takes_over() {
     let Some(first_host) = MachineFixture::new().await else { return };
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
@@ -72,8 +73,10 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
     assert_eq!(host.kubectl(holders).unwrap(), "two two");
 
     CaRotationProcedure::write_keys(&host.path("keys.json")).unwrap();
-    host.cluster("certificate rotate-ca trust keys.json").unwrap();
+    let rotated = host.cluster("certificate rotate-ca trust keys.json");
     second.stop().await.unwrap();
+    rotated.unwrap();
+
     let empty: Arc<dyn Store> = Arc::new(MemoryStore::new());
     assert_refused(Machine::join(second_config(&empty), Default::default()).await, "does not hold");
 }
