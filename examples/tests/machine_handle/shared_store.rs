@@ -21,9 +21,8 @@ fn config_with_store(
 }
 
 /// Moves this thread to a new host at the other end of the current one's link.
-async fn enter_second_host() -> MachineFixture {
-    let first = fs::File::open("/proc/thread-self/ns/net").unwrap();
-    let first = format!("/proc/{}/fd/{}", std::process::id(), first.as_raw_fd());
+async fn enter_second_host(first_namespace: &fs::File) -> MachineFixture {
+    let first = format!("/proc/{}/fd/{}", std::process::id(), first_namespace.as_raw_fd());
 
     let host = MachineFixture::new().await.unwrap();
     host.shell(&format!(
@@ -57,7 +56,9 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
     let token =
         access.issue_token(JoinRole::ControlPlane, SignedDuration::from_hours(1), None).await.unwrap();
 
-    let host = enter_second_host().await;
+    // The open file keeps the link alive after the first machine has stopped.
+    let first_namespace = fs::File::open("/proc/thread-self/ns/net").unwrap();
+    let host = enter_second_host(&first_namespace).await;
     let second_config = |store| config_with_store(&host, "two", 11, store);
     let copy = copy_of(&*store).await;
     assert_refused(Machine::start(second_config(&store)).await, "another API server");
