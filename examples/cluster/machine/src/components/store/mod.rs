@@ -1,5 +1,6 @@
 //! Opens the machine's store, serves it to local tools, and enforces its quota.
 
+mod external_etcd;
 pub(crate) mod local_store;
 pub(crate) mod quota;
 mod release;
@@ -9,7 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::binaries::kube_apiserver::install_egress_selector;
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
 use kube_cluster_programs::progress::Progress;
@@ -17,7 +17,6 @@ use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
 
 use crate::config::Store;
 use crate::config::store_spec::StoreSpec;
-use crate::state::membership::ControlPlaneMembership;
 use crate::state::store::{check, refuse_unfinished_restore};
 
 pub(crate) use release::StoreRelease;
@@ -63,17 +62,7 @@ async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), F
             let store = store.map_err(|error| corruption::explain(error, &dir, corruption::RESTORE))?;
             (Arc::new(store), dir.display().to_string())
         }
-        Store::Etcd(urls) => {
-            let dialer = install_egress_selector(spec.egress_selector_file.as_deref())?;
-            let flags = spec.etcd.with_dialer(dialer);
-
-            // After a power failure, the machines of the other etcd members may come back at any time.
-            let store = match ControlPlaneMembership::read(&spec.data_dir)? {
-                Some(membership) if !membership.is_new() => flags.open_with_quorum(urls).await?,
-                _ => flags.open(urls).await?,
-            };
-            (store, format!("etcd at {}", urls.join(", ")))
-        }
+        Store::Etcd(urls) => (external_etcd::open(spec, urls).await?, format!("etcd at {}", urls.join(", "))),
         Store::RocksDb => rocksdb(&spec.data_dir.join("rocksdb"), config).await?,
     })
 }
