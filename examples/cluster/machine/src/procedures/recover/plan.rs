@@ -69,7 +69,9 @@ fn lost_peers(facts: &RecoveryPlanInput) -> Result<&[ControlPlanePeer], Refusal>
         LocalMemberState::NoQuorum(peers) => {
             return peers::check_recovery(peers, facts.force).map(|()| &peers[..]);
         }
-        LocalMemberState::None => "the data directory holds no member of a control plane of several machines",
+        LocalMemberState::None => {
+            "the data directory holds no member of a control plane of several machines; an external etcd is recovered with its own tools"
+        }
         LocalMemberState::Removed => {
             "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again"
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::config::MachineConfig;
+use crate::config::{MachineConfig, Store};
 use crate::host::rootless;
 
 /// Returns the configuration's values by flag name, with defaults filled in.
@@ -19,7 +19,8 @@ pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
         json!(node.images),
     ];
 
-    let parts = parts.into_iter().chain([node_values(machine), control_plane_values(machine)]);
+    let parts =
+        parts.into_iter().chain([node_values(machine), control_plane_values(machine), etcd_values(machine)]);
     let fields =
         parts.filter_map(|part| if let Value::Object(fields) = part { Some(fields) } else { None }).flatten();
     fields
@@ -68,6 +69,20 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
         "maintenance-metrics-address": machine.maintenance.metrics_address(),
         "shutdown-grace-period": format!("{}s", machine.cluster.shutdown_grace_period.as_secs()),
     })
+}
+
+/// Returns the location of an external etcd, which a member of an HA control plane remembers.
+fn etcd_values(machine: &MachineConfig) -> Value {
+    let flags = json!(machine.control_plane.etcd);
+    let given = ["etcdCafile", "etcdCertfile", "etcdKeyfile", "etcdPrefix"]
+        .into_iter()
+        .filter(|name| !flags[name].is_null());
+    let mut values = Value::from_iter(given.map(|name| (name, flags[name].clone())));
+
+    if let Store::Etcd(urls) = &machine.control_plane.store {
+        values["store"] = format!("etcd={}", urls.join(",")).into();
+    }
+    values
 }
 
 fn kebab_case(name: &str) -> String {
