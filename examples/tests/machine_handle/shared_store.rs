@@ -67,6 +67,8 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
 
     let second = Machine::join(second_config(&store), token.request).await.unwrap();
     first.stop().await.unwrap();
+    assert!(host.cluster("token create --print-join-command").unwrap().contains("192.0.2.11:6443"));
+
     host.kubectl("create deployment web --image=web").unwrap();
     wait_until(|| !host.kubectl("get pods -o jsonpath={..nodeName}").unwrap().is_empty()).await;
     let holders =

@@ -51,7 +51,7 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     retry_for(Duration::from_secs(180), attempt).await
 }
 
-async fn retry_for<T, F: Future<Output = Result<T, Failure>>>(
+pub(crate) async fn retry_for<T, F: Future<Output = Result<T, Failure>>>(
     timeout: Duration,
     attempt: impl Fn() -> F,
 ) -> Result<T, Failure> {

@@ -19,6 +19,7 @@ use crate::components::bootstrap::rbac::{self, BOOTSTRAPPERS};
 use crate::components::ha;
 use crate::config::{CertificateKey, JoinRequest};
 use crate::procedures::error::Error;
+use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
 
 const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
@@ -27,6 +28,8 @@ const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 /// long as a controller manager failover.
 const MAX_POLLS: usize = 2400;
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(25);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Selects the output of [`ClusterAdminAccess::create_token`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,6 +165,10 @@ impl ClusterAdminAccess {
         ttl: SignedDuration,
         description: Option<String>,
     ) -> Result<SignedToken, Failure> {
+        if matches!(ControlPlaneMembership::read(&self.data_dir), Ok(Some(_))) {
+            wait_for_live_address(&self.client().await?).await?;
+        }
+
         match role {
             JoinRole::Worker => create_signed_token(&self.client().await?, ttl, description).await,
             JoinRole::ControlPlane => create_control_plane_token(self, ttl, description).await,
@@ -246,6 +253,26 @@ fn token_secret(
     }
 
     json!({"metadata": {"name": format!("{SECRET_NAME_PREFIX}{}", token.id())}, "type": SECRET_TYPE, "stringData": data})
+}
+
+/// Waits while `cluster-info` has the address of a leader that has just stopped, since a join would go there.
+async fn wait_for_live_address(client: &Client) -> Result<(), Failure> {
+    // Fail fast if the cluster is not running.
+    client.apiserver_version().await?;
+
+    let maps = objects::namespaced::<ConfigMap>(client, "kube-public");
+    let connect = || async {
+        let data = maps.get("cluster-info").await?.data["data"].take();
+        let info = ClusterInfo::read(&serde_json::from_value(data)?)?;
+        let address = info.server.trim_start_matches("https://");
+        Ok(tokio::time::timeout(CONNECT_TIMEOUT, kube_api_dial::connect(address)).await??)
+    };
+
+    // Other machines may reach an address that this one cannot, as behind a NAT.
+    if let Err(error) = ha::retry_for(FAILOVER_TIMEOUT, connect).await {
+        tracing::warn!(%error, "failed to reach the API server's published address");
+    }
+    Ok(())
 }
 
 /// Creates a bootstrap token and waits until `cluster-info` is signed with it.
