@@ -4,7 +4,6 @@
 mod alerts;
 mod devices;
 mod gateways;
-mod ha_backends;
 mod identities;
 mod manual;
 mod metrics;

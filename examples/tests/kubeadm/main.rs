@@ -4,7 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 
 mod cluster;
-#[path = "../it/ha_backends/shell.rs"]
+#[path = "../machines/shell.rs"]
 mod shell;
 
 use std::env;

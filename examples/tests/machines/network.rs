@@ -4,17 +4,17 @@ use tempfile::TempDir;
 
 use super::shell::{Output, progress, shell};
 
-pub(super) const MACHINES: [&str; 4] = ["one", "two", "three", "worker"];
-pub(super) const CONTROL_PLANES: [&str; 3] = ["one", "two", "three"];
+pub(crate) const MACHINES: [&str; 4] = ["one", "two", "three", "worker"];
+pub(crate) const CONTROL_PLANES: [&str; 3] = ["one", "two", "three"];
 
-pub(super) struct Network {
+pub(crate) struct Network {
     /// The network namespace of the bridge, in which clients run.
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
     dir: TempDir,
 }
 
 impl Network {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let dir = TempDir::with_prefix("ha-").unwrap();
         let namespace = dir.path().file_name().unwrap().display().to_string();
         shell(&format!("ip netns add {namespace}")).unwrap();
@@ -26,12 +26,12 @@ impl Network {
         network
     }
 
-    pub(super) fn dir(&self) -> &str {
+    pub(crate) fn dir(&self) -> &str {
         self.dir.path().to_str().unwrap()
     }
 
     /// Runs one command on the LAN, in the test's directory.
-    pub(super) fn run(&self, command: &str) -> Output {
+    pub(crate) fn run(&self, command: &str) -> Output {
         shell(&format!("cd {}; nsenter --net=/run/netns/{} {command}", self.dir(), self.namespace))
     }
 }
@@ -47,14 +47,14 @@ impl Drop for Network {
     }
 }
 
-pub(super) fn host_number(machine: &str) -> usize {
+pub(crate) fn host_number(machine: &str) -> usize {
     10 + MACHINES.iter().position(|name| *name == machine).unwrap()
 }
 
-pub(super) fn address(machine: &str) -> String {
+pub(crate) fn address(machine: &str) -> String {
     format!("192.0.2.{}", host_number(machine))
 }
 
-pub(super) fn except(machines: &[&'static str], excluded: &str) -> Vec<&'static str> {
+pub(crate) fn except(machines: &[&'static str], excluded: &str) -> Vec<&'static str> {
     machines.iter().copied().filter(|name| *name != excluded).collect()
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
-use super::cluster::{Backend, Cluster, IMAGE, STOCK};
-use super::machine::Machine;
-use super::network::{CONTROL_PLANES, MACHINES, address, except};
-use super::shell::{Output, assert_refused, ensure, eventually, progress, sleep};
+use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
+use crate::machine::Machine;
+use crate::network::{CONTROL_PLANES, MACHINES, address, except};
+use crate::shell::{Output, assert_refused, ensure, eventually, progress, sleep};
 
 const LEASES: [&str; 3] = ["kube-controller-manager", "kube-scheduler", "cluster"];
 
@@ -168,7 +168,7 @@ fn member_waits_for_etcd(cluster: &Cluster) {
 }
 
 /// Tries a join with the stock binary on the worker's machine, in a data directory of its own.
-pub(super) fn assert_join_refused(cluster: &Cluster, name: &str, arguments: &str, cause: &str) {
+pub(crate) fn assert_join_refused(cluster: &Cluster, name: &str, arguments: &str, cause: &str) {
     progress(&format!("the join of {name:?} is refused"));
     let machine = cluster.machine("worker");
     assert_refused(
@@ -215,7 +215,7 @@ fn store_flags(tls_dir: &str) -> String {
     )
 }
 
-pub(super) fn client_urls(scheme: &str) -> String {
+pub(crate) fn client_urls(scheme: &str) -> String {
     CONTROL_PLANES.map(|name| format!("{scheme}://{}:2379", address(name))).join(",")
 }
 
@@ -228,7 +228,7 @@ fn boot(machine: &Machine) {
 }
 
 /// Starts the machine's etcd member. The worker has none.
-pub(super) fn start_member(machine: &Machine, scheme: &str, flags: &str) {
+pub(crate) fn start_member(machine: &Machine, scheme: &str, flags: &str) {
     let name = machine.name;
     if name == "worker" {
         return;

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The output of a command that succeeded, or of one that failed.
-pub(super) type Output = Result<String, String>;
+pub(crate) type Output = Result<String, String>;
 
-pub(super) fn shell(script: &str) -> Output {
+pub(crate) fn shell(script: &str) -> Output {
     let output = Command::new("bash").args(["-ec", script]).output().unwrap();
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
@@ -20,7 +20,7 @@ pub(super) fn shell(script: &str) -> Output {
 
 /// Repeats `attempt` until it succeeds. On a timeout, panics with its last error.
 #[track_caller]
-pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let started = Instant::now();
     loop {
         match attempt() {
@@ -31,21 +31,21 @@ pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T
     }
 }
 
-pub(super) fn ensure(condition: bool, error: String) -> Result<(), String> {
+pub(crate) fn ensure(condition: bool, error: String) -> Result<(), String> {
     condition.then_some(()).ok_or(error)
 }
 
 #[track_caller]
-pub(super) fn assert_refused(output: Output, cause: &str) {
+pub(crate) fn assert_refused(output: Output, cause: &str) {
     assert!(output.as_ref().is_err_and(|error| error.contains(cause)), "expected {cause:?}: {output:?}");
 }
 
 #[expect(clippy::disallowed_methods, reason = "other processes run in real time")]
-pub(super) fn sleep(duration: Duration) {
+pub(crate) fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
 #[expect(clippy::print_stderr, reason = "a test of several minutes shows its progress")]
-pub(super) fn progress(message: &str) {
+pub(crate) fn progress(message: &str) {
     eprintln!("{} {message}", jiff::Timestamp::now().strftime("%T"));
 }

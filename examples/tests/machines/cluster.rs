@@ -10,33 +10,33 @@ use super::network::{CONTROL_PLANES, MACHINES, Network, address, except};
 use super::shell::{Output, ensure, eventually, progress, shell};
 use super::writer::Writer;
 
-pub(super) const STOCK: &str = env!("CARGO_BIN_EXE_cluster");
-pub(super) const IMAGE: &str = "localhost/demo:latest";
+pub(crate) const STOCK: &str = env!("CARGO_BIN_EXE_cluster");
+pub(crate) const IMAGE: &str = "localhost/demo:latest";
 
 /// Thresholds for a host whose disk is nearly full.
 const DISK_FLAGS: &str = "--eviction-hard 'nodefs.available<20Mi' --image-gc-high-threshold 100";
 
-pub(super) struct Backend {
+pub(crate) struct Backend {
     /// The program of the control plane nodes. The worker runs the stock binary.
-    pub(super) program: String,
+    pub(crate) program: String,
     /// The flags of the first machine.
-    pub(super) flags: String,
+    pub(crate) flags: String,
     /// A script that runs once, in the parent of the machines' directories.
-    pub(super) prepare: &'static str,
+    pub(crate) prepare: &'static str,
     /// Starts a machine's servers after it is powered on.
-    pub(super) boot: fn(&Machine),
+    pub(crate) boot: fn(&Machine),
 }
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     backend: Backend,
     writers: BTreeMap<&'static str, Writer>,
     machines: BTreeMap<&'static str, Machine>,
-    pub(super) network: Arc<Network>,
+    pub(crate) network: Arc<Network>,
 }
 
 impl Cluster {
     /// Boots all machines, without starting their nodes.
-    pub(super) fn new(backend: Backend) -> Self {
+    pub(crate) fn new(backend: Backend) -> Self {
         let network = Arc::new(Network::new());
         shell(&format!("cd {}\n{}", network.dir(), backend.prepare)).unwrap();
 
@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// Starts the first node and the writers.
-    pub(super) fn init(&mut self) {
+    pub(crate) fn init(&mut self) {
         self.start("one");
         self.await_node("one", || self.network.run("cp one/data/admin.kubeconfig one/data/pki/ca.crt ."));
         self.await_ready("one");
@@ -65,13 +65,13 @@ impl Cluster {
     }
 
     /// Returns the printed join command without the program's name.
-    pub(super) fn join_arguments(&self, flags: &str) -> String {
+    pub(crate) fn join_arguments(&self, flags: &str) -> String {
         let output = self.cli("one", &format!("token create --print-join-command {flags}")).unwrap();
         let line = output.lines().find(|line| line.contains(" --token ")).unwrap();
         format!("join {}", line.split_once(" join ").unwrap().1)
     }
 
-    pub(super) fn join(&self, name: &str, flags: &str) {
+    pub(crate) fn join(&self, name: &str, flags: &str) {
         progress(&format!("{name} joins"));
         let join = self.join_arguments(if name == "worker" { "" } else { "--control-plane" });
         self.spawn_node(name, &format!("{join} --node-name {name} {flags}"));
@@ -79,19 +79,19 @@ impl Cluster {
     }
 
     /// Starts a node. One that has joined must remember its flags.
-    pub(super) fn start(&self, name: &str) {
+    pub(crate) fn start(&self, name: &str) {
         progress(&format!("{name} starts"));
         let first = format!("--node-name one --no-demo {DISK_FLAGS} {}", self.backend.flags);
         self.spawn_node(name, if name == "one" { &first } else { "join" });
     }
 
     /// Kills a node's process. The machine's other servers keep running.
-    pub(super) fn kill(&self, name: &str) {
+    pub(crate) fn kill(&self, name: &str) {
         self.machine(name).run("kill -KILL $(<cluster.pid)").unwrap();
         self.machine(name).wait("cluster");
     }
 
-    pub(super) fn cut_power_of_each_machine(&mut self) {
+    pub(crate) fn cut_power_of_each_machine(&mut self) {
         self.deploy("one", "before", &MACHINES);
 
         for name in MACHINES {
@@ -117,7 +117,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn leave(&self, name: &str) {
+    pub(crate) fn leave(&self, name: &str) {
         progress(&format!("{name} leaves"));
         self.cli(name, "leave").unwrap();
         assert!(!self.machine(name).dir.join("data/pki/ca.key").exists());
@@ -133,7 +133,7 @@ impl Cluster {
     }
 
     /// Creates a Deployment, waits until it has a ready pod on each of `nodes`, and deletes it.
-    pub(super) fn deploy(&self, server: &str, name: &str, nodes: &[&str]) {
+    pub(crate) fn deploy(&self, server: &str, name: &str, nodes: &[&str]) {
         // A dead node counts as Ready for a while, so the scheduler has to be kept from it.
         let hostname = "kubernetes.io/hostname";
         let required = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -159,7 +159,7 @@ impl Cluster {
         eventually(|| self.kubectl(server, &format!("delete deployment {name} --ignore-not-found")));
     }
 
-    pub(super) fn await_ready(&self, name: &str) {
+    pub(crate) fn await_ready(&self, name: &str) {
         let server = if name == "worker" { "one" } else { name };
         self.await_node(name, || {
             self.kubectl(server, "get --raw /readyz")?;
@@ -167,14 +167,14 @@ impl Cluster {
         });
     }
 
-    pub(super) fn await_writes(&self, servers: &[&str]) {
+    pub(crate) fn await_writes(&self, servers: &[&str]) {
         for server in servers {
             self.writers[server].await_writes();
         }
         progress(&format!("writes succeed on {servers:?}"));
     }
 
-    pub(super) fn assert_no_static_pods(&self) {
+    pub(crate) fn assert_no_static_pods(&self) {
         // In-process components have mirror pods too, so only the manifests tell them apart.
         for name in CONTROL_PLANES {
             assert!(!self.machine(name).dir.join("data/manifests/kube-apiserver.yaml").exists(), "{name}");
@@ -182,16 +182,16 @@ impl Cluster {
         assert_eq!(self.get("one", "pods -A -l component=etcd", ".items[*].metadata.name"), "");
     }
 
-    pub(super) fn machine(&self, name: &str) -> &Machine {
+    pub(crate) fn machine(&self, name: &str) -> &Machine {
         &self.machines[name]
     }
 
     /// Runs the machine's program on its data directory, to the end.
-    pub(super) fn cli(&self, name: &str, arguments: &str) -> Output {
+    pub(crate) fn cli(&self, name: &str, arguments: &str) -> Output {
         self.machine(name).run(&self.command_line(name, arguments))
     }
 
-    pub(super) fn kubectl(&self, server: &str, arguments: &str) -> Output {
+    pub(crate) fn kubectl(&self, server: &str, arguments: &str) -> Output {
         self.network.run(&format!(
             "env NO_PROXY='*' timeout 30 kubectl --kubeconfig admin.kubeconfig --cache-dir cache \
             --server https://{}:6443 {arguments}",
@@ -200,11 +200,11 @@ impl Cluster {
     }
 
     #[track_caller]
-    pub(super) fn get(&self, server: &str, objects: &str, path: &str) -> String {
+    pub(crate) fn get(&self, server: &str, objects: &str, path: &str) -> String {
         eventually(|| self.kubectl(server, &format!("get {objects} -o 'jsonpath={{{path}}}'")))
     }
 
-    pub(super) fn apply(&self, server: &str, object: &Value) {
+    pub(crate) fn apply(&self, server: &str, object: &Value) {
         eventually(|| {
             self.kubectl(server, &format!("apply --server-side --validate=false -f - <<<'{object}'"))
         });

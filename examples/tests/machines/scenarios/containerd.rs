@@ -2,10 +2,10 @@
 
 use test_support::{require_programs, require_root};
 
-use super::cluster::{Backend, Cluster, STOCK};
-use super::machine::Machine;
-use super::network::{CONTROL_PLANES, MACHINES, except};
-use super::shell::eventually;
+use crate::cluster::{Backend, Cluster, STOCK};
+use crate::machine::Machine;
+use crate::network::{CONTROL_PLANES, MACHINES, except};
+use crate::shell::eventually;
 
 /// The socket is not the default one, so the program has to pass it to `ctr`.
 const RUNTIME: &str = "--runtime cri=/run/cri.sock";

@@ -12,16 +12,16 @@ use super::shell::{Output, eventually, shell};
 
 const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/isolated");
 
-pub(super) struct Machine {
-    pub(super) name: &'static str,
-    pub(super) dir: PathBuf,
+pub(crate) struct Machine {
+    pub(crate) name: &'static str,
+    pub(crate) dir: PathBuf,
     network: Arc<Network>,
     /// A shell that reads commands. When its input ends, the kernel kills its whole PID namespace.
     init: Child,
 }
 
 impl Machine {
-    pub(super) fn power_on(network: &Arc<Network>, name: &'static str) -> Self {
+    pub(crate) fn power_on(network: &Arc<Network>, name: &'static str) -> Self {
         let lan = &network.namespace;
         let namespace = format!("{lan}-{name}");
         // The MAC address is fixed, so that the neighbours' ARP caches stay valid.
@@ -48,16 +48,16 @@ impl Machine {
         machine
     }
 
-    pub(super) fn plug_in(&self) {
+    pub(crate) fn plug_in(&self) {
         self.network.run(&format!("ip link set {} master lan up", self.name)).unwrap();
     }
 
-    pub(super) fn unplug(&self) {
+    pub(crate) fn unplug(&self) {
         self.network.run(&format!("ip link set {} nomaster", self.name)).unwrap();
     }
 
     /// Starts a script in the machine's directory, and appends its output to `JOB.log`.
-    pub(super) fn spawn(&self, job: &str, script: &str) {
+    pub(crate) fn spawn(&self, job: &str, script: &str) {
         let _ = fs::remove_file(self.dir.join(format!("{job}.exit")));
         fs::write(self.dir.join(format!("{job}.sh")), script).unwrap();
 
@@ -66,17 +66,17 @@ impl Machine {
     }
 
     /// Returns `None` while the job runs.
-    pub(super) fn exit_code(&self, job: &str) -> Option<u8> {
+    pub(crate) fn exit_code(&self, job: &str) -> Option<u8> {
         fs::read_to_string(self.dir.join(format!("{job}.exit"))).ok()?.trim().parse().ok()
     }
 
     #[track_caller]
-    pub(super) fn wait(&self, job: &str) -> u8 {
+    pub(crate) fn wait(&self, job: &str) -> u8 {
         eventually(|| self.exit_code(job).ok_or(format!("{job}.sh still runs on {}", self.name)))
     }
 
     #[track_caller]
-    pub(super) fn run(&self, script: &str) -> Output {
+    pub(crate) fn run(&self, script: &str) -> Output {
         let log = self.dir.join("command.log");
         fs::write(&log, "").unwrap();
         self.spawn("command", script);

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use test_support::{require_programs, require_root};
 
-use super::cluster::{Backend, Cluster, STOCK};
 use super::etcd::{assert_join_refused, client_urls, start_member};
-use super::network::{MACHINES, except};
-use super::shell::eventually;
+use crate::cluster::{Backend, Cluster, STOCK};
+use crate::network::{MACHINES, except};
+use crate::shell::eventually;
 
 #[test]
 #[ignore = "takes minutes: .ci/long ha_store"]

@@ -10,7 +10,7 @@ use super::shell::{Output, ensure, eventually};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) struct Writer {
+pub(crate) struct Writer {
     server: &'static str,
     /// For each attempt, the ConfigMap's name or the error.
     attempts: Arc<Mutex<Vec<Output>>>,
@@ -19,7 +19,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn start(network: Arc<Network>, server: &'static str) -> Self {
+    pub(crate) fn start(network: Arc<Network>, server: &'static str) -> Self {
         let attempts = Arc::new(Mutex::new(Vec::new()));
         let (stop, stopped) = mpsc::channel();
 
@@ -34,12 +34,12 @@ impl Writer {
         Self { server, attempts, stop, thread: Some(thread) }
     }
 
-    pub(super) fn acknowledged(&self) -> Vec<String> {
+    pub(crate) fn acknowledged(&self) -> Vec<String> {
         self.attempts.lock().unwrap().iter().flatten().cloned().collect()
     }
 
     /// Waits for several more writes, since the next one may have been answered already.
-    pub(super) fn await_writes(&self) {
+    pub(crate) fn await_writes(&self) {
         let target = self.acknowledged().len() + 3;
         eventually(|| {
             let error = format!("writes to {}: {:?}", self.server, self.attempts.lock().unwrap().last());

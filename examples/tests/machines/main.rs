@@ -1,0 +1,9 @@
+//! Slow scenarios on several machines, each with its own namespaces. `.ci/long` runs them by module.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
+
+mod cluster;
+mod machine;
+mod network;
+mod scenarios;
+mod shell;
+mod writer;

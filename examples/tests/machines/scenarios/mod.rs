@@ -1,0 +1,5 @@
+//! One module for each part of `.ci/long`.
+
+mod containerd;
+mod etcd;
+mod store;
