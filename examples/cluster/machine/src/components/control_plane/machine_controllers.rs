@@ -46,6 +46,10 @@ pub(crate) async fn start(
 
     if membership.is_some() && !spec.store.is_external {
         let dir = spec.node.data_dir.clone();
+        let protect =
+            member_removal::protect_own_member(dir.clone(), assembly.admin(), spec.node.name.clone());
+        supervisor.spawn_until_shutdown("etcd member protection", protect);
+
         let record = move |admin| member_removal::record(dir.clone(), admin);
         assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
     }

@@ -3,6 +3,9 @@
 //! A missing Node alone proves nothing, because a joining member has no Node yet. A ConfigMap therefore
 //! records each member's Node. A finalizer on the Node would also work, but would block `kubectl delete node`
 //! after a restore, when this controller does not run.
+//!
+//! A member that still runs after the deletion was not lost. Its record is withdrawn, so that a later reboot does not
+//! look like a loss.
 
 mod plan;
 
@@ -10,16 +13,18 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use kube_cluster_compose::{Failure, objects};
+use kube_ctrl_informer::{Event, Source, decode_metadata, seed_for};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::EtcdMember;
+use super::{EtcdMember, LocalMemberList, retry};
 use crate::components::store::local_store;
 use plan::{MemberRemovalInput, ObservedEtcdMember, RemovalGraceTimer};
 
@@ -31,6 +36,34 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// because the leader may fail before it has seen the Nodes.
 pub(crate) async fn record(dir: PathBuf, admin: Client) -> Result<(), Failure> {
     write_records(&admin, &observe(&dir, &admin).await?).await
+}
+
+/// Withdraws this member's record as soon as its Node is deleted. The leader does that too, but a reboot may come
+/// before its next poll.
+pub(crate) async fn protect_own_member(dir: PathBuf, admin: Client, node: String) {
+    let source = Source::all::<Node>(admin.clone(), seed_for(&node));
+    let mut events = source.fields(format!("metadata.name={node}")).events(decode_metadata);
+
+    while let Some(event) = events.next().await {
+        if !matches!(event, Event::Deleted(_)) {
+            continue;
+        }
+        match retry(|| withdraw_own_record(&dir, &admin)).await {
+            Ok(()) => tracing::warn!(
+                "this machine's Node was deleted, and its etcd member is kept: restart `cluster`, or run `cluster leave`"
+            ),
+            Err(error) => {
+                tracing::warn!(%error, "failed to record that this etcd member has outlived its Node")
+            }
+        }
+    }
+}
+
+async fn withdraw_own_record(dir: &Path, admin: &Client) -> Result<(), Failure> {
+    let id = LocalMemberList::from_running_member(dir).await?.own_id;
+    let patch = Patch::Merge(json!({"data": {id: null}}));
+    config_maps(admin).patch(CONFIG_MAP, &PatchParams::default(), &patch).await?;
+    Ok(())
 }
 
 /// Runs the removal controller on the elected control plane node until the future is dropped.

@@ -55,10 +55,12 @@ pub(super) fn record_changes(facts: &MemberRemovalInput) -> BTreeMap<&str, Optio
     let changed = facts.members.iter().filter(owns_node);
     let changed = changed.filter(|member| facts.records.get(&member.id) != member.node_uid.as_ref());
     let stale = facts.records.keys().filter(|id| facts.members.iter().all(|member| member.id != **id));
+    let survivors = facts.members.iter().filter(|member| member.is_listening && member.node_uid.is_none());
+    let withdrawn = survivors.map(|member| &member.id).filter(|id| facts.records.contains_key(*id));
 
     changed
         .map(|member| (&*member.id, member.node_uid.as_deref()))
-        .chain(stale.map(|id| (&**id, None)))
+        .chain(stale.chain(withdrawn).map(|id| (&**id, None)))
         .collect()
 }
 
@@ -151,6 +153,13 @@ mod tests {
         let expected =
             [("0", Some("u")), ("1", Some("w")), ("3", Some("z")), ("5", Some("n")), ("restored", None)];
         assert_eq!(record_changes(&facts), expected.into());
+    }
+
+    #[test]
+    fn etcd_member_that_outlives_its_node_survives_reboot() {
+        assert_eq!(record_changes(&facts(&["c u - up", "d v - down"])), [("0", None)].into());
+        assert!(member_to_remove(&facts(&["c - - down", "a y y up", "b z z up"])).is_none());
+        assert_eq!(record_changes(&facts(&["c - w up"])), [("0", Some("w"))].into());
     }
 
     #[test]
