@@ -1,6 +1,7 @@
 //! The files of the built-in stores.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::corruption;
@@ -19,6 +20,7 @@ pub(crate) use kube_cluster_programs::etcd::{RESTORE_MARKER_KEY, refuse_unfinish
 /// Each storage engine's subdirectory of the data directory, its format, and the `--store` value that selects it.
 const ENGINE_DIRS: [(&str, Format, &str); 2] =
     [("store", Format::Log, "embedded"), ("rocksdb", Format::RocksDb, "rocksdb")];
+const VERIFY_ATTEMPTS: usize = 4;
 
 pub(crate) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
     let message = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
@@ -48,6 +50,37 @@ pub(crate) async fn open(dir: &Path) -> Result<LogEngine, Failure> {
     let remedy = corruption_remedy(dir);
     let open = move || LogEngine::open(&path).map_err(|error| corruption::explain(error, &path, remedy));
     tokio::task::spawn_blocking(open).await?
+}
+
+/// The outcome of a [`verify`] that has found no damage.
+pub(crate) enum Verification {
+    Intact,
+    /// Concurrent writes have disturbed each attempt.
+    Changing,
+}
+
+/// Reads all files of the embedded store, which may be running. Changes nothing.
+pub(crate) async fn verify(dir: &Path) -> io::Result<Verification> {
+    let mut previous = None;
+    for _ in 0..VERIFY_ATTEMPTS {
+        let files = generated_names(dir, "store");
+        let Err(error) = read_log(dir.join("store")).await else { return Ok(Verification::Intact) };
+
+        // A concurrent write or cleanup looks like damage, but not twice at the same place in the same files.
+        let finding = Some((error.to_string(), files));
+        if finding == previous {
+            return Err(error);
+        }
+        previous = finding;
+    }
+    Ok(Verification::Changing)
+}
+
+/// Uses a thread of its own, because a blocking task would delay the exit of a caller that has stopped waiting.
+async fn read_log(path: PathBuf) -> io::Result<()> {
+    let (sender, outcome) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || drop(sender.send(LogEngine::verify(&path))))?;
+    outcome.await.map_err(io::Error::other)?
 }
 
 fn corruption_remedy(dir: &Path) -> &'static str {

@@ -47,6 +47,14 @@ impl HealthBoard {
         MachineHealth { build: build().to_owned(), conditions: self.0.announced.borrow().conditions.clone() }
     }
 
+    /// Returns the body of the kubelet's `/healthz/machine`: the announced health and this machine's time. The `Date`
+    /// header cannot serve for that, because hyper keeps its cached value after the clock is set back.
+    pub(crate) fn page(&self) -> serde_json::Value {
+        let mut page = serde_json::json!(self.announced());
+        page["time"] = jiff::Timestamp::now().to_string().into();
+        page
+    }
+
     pub(crate) fn announce(&self, conditions: Vec<Condition>) {
         let health = MachineHealth { build: build().to_owned(), conditions };
         if *self.0.announced.borrow() != health {

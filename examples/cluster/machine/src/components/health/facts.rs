@@ -83,6 +83,8 @@ pub struct MemberFacts {
     pub state: MemberState,
     #[serde(skip)]
     pub(crate) address: Option<IpAddr>,
+    #[serde(skip)]
+    pub(crate) is_learner: bool,
 }
 
 /// The Raft role of an etcd member.
@@ -110,8 +112,13 @@ pub(crate) struct ApiFacts {
     pub(crate) published: Option<MachineHealth>,
     /// The API server's readiness checks that fail.
     pub(crate) failed_checks: Vec<String>,
-    /// The container statuses of this machine's control plane pods.
+    /// The container statuses of this machine's static control plane pods.
     pub(crate) components: Vec<Value>,
+    /// A description of each leader Lease that is not renewed.
+    pub(crate) missing_leaders: Vec<String>,
+    pub(crate) members_without_node: Vec<MemberFacts>,
+    /// The control plane Nodes that have no etcd member.
+    pub(crate) nodes_without_member: Vec<String>,
     /// The Kubernetes version of each API server that responds, by node.
     pub(crate) versions: BTreeMap<String, String>,
     /// The build of each control plane node.

@@ -52,7 +52,7 @@ impl HealthMetrics {
         let help = "1 while the machine has this fault, else 0";
         let mut family =
             encoder.encode_descriptor("cluster_health_condition", help, None, MetricType::Gauge)?;
-        for reason in Reason::ALL {
+        for reason in Reason::ALL.iter().filter(|reason| reason.is_monitored()) {
             let row = reason.row();
             let holds = health.conditions.iter().any(|condition| condition.is(*reason));
             let labels = [("part", row.part), ("reason", row.name), ("severity", row.severity.name())];

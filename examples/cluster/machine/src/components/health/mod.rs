@@ -7,7 +7,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `condition`, `reason` | the value, and the table of known faults |
-//! | `facts`, `observe` | what is known about a machine, and the I/O that gathers it |
+//! | `facts`, `observe`, `leaders` | what is known about a machine, and the I/O that gathers it |
 //! | `checks` | pure functions from facts to conditions |
 //! | `board`, `tracker`, `monitor` | the running process's value, its transitions, and the loop that updates it |
 //! | `publish`, `socket`, `metrics` | the Node's annotation and Events, the local socket, and the metrics |
@@ -16,6 +16,7 @@ mod board;
 pub(crate) mod checks;
 mod condition;
 pub(crate) mod facts;
+mod leaders;
 mod metrics;
 mod monitor;
 pub(crate) mod observe;

@@ -19,11 +19,11 @@ use kube_cluster_programs::reach;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde_json::{Value, json};
 
-use super::MachineHealth;
 use super::facts::{
     ApiFacts, ApiFailure, BackupFacts, DiskFacts, FileFacts, MachineFacts, MemberFacts, MemberState,
     StoreFacts,
 };
+use super::{MachineHealth, leaders};
 use crate::components::admin_client::admin_client_at;
 use crate::components::control_plane::version;
 use crate::components::ha::EtcdMembershipClient;
@@ -49,12 +49,18 @@ pub(crate) async fn machine(spec: &HealthSpec, client: Option<&Client>) -> Machi
     };
 
     let members = store.iter().flatten().next().map_or(&[][..], |store| &store.members[..]);
-    let api = match client {
+    let mut api = match client {
         Some(client) => {
             Some(within(TIMEOUT, api(spec, client, members)).await.map_err(|error| classify(&error)))
         }
         None => None,
     };
+
+    if let (Some(client), Some(Ok(api))) = (client, &mut api)
+        && is_control_plane(dir)
+    {
+        api.missing_leaders = leaders::missing(dir, client).await;
+    }
     MachineFacts { files, store, api }
 }
 
@@ -72,8 +78,14 @@ pub(crate) async fn within<T>(
 
 /// Returns the body of a response, whatever its status.
 pub(crate) async fn get(client: &Client, path: &str) -> Result<Vec<u8>, Failure> {
+    Ok(fetch(client, path).await?.into_body())
+}
+
+pub(crate) async fn fetch(client: &Client, path: &str) -> Result<http::Response<Vec<u8>>, Failure> {
     let response = client.send(http::Request::get(path).body(kube::client::Body::empty())?).await?;
-    Ok(Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await?.to_bytes().to_vec())
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
+    Ok(http::Response::from_parts(head, body.to_bytes().to_vec()))
 }
 
 /// Reads the facts that files give. Performs blocking I/O.
@@ -142,7 +154,7 @@ async fn store(dir: &Path) -> Result<StoreFacts, Failure> {
 }
 
 async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClient>) -> MemberFacts {
-    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+    let text = |value: &Value| value.as_str().filter(|text| !text.is_empty()).unwrap_or("-").to_owned();
     let peer_url = text(&entry["peerURLs"][0]);
     let address =
         peer_url.trim_start_matches("https://").parse::<SocketAddr>().ok().map(|address| address.ip());
@@ -151,9 +163,10 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
         Some((peers, address)) => peers.is_reachable(address).await,
         None => true,
     };
+    let is_learner = entry["isLearner"] == true;
     let state = match is_reachable {
         false => MemberState::Unreachable,
-        true if entry["isLearner"] == true => MemberState::Learner,
+        true if is_learner => MemberState::Learner,
         true if entry["ID"] == status["leader"] => MemberState::Leader,
         true => MemberState::Follower,
     };
@@ -164,6 +177,7 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
         peer_url,
         state,
         address,
+        is_learner,
     }
 }
 
@@ -180,14 +194,36 @@ async fn api(spec: &HealthSpec, client: &Client, members: &[MemberFacts]) -> Res
         let checks = String::from_utf8_lossy(&checks).into_owned();
         let failed = checks.lines().filter_map(|line| line.strip_prefix("[-]")?.split(' ').next());
         facts.failed_checks = failed.map(str::to_owned).collect();
-        facts.components = components(client, &name).await?;
+        if leaders::has_static_pods(dir) {
+            facts.components = components(client, &name).await?;
+        }
     }
 
-    let shares_store = ControlPlaneMembership::read(dir)?.is_some_and(|own| own.shared_store.is_some());
-    if members.len() > 1 || shares_store {
-        (facts.builds, facts.versions) = (builds(client).await?, versions(dir, members).await?);
+    let Some(membership) = ControlPlaneMembership::read(dir)? else { return Ok(facts) };
+    let builds = builds(client).await?;
+    if !members.is_empty() {
+        let has_no_member = |node: &&String| members.iter().all(|member| member.name != **node);
+        facts.nodes_without_member = builds.keys().filter(has_no_member).cloned().collect();
+        facts.members_without_node = members_without_node(client, members).await?;
+    }
+
+    if members.len() > 1 || membership.shared_store.is_some() {
+        facts.builds = builds;
+        facts.versions = versions(dir, members).await?;
     }
     Ok(facts)
+}
+
+/// Skips learners, which have no Node while they join.
+async fn members_without_node(client: &Client, members: &[MemberFacts]) -> Result<Vec<MemberFacts>, Failure> {
+    let nodes = objects::all::<Node>(client);
+    let mut found = Vec::new();
+    for member in members {
+        if !member.is_learner && nodes.get_metadata_opt(&member.name).await?.is_none() {
+            found.push(member.clone());
+        }
+    }
+    Ok(found)
 }
 
 async fn components(client: &Client, node: &str) -> Result<Vec<Value>, Failure> {

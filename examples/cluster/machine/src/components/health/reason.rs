@@ -48,6 +48,8 @@ reasons! {
     StoreWritesFailing: "store", Error, 0, "free space on its disk; after any other disk error, repair the disk and restart";
     StoreCorrupt: "store", Error, 0,
         "if other control plane nodes have a quorum, `cluster leave --force` and join again; otherwise `cluster restore` a backup";
+    StoreUnreadable: "store", Error, 0,
+        "try `cluster backup` before any restart, and check the disk; then `cluster leave --force` and join again if other control plane nodes have a quorum, or else `cluster restore`";
     StoreQuotaExceeded: "store", Error, 10, "delete objects, or raise --store-quota";
     StoreNearQuota: "store", Warning, 60, "delete objects, or raise --store-quota";
     QuorumLost: "store", Error, 30, "start the other control plane nodes; if they are lost for good, `cluster recover`";
@@ -70,12 +72,22 @@ reasons! {
         "check the clock; on a worker, stop `cluster` and run what `cluster token create --print-join-command` prints on a control plane node";
     // The grace period outlasts the minute for which a component that has recovered still counts as crashing.
     ComponentCrashing: "control-plane", Error, 120, "see its log under DATA_DIR/logs, and check the flags that it was given";
+    ComponentNotReady: "control-plane", Error, 120, "see `kubectl describe pod -n kube-system`, and its manifest in DATA_DIR/manifests";
+    LeaderMissing: "control-plane", Error, 60,
+        "on the control plane nodes, check that component's manifest in DATA_DIR/manifests, its log in DATA_DIR/logs, and `journalctl -u cluster`";
+    MemberWithoutNode: "control-plane", Error, 120,
+        "restart `cluster` on that machine, or `cluster leave` there; if it is gone, run `etcdctl member remove ID` in an etcd pod";
+    NodeWithoutMember: "control-plane", Warning, 120,
+        "`cluster leave --force` there and join again; if it is gone, `kubectl delete node`; if it is a worker, remove its control-plane label";
     VersionSkew: "control-plane", Error, 90,
         "run the same build on all control plane nodes, and restart `cluster` on those with the older version";
     BuildSkew: "control-plane", Warning, 3600, "finish the upgrade: `cluster service install` with the new binary on each";
     AddonFailed: "addons", Error, 10, "correct or remove the manifest; nothing is pruned until then";
     NodeNotRegistered: "node", Error, 60, "restart `cluster` on that machine; its log says why it cannot register";
     NodeNotReady: "node", Error, 120, "run `cluster status` on that machine; if it is gone, `kubectl delete node`";
+    KubeletUnreachable: "node", Error, 0,
+        "check that `cluster` runs there, and open its TCP port 10250 to the control plane nodes";
+    ClockSkew: "node", Error, 0, "run `timedatectl set-ntp true` on all machines, or install chrony";
     DiskPressure: "node", Error, 0, "free space on the data directory's disk, or lower --eviction-hard";
     MemoryPressure: "node", Error, 0, "give pods memory limits, move some to other nodes, or add memory";
     PIDPressure: "node", Error, 0, "find the pod that leaks processes, or raise kernel.pid_max";
@@ -86,6 +98,11 @@ reasons! {
 impl Reason {
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|reason| reason.row().name == name)
+    }
+
+    /// Whether a machine's process looks for this fault. Only `cluster status` finds the others.
+    pub(super) fn is_monitored(self) -> bool {
+        !matches!(self, Self::StoreUnreadable | Self::KubeletUnreachable | Self::ClockSkew)
     }
 
     /// Returns the parts that cannot be observed during this fault.

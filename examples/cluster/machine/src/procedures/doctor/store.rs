@@ -2,12 +2,11 @@
 
 use std::io::ErrorKind;
 
-use kube_store::engine::LogEngine;
-
 use super::PreflightCheckContext;
 use crate::components::health::Reason;
 use crate::host::preflight::PreflightCheckResult;
 use crate::state::history::DataDirState;
+use crate::state::store::{self, Verification};
 
 pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckResult> {
     let data_dir = &target.machine.data_dir;
@@ -28,17 +27,17 @@ pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckR
         return Vec::new();
     }
 
-    let verify = async || {
-        let dir = dir.clone();
-        tokio::task::spawn_blocking(move || LogEngine::verify(&dir)).await?
+    let error = match store::verify(data_dir).await {
+        Ok(Verification::Intact) => {
+            return vec![PreflightCheckResult::ok(format!("no damaged log segment in {}", dir.display()))];
+        }
+        Ok(Verification::Changing) => {
+            return vec![PreflightCheckResult::ok(
+                "it is being written; stop the cluster to verify all of it",
+            )];
+        }
+        Err(error) => error,
     };
-    let Err(error) = verify().await else {
-        return vec![PreflightCheckResult::ok(format!("no damaged log segment in {}", dir.display()))];
-    };
-    // A write between two reads looks like damage, but not twice at the same place.
-    if target.is_running && !verify().await.is_err_and(|again| again.to_string() == error.to_string()) {
-        return vec![PreflightCheckResult::ok("it is being written; stop the cluster to verify all of it")];
-    }
 
     let cause = format!("{}: {error}", dir.display());
     vec![match error.kind() {

@@ -125,11 +125,23 @@ fn backups(facts: &BackupFacts, now: Timestamp) -> Option<Condition> {
 
 fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
     let failed_checks = facts.failed_checks.join(", ");
+    let not_crashing = facts.components.iter().filter(|it| crash(it, now).is_none());
+    let without_node = facts
+        .members_without_node
+        .iter()
+        .map(|it| format!("etcd member {} ({}) has no Node", it.name, it.id));
+    let without_member =
+        facts.nodes_without_member.iter().map(|node| format!("control plane node {node} has no etcd member"));
+
     let control_plane = [
         (!failed_checks.is_empty()).then(|| {
             Reason::ApiServerNotReady.because(format!("the API server fails its checks {failed_checks}"))
         }),
         Reason::ComponentCrashing.because_of_any(facts.components.iter().filter_map(|it| crash(it, now))),
+        Reason::ComponentNotReady.because_of_any(not_crashing.filter_map(not_ready)),
+        Reason::LeaderMissing.because_of_any(facts.missing_leaders.clone()),
+        Reason::MemberWithoutNode.because_of_any(without_node),
+        Reason::NodeWithoutMember.because_of_any(without_member),
         differences(&facts.versions).map(|list| {
             Reason::VersionSkew.because(format!("the API servers serve different versions: {list}"))
         }),
@@ -140,6 +152,12 @@ fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
 
     let unregistered = || vec![Reason::NodeNotRegistered.because("the cluster has no Node for this machine")];
     control_plane.into_iter().flatten().chain(facts.node.as_ref().map_or_else(unregistered, node)).collect()
+}
+
+fn not_ready(container: &Value) -> Option<String> {
+    let name = container["name"].as_str()?;
+    let reason = container["state"]["waiting"]["reason"].as_str().map(|reason| format!(": {reason}"));
+    (container["ready"] != true).then(|| format!("{name} is not ready{}", reason.unwrap_or_default()))
 }
 
 /// Describes a container that keeps exiting with an error.

@@ -99,6 +99,16 @@ fn component_crashes_until_it_runs_stably() {
 }
 
 #[test]
+fn component_that_never_starts_is_not_ready() {
+    let waiting =
+        json!({"name": "kube-scheduler", "ready": false, "state": {"waiting": {"reason": "ErrImagePull"}}});
+    let components = vec![waiting, json!({"name": "etcd", "ready": true})];
+    let found = api(&ApiFacts { components, ..ready_node() }, hours_ago(0));
+    assert_eq!(found[0].cause, "kube-scheduler is not ready: ErrImagePull");
+    check(found, &[Reason::ComponentNotReady]);
+}
+
+#[test]
 fn exit_after_long_run_is_no_crash_loop() {
     for (started, is_crashing) in [(hours_ago(5), false), (hours_ago(0), true), (Timestamp::UNIX_EPOCH, true)]
     {

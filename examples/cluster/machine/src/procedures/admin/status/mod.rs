@@ -1,16 +1,22 @@
 //! Implements `cluster status`, which reports the health of the machine and the cluster.
 
+mod clocks;
+mod kubelets;
+mod machines;
 mod report;
+mod store_files;
 mod text;
+mod tolerance;
 
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
-pub use report::{
-    BackupStatus, CertificateStatus, MachineStatus, NodeCondition, ProcessState, ProcessStatus, StatusReport,
-};
+pub use kubelets::KubeletState;
+pub use machines::MachineStatus;
+pub use report::{BackupStatus, CertificateStatus, NodeCondition, ProcessState, ProcessStatus, StatusReport};
+pub use store_files::StoreFilesStatus;
 pub use text::format_table;
 
 /// The output format of [`status_as`].
@@ -37,7 +43,7 @@ pub async fn status(dir: &Path) -> Result<(), Failure> {
 /// # Errors
 /// Fails like [`status`], after it has printed the status.
 pub async fn status_as(dir: &Path, format: StatusFormat) -> Result<(), Failure> {
-    let report = StatusReport::gather(dir).await?;
+    let report = StatusReport::gather_with_store_files(dir).await?;
     Progress::new().say(&match format {
         StatusFormat::Text => text::render(&report),
         StatusFormat::Json => serde_json::to_string_pretty(&report)?,

@@ -1,21 +1,18 @@
 //! Gathers the status of this machine and, on a control plane node, of all others.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use futures::future::join_all;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Node;
-use kube::api::DynamicObject;
-use kube::{Client, ResourceExt};
+use kube::Client;
 use kube_api::pki::Rotation;
-use kube_cluster_compose::{CONTROL_PLANE_LABEL, Failure, objects};
+use kube_cluster_compose::Failure;
 use kube_cluster_programs::{reach, state_dir};
 use serde::Serialize;
 
+use super::{MachineStatus, StoreFilesStatus, store_files, tolerance};
 use crate::components::admin_client::admin_client;
 use crate::components::health::facts::{ApiFailure, FileFacts, MachineFacts, StoreFacts};
-use crate::components::health::{Condition, MachineHealth, Reason, checks, observe, printable, socket};
+use crate::components::health::{Condition, Reason, checks, observe, socket};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
 use crate::host::severity::Severity;
@@ -24,11 +21,6 @@ use crate::resolve::specs::HealthSpec;
 use crate::state::history::DataDirState;
 use crate::state::joined::JoinRecord;
 use crate::state::last_runtime::LastRuntime;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
-const LIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The number of machines that are asked directly, since their annotations are stale while the store refuses writes.
-const MAX_LIVE_MACHINES: usize = 20;
 
 /// The output of `cluster status`.
 #[derive(Clone, Debug, Serialize)]
@@ -49,6 +41,11 @@ pub struct StatusReport {
     pub backup: Option<BackupStatus>,
     /// The store, if this machine has one that responds.
     pub store: Option<StoreFacts>,
+    /// The store's files, if this machine has any.
+    pub store_files: Option<StoreFilesStatus>,
+    /// How many more control plane machines may fail, not counting an external store. `None` on a worker, and if
+    /// this machine's store does not respond.
+    pub failure_tolerance: Option<usize>,
     /// The API server's version, if it responds.
     pub api_server_version: Option<String>,
     /// All machines on a control plane node, and only this one on a worker.
@@ -105,21 +102,6 @@ pub struct BackupStatus {
     pub time: Option<Timestamp>,
 }
 
-/// The status of one machine of the cluster.
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct MachineStatus {
-    /// The node name.
-    pub name: String,
-    /// Whether the Node is ready.
-    pub ready: bool,
-    /// The version that the kubelet reports.
-    pub kubelet_version: Option<String>,
-    /// The build of its program, if known.
-    pub build: Option<String>,
-}
-
 /// A fault, with the machine that has it.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
@@ -137,9 +119,22 @@ impl StatusReport {
     /// # Errors
     /// Fails if the directory's records cannot be read.
     pub async fn read(dir: &Path) -> Result<Self, Error> {
-        Ok(Self::gather(dir).await?)
+        Ok(Self::gather_with_store_files(dir).await?)
     }
 
+    pub(super) async fn gather_with_store_files(dir: &Path) -> Result<Self, Failure> {
+        let mut report = Self::gather(dir).await?;
+        let files = store_files::check(dir).await;
+
+        if let Some(StoreFilesStatus::Unreadable(cause)) = &files {
+            report.add(&report.node.clone(), vec![Reason::StoreUnreadable.because(cause)]);
+            report.failure_tolerance = report.failure_tolerance.map(|_| report.tolerated_failures());
+        }
+        report.store_files = files;
+        Ok(report)
+    }
+
+    /// Gathers everything but the state of the store's files, which is slow to read.
     pub(crate) async fn gather(dir: &Path) -> Result<Self, Failure> {
         let state = DataDirState::read(dir)?;
         let machine = MachineConfig::stored(dir)?;
@@ -156,6 +151,8 @@ impl StatusReport {
             certificates: certificates(dir, &facts.files),
             backup: backup(&facts.files),
             store: facts.store.iter().flatten().next().cloned(),
+            store_files: None,
+            failure_tolerance: None,
             api_server_version: None,
             machines: Vec::new(),
             conditions: Vec::new(),
@@ -164,16 +161,24 @@ impl StatusReport {
 
         report.add(&machine.node_name(), [reported, checks::machine(&facts)].concat());
         if let (Some(client), Some(Ok(_))) = (client, &facts.api)
-            && let Err(error) = observe::within(TIMEOUT, report.add_cluster(dir, &client)).await
+            && let Err(error) = report.add_cluster(dir, &client).await
         {
             let cause = format!("the nodes cannot be listed: {}", reach::explained(&*error));
             report.add(&machine.node_name(), vec![Reason::ApiServerUnreachable.because(cause)]);
         }
+
+        if observe::is_control_plane(dir) && !matches!(facts.store, Some(Err(_))) {
+            report.failure_tolerance = Some(report.tolerated_failures());
+        }
         Ok(report)
     }
 
+    fn tolerated_failures(&self) -> usize {
+        tolerance::failures(self.store.as_ref(), &self.machines, &self.conditions)
+    }
+
     /// Adds conditions, except those that repeat or merely follow from an earlier one.
-    fn add(&mut self, node: &str, conditions: Vec<Condition>) {
+    pub(super) fn add(&mut self, node: &str, conditions: Vec<Condition>) {
         for condition in conditions {
             let is_cluster_wide = [Reason::VersionSkew, Reason::BuildSkew, Reason::MemberUnreachable]
                 .iter()
@@ -184,55 +189,15 @@ impl StatusReport {
             });
             let follows_from_stop = self.process.state == ProcessState::Stopped
                 && node == self.node
-                && (condition.is(Reason::StoreUnavailable) || condition.is(Reason::ApiServerUnreachable));
+                && [Reason::StoreUnavailable, Reason::ApiServerUnreachable, Reason::KubeletUnreachable]
+                    .iter()
+                    .any(|it| condition.is(*it));
 
             if !is_repeated && !follows_from_stop {
                 self.healthy &= condition.severity != Severity::Error;
                 self.conditions.push(NodeCondition { node: node.to_owned(), condition });
             }
         }
-    }
-
-    async fn add_cluster(&mut self, dir: &Path, client: &Client) -> Result<(), Failure> {
-        self.api_server_version = Some(client.apiserver_version().await?.git_version);
-        let api = objects::all::<Node>(client);
-        let mut nodes = match observe::is_control_plane(dir) {
-            true => api.list(&Default::default()).await?.items,
-            false => Vec::from_iter(api.get_opt(&self.node).await?),
-        };
-        nodes.sort_by_key(|node| !node.labels().contains_key(CONTROL_PLANE_LABEL));
-
-        let requests = nodes.iter().enumerate().map(|(position, node)| {
-            let is_asked = position < MAX_LIVE_MACHINES && node.name_any() != self.node;
-            machine_health(node, is_asked.then_some(client))
-        });
-        let requests = Vec::from_iter(requests);
-        for (node, health) in nodes.iter().zip(join_all(requests).await) {
-            self.add_machine(node, health);
-        }
-        Ok(())
-    }
-
-    fn add_machine(&mut self, node: &DynamicObject, health: Option<MachineHealth>) {
-        let name = node.name_any();
-        let status = &node.data["status"];
-        let mut conditions = checks::node(status);
-        let mut build = None;
-        let ready = !conditions.iter().any(|condition| condition.is(Reason::NodeNotReady));
-
-        if name == self.node {
-            build = Some(self.process.build.clone());
-        } else if let Some(health) = health {
-            build = Some(health.build);
-            // The Node's own conditions are newer than the machine's copy of them.
-            let own =
-                health.conditions.into_iter().filter(|it| !["node", "network"].contains(&it.part.as_str()));
-            conditions.extend(own);
-        }
-
-        self.add(&name, conditions);
-        let kubelet_version = status["nodeInfo"]["kubeletVersion"].as_str().map(printable);
-        self.machines.push(MachineStatus { name, ready, kubelet_version, build });
     }
 }
 
@@ -275,15 +240,6 @@ async fn own_client(dir: &Path) -> Result<Option<Client>, Failure> {
     }
     let Some(joined) = JoinRecord::read(dir)? else { return Ok(None) };
     joined.node_client(dir).await.map(Some)
-}
-
-/// Asks a machine for its health through `client`, and falls back to its annotation.
-async fn machine_health(node: &DynamicObject, client: Option<&Client>) -> Option<MachineHealth> {
-    let published = MachineHealth::of_node(&node.metadata)?;
-    let Some(client) = client else { return Some(published) };
-    let path = format!("/api/v1/nodes/{}/proxy/healthz/machine", node.name_any());
-    let live = observe::within(LIVE_TIMEOUT, observe::get(client, &path)).await;
-    Some(live.ok().and_then(|json| MachineHealth::parse(&json)).unwrap_or(published))
 }
 
 fn certificates(dir: &Path, files: &FileFacts) -> CertificateStatus {

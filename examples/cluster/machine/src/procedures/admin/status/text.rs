@@ -1,8 +1,9 @@
 //! Formats a status report for people.
 
-use super::StatusReport;
-use super::report::{
-    BackupStatus, CertificateStatus, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
+use super::clocks::MAX_SKEW_SECONDS;
+use super::{
+    BackupStatus, CertificateStatus, KubeletState, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
+    StatusReport, StoreFilesStatus,
 };
 use crate::components::health::checks::format_bytes;
 use crate::components::health::facts::StoreFacts;
@@ -17,7 +18,11 @@ pub(super) fn render(report: &StatusReport) -> String {
         ("certificates", Some(certificates(&report.certificates))),
         ("last backup", report.backup.as_ref().map(backup)),
         ("etcd", report.store.as_ref().map(store)),
+        ("store files", report.store_files.as_ref().map(store_files)),
         ("API server", api),
+        ("kubelets", kubelets(&report.machines)),
+        ("clocks", clocks(&report.machines)),
+        ("tolerance", tolerance(report)),
     ];
 
     let sections = sections.into_iter().filter_map(|(subject, text)| {
@@ -74,11 +79,47 @@ fn store(store: &StoreFacts) -> String {
     format!("revision {}, {size}{}\n{table}", store.revision, quota.unwrap_or_default())
 }
 
+fn store_files(files: &StoreFilesStatus) -> String {
+    match files {
+        StoreFilesStatus::Intact => "intact".to_owned(),
+        StoreFilesStatus::Unreadable(_) => "unreadable".to_owned(),
+        StoreFilesStatus::Unchecked(cause) => format!("not checked: {cause}"),
+    }
+}
+
+fn kubelets(machines: &[MachineStatus]) -> Option<String> {
+    let count = |state| machines.iter().filter(|machine| machine.kubelet == state).count();
+    let reachable = count(KubeletState::Reachable);
+    let checked = reachable + count(KubeletState::Unreachable);
+    (checked > 0).then(|| format!("{reachable} of {checked} answer{}", unchecked(machines.len() - checked)))
+}
+
+fn clocks(machines: &[MachineStatus]) -> Option<String> {
+    let skews = machines.iter().filter_map(|machine| machine.clock_skew_seconds);
+    let checked = skews.clone().count();
+    let agreeing = skews.filter(|skew| skew.abs() <= MAX_SKEW_SECONDS).count();
+    let rest = unchecked(machines.len() - checked);
+    (checked > 1).then(|| format!("{agreeing} of {checked} agree within {MAX_SKEW_SECONDS} s{rest}"))
+}
+
+fn unchecked(count: usize) -> String {
+    if count == 0 { String::new() } else { format!("; {count} not checked") }
+}
+
+fn tolerance(report: &StatusReport) -> Option<String> {
+    let caveat = if report.store.is_none() { ", if the external store stays available" } else { "" };
+    Some(match report.failure_tolerance? {
+        0 => "no control plane machine may fail".to_owned(),
+        1 => format!("1 control plane machine may fail{caveat}"),
+        count => format!("{count} control plane machines may fail{caveat}"),
+    })
+}
+
 fn machines(report: &StatusReport) -> String {
     let or_dash =
         |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned());
 
-    let row = |MachineStatus { name, ready, kubelet_version, build }: &MachineStatus| {
+    let row = |MachineStatus { name, ready, kubelet_version, build, .. }: &MachineStatus| {
         let own = report.conditions.iter().filter(|it| it.node == *name);
         [
             name.clone(),
