@@ -222,7 +222,11 @@ impl Cluster {
         progress(&format!("all {} acknowledged writes are on {servers:?}", acknowledged.len()));
     }
 
-    fn power_on(&mut self, name: &'static str) {
+    pub(crate) fn power_off(&mut self, name: &str) {
+        self.machines.remove(name);
+    }
+
+    pub(crate) fn power_on(&mut self, name: &'static str) {
         let machine = Machine::power_on(&self.network, name);
         (self.backend.boot)(&machine);
         self.machines.insert(name, machine);

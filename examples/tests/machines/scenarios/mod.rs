@@ -2,4 +2,5 @@
 
 mod containerd;
 mod etcd;
+mod status;
 mod store;

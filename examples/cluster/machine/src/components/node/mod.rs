@@ -83,7 +83,7 @@ pub(crate) async fn start(
     let node = dns::add(node, &spec.dns, other_nodes, progress).await?;
 
     let board = health.clone();
-    let health = Arc::new(move || serde_json::json!(board.announced()));
+    let health = Arc::new(move || board.page());
     let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
     let node =
         node.host_pages(HostPages { health: Some(health), metrics: Some(write_process_metrics), zpages });

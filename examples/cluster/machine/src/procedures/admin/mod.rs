@@ -17,8 +17,8 @@ pub use certificate::{check_certificates, rotate_certificates};
 pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
 pub use status::{
-    BackupStatus, CertificateStatus, MachineStatus, NodeCondition, ProcessState, ProcessStatus, StatusFormat,
-    StatusReport, status, status_as,
+    BackupStatus, CertificateStatus, KubeletState, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
+    StatusFormat, StatusReport, StoreFilesStatus, status, status_as,
 };
 pub use token::{ClusterAdminAccess, IssuedToken, JoinRole, TokenInfo, TokenOutputFormat};
 pub use user::UserKubeconfig;
