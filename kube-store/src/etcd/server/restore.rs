@@ -1,5 +1,6 @@
 //! Restores an etcd snapshot (a bbolt file) into a storage engine.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -86,15 +87,39 @@ pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u6
     Ok(length)
 }
 
+/// Returns the current values of a snapshot's keys that start with one of `prefixes`, without loading the others.
+/// Does not verify the checksum. Blocks.
+///
+/// # Errors
+/// [`Error::Corrupt`] if the file is truncated or not a snapshot.
+pub fn read_prefixes(snapshot: &Path, prefixes: &[&str]) -> Result<BTreeMap<Bytes, Bytes>> {
+    let file = File::open(snapshot).map_err(Error::storage)?;
+    let length = file.metadata().map_err(Error::storage)?.len();
+    let mut values = BTreeMap::new();
+
+    // The bucket is ordered by revision, so a key's last entry is its current one.
+    BoltReader::open(BufReader::new(file), length)?.visit(
+        KEY_BUCKET.as_bytes(),
+        &mut |revision, value| {
+            let kv = pb::KeyValue::decode(value).map_err(|error| Error::corrupt(error.to_string()))?;
+            if parse_revision(revision)?.deleted {
+                values.remove(&kv.key);
+            } else if prefixes.iter().any(|prefix| kv.key.starts_with(prefix.as_bytes())) {
+                values.insert(kv.key, kv.value);
+            }
+            Ok(())
+        },
+    )?;
+    Ok(values)
+}
+
 /// Reads all entries of a snapshot by bucket. Fails if the checksum is wrong.
 #[cfg(any(test, feature = "testing"))]
-pub(crate) fn snapshot_entries(
-    snapshot: &Path,
-) -> Result<std::collections::BTreeMap<Vec<u8>, BucketEntries>> {
+pub(crate) fn snapshot_entries(snapshot: &Path) -> Result<BTreeMap<Vec<u8>, BucketEntries>> {
     let mut file = File::open(snapshot).map_err(Error::storage)?;
     let length = checked_length(&mut file, SnapshotCheck::Required)?;
     let mut reader = BoltReader::open(BufReader::new(file), length)?;
-    let mut all = std::collections::BTreeMap::new();
+    let mut all = BTreeMap::new();
     for bucket in reader.buckets()? {
         let mut entries = BucketEntries::new();
         reader.visit(&bucket, &mut |key, value| {

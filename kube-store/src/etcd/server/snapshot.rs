@@ -18,6 +18,8 @@ use crate::etcd::r#gen::etcdserverpb::LeaseRecord;
 use crate::mvcc::{MvccChange, MvccState};
 use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
 
+pub use super::restore::read_prefixes;
+
 /// Writes a snapshot of `engine`, which holds a standalone store or a Raft member's data, to an empty file
 /// that is open for reading and writing. Returns the revision, and does not modify the engine.
 ///
