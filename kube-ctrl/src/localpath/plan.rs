@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The PV annotation that names the node holding the volume's directory.
 pub(super) const NODE_ANNOTATION: &str = "kube-node/local-path-node";
+/// The PV annotation with the path of a sized volume's file. It is only for display.
+const FILE_ANNOTATION: &str = "kube-node/local-path-file";
 /// The node label that a PV's node affinity matches.
 pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The standard external provisioner finalizer, which keeps a PV until its directory is removed.
@@ -170,6 +172,7 @@ fn build_volume(
     });
     match is_sized(class) {
         true => {
+            volume["metadata"]["annotations"][FILE_ANNOTATION] = path.into();
             volume["spec"]["csi"] = json!({"driver": DRIVER, "volumeHandle": volume_name(claim), "fsType": parameter(class, "fsType")})
         }
         false => volume["spec"]["local"] = json!({"path": path}),

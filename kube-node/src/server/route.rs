@@ -24,6 +24,7 @@ pub(super) enum KubeletRoute {
     SystemLogs(String, Vec<(String, String)>),
     /// Creates a local volume with the given parameters, or deletes it if there are none.
     Volume(String, Option<Vec<(String, String)>>),
+    VolumeStatus(String),
 }
 
 /// The permission that a request needs: `verb` on any one of these Node subresources.
@@ -63,6 +64,7 @@ impl KubeletRoute {
             Self::ZPage(ZPage::Flagz) => ("get", &["configz"]),
             Self::ZPage(ZPage::Statusz) => ("get", &["statusz"]),
             Self::SystemLogs(..) => ("get", &["log"]),
+            Self::VolumeStatus(_) => ("get", &["proxy"]),
             Self::Volume(_, Some(_)) => ("update", &["proxy"]),
             Self::Volume(_, None) => ("delete", &["proxy"]),
         };
@@ -83,6 +85,9 @@ impl KubeletRoute {
             (["logs", path @ ..], &Method::GET) => {
                 let path = url::path_unescape(&path.join("/")).ok_or(StatusCode::NOT_FOUND)?;
                 Ok(Self::SystemLogs(path, parameters))
+            }
+            (["volumes", name @ ..], &Method::GET) => {
+                parse_names(name).map(|[name]| Self::VolumeStatus(name))
             }
             (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => parse_names(name)
                 .map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters))),

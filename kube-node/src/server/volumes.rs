@@ -1,9 +1,9 @@
-//! The `/volumes/NAME` endpoint, through which a provisioner in the control plane creates and deletes a
+//! The `/volumes/NAME` endpoint, through which the control plane creates, inspects and deletes a
 //! node's local volumes. A node's own credentials cannot, and should not, write PersistentVolumes.
 
 use http::{Response, StatusCode};
 
-use super::{Body, text};
+use super::{Body, json, text};
 use crate::seam::{NewVolume, VolumeProvisioner};
 use crate::{Error, LocalVolumes, Result};
 
@@ -28,5 +28,20 @@ pub(super) async fn handle(
         }
     }
     local.create(&volume).await?;
-    Ok(text(StatusCode::OK, &local.path(&volume.name)?.to_string_lossy()))
+    Ok(text(StatusCode::OK, &local.locate(&volume.name).await?.to_string_lossy()))
+}
+
+/// Responds with a volume's `path`, its size in `bytes` (0 for a directory), and whether it is `empty`. For a volume
+/// that does not exist, there is only the `path` at which it is expected.
+pub(super) async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
+    let mut status = serde_json::json!({"path": local.locate(name).await?.to_string_lossy()});
+
+    match local.capacity(name).await {
+        Err(error) if error.is_not_found() => {}
+        bytes => {
+            status["bytes"] = bytes?.into();
+            status["empty"] = local.is_empty(name).await?.into();
+        }
+    }
+    Ok(json(&status))
 }

@@ -1,5 +1,7 @@
-//! Directories that serve as persistent volumes, all inside one directory owned by the kubelet.
+//! Directories that serve as persistent volumes.
 
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use kube_node_host::safe_dir::SafeDir;
@@ -16,12 +18,21 @@ use crate::{Error, Result};
 #[derive(Debug, Clone)]
 pub struct VolumeFolders {
     dir: PathBuf,
+    former_dirs: Vec<PathBuf>,
 }
 
 impl VolumeFolders {
     /// Keeps volumes in `dir`, which is created on demand with no access for other users of the host.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into() }
+        Self { dir: dir.into(), former_dirs: Vec::new() }
+    }
+
+    /// Also finds and removes the volumes in `dirs`, but creates none there. Any use of a name that exists in two
+    /// directories fails with [`Error::Conflict`], because either copy may be the stale one.
+    #[must_use]
+    pub fn with_former_dirs(mut self, dirs: impl IntoIterator<Item = PathBuf>) -> Self {
+        self.former_dirs.extend(dirs);
+        self
     }
 
     /// Creates an empty, world-writable volume directory and returns its path. An existing directory is left
@@ -32,7 +43,7 @@ impl VolumeFolders {
     /// I/O failure.
     pub async fn make(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.clone();
-        let path = self.path(name)?;
+        let path = self.locate(name).await?;
         self.record(name).await?;
         blocking(move || {
             dirs::make(&dir).map_err(io("create", &dir))?;
@@ -48,8 +59,8 @@ impl VolumeFolders {
     /// [`Error::Invalid`] if `name` is not a single path component or starts with a dot, and [`Error::Io`] on
     /// I/O failure or if something is mounted inside the volume.
     pub async fn remove(&self, name: &str) -> Result<()> {
-        let path = self.path(name)?;
-        let record = self.record_path(name);
+        let path = self.locate(name).await?;
+        let record = record_path(&path);
         blocking(move || {
             SafeDir::remove_path(&path).map_err(io("remove", &path))?;
             SafeDir::remove_path(&record).map_err(io("remove", &record))
@@ -59,8 +70,8 @@ impl VolumeFolders {
 
     /// Like [`remove`](Self::remove) for a name from an API object, which may be that of a user's directory.
     pub(super) async fn remove_if_volume(&self, name: &str) -> Result<()> {
-        let path = self.path(name)?;
-        if !self.is_volume(name).await? {
+        let path = self.locate(name).await?;
+        if !Self::is_volume(&path).await? {
             let message = format!("{} was not created as a volume: delete it by hand", path.display());
             return Err(Error::Conflict(message));
         }
@@ -73,9 +84,9 @@ impl VolumeFolders {
         if is_generated(name) {
             return Ok(());
         }
-        let path = self.path(name)?;
+        let path = self.locate(name).await?;
         let dir = self.dir.clone();
-        let record = self.record_path(name);
+        let record = record_path(&path);
         blocking(move || match path.symlink_metadata() {
             Ok(_) => Ok(()),
             Err(_) => {
@@ -86,18 +97,14 @@ impl VolumeFolders {
     }
 
     /// Returns whether an entry was created here, or has a name that provisioners generate.
-    pub(super) async fn is_volume(&self, name: &str) -> Result<bool> {
-        let record = self.record_path(name);
-        Ok(is_generated(name) || blocking(move || Ok(record.exists())).await?)
+    pub(super) async fn is_volume(path: &Path) -> Result<bool> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let record = record_path(path);
+        Ok(is_generated(&name) || blocking(move || Ok(record.exists())).await?)
     }
 
-    fn record_path(&self, name: &str) -> PathBuf {
-        // Neither a volume nor its temporary file starts with two dots.
-        self.dir.join(format!("..{name}"))
-    }
-
-    pub(super) fn dir(&self) -> &Path {
-        &self.dir
+    pub(super) fn dirs(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.dir).chain(&self.former_dirs)
     }
 
     pub(super) fn path(&self, name: &str) -> Result<PathBuf> {
@@ -109,6 +116,47 @@ impl VolumeFolders {
             true => Ok(self.dir.join(name)),
             false => Err(Error::Invalid(format!("{name:?} is not a valid volume name"))),
         }
+    }
+
+    /// Returns the path of a volume in whichever directory has it, or else the path of a new one.
+    pub(super) async fn locate(&self, name: &str) -> Result<PathBuf> {
+        let new_path = self.path(name)?;
+        if self.former_dirs.is_empty() {
+            return Ok(new_path);
+        }
+
+        let candidates = self.dirs().map(|dir| dir.join(name)).collect();
+        Ok(blocking(move || only_existing(candidates)).await?.unwrap_or(new_path))
+    }
+}
+
+fn only_existing(candidates: Vec<PathBuf>) -> Result<Option<PathBuf>> {
+    let mut found = None;
+    for path in candidates {
+        let Some(id) = file_id(&path)? else { continue };
+        let (first, first_id) = found.get_or_insert_with(|| (path.clone(), id));
+
+        if *first_id != id {
+            let both = format!("{} and {}", first.display(), path.display());
+            return Err(Error::Conflict(format!(
+                "both {both} exist: rename or delete the copy that is not in use"
+            )));
+        }
+    }
+    Ok(found.map(|(path, _)| path))
+}
+
+fn record_path(volume: &Path) -> PathBuf {
+    // Neither a volume nor its temporary file starts with two dots.
+    volume.with_file_name(format!("..{}", volume.file_name().unwrap_or_default().display()))
+}
+
+/// Returns the device and inode of an entry, if it exists. Two paths may lead to the same directory.
+fn file_id(path: &Path) -> Result<Option<(u64, u64)>> {
+    match path.metadata() {
+        Ok(found) => Ok(Some((found.dev(), found.ino()))),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(io("look at", path)(error)),
     }
 }
 

@@ -35,8 +35,11 @@ impl VolumeDirectories for LocalFolders {
         let mut volume = NewVolume::new(&request.volume, bytes);
         volume.block = request.block;
         volume.fs_type = request.fs_type.clone();
-        let created = LocalVolumes::new(self.0.clone()).create(&volume).await;
-        created.map(|_| String::new()).map_err(|error| error.to_string())
+
+        let local = LocalVolumes::new(self.0.clone());
+        local.create(&volume).await.map_err(|error| error.to_string())?;
+        let path = local.locate(&volume.name).await.map_err(|error| error.to_string())?;
+        Ok(path.display().to_string())
     }
 }
 

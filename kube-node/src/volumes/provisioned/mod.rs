@@ -66,7 +66,7 @@ impl LocalVolumes {
         self
     }
 
-    /// Returns the path of a volume, whether or not it exists.
+    /// Returns the path at which a volume is created, whether or not it exists.
     ///
     /// # Errors
     /// [`Error::Invalid`] if `name` is not a valid file name.
@@ -74,24 +74,47 @@ impl LocalVolumes {
         self.folders.path(name)
     }
 
+    /// Like [`path`](Self::path), but finds a volume in a [former directory](VolumeFolders::with_former_dirs) too.
+    ///
+    /// # Errors
+    /// Also fails if two directories have the volume, or one cannot be read.
+    pub async fn locate(&self, name: &str) -> Result<PathBuf> {
+        self.folders.locate(name).await
+    }
+
     /// Detaches the loop devices of all images, for a node that has no pods left. The volumes are kept.
     ///
     /// # Errors
     /// Fails if `losetup` fails.
     pub async fn detach_all(&self) -> Result<()> {
-        let Ok(mut entries) = tokio::fs::read_dir(self.folders.dir()).await else { return Ok(()) };
-        while let Ok(Some(entry)) = entries.next_entry().await {
-            let is_file = entry.file_type().await.is_ok_and(|kind| kind.is_file());
-            if is_file && self.folders.is_volume(&entry.file_name().to_string_lossy()).await? {
-                image::detach(&entry.path()).await?;
+        for dir in self.folders.dirs() {
+            let Ok(mut entries) = tokio::fs::read_dir(dir).await else { continue };
+            while let Ok(Some(entry)) = entries.next_entry().await {
+                let is_file = entry.file_type().await.is_ok_and(|kind| kind.is_file());
+                if is_file && VolumeFolders::is_volume(&entry.path()).await? {
+                    image::detach(&entry.path()).await?;
+                }
             }
         }
         Ok(())
     }
 
+    /// Returns whether an existing volume is a directory without entries, or an image without a size.
+    pub(crate) async fn is_empty(&self, name: &str) -> Result<bool> {
+        match self.find(name).await? {
+            LocalVolumeBacking::Image(_, bytes) => Ok(bytes == 0),
+            LocalVolumeBacking::Directory(path) => {
+                blocking(move || Ok(path.read_dir().map_err(io("list", &path))?.next().is_none())).await
+            }
+        }
+    }
+
     async fn find(&self, name: &str) -> Result<LocalVolumeBacking> {
         let missing = Error::not_found("volume", name);
-        let Ok(path) = self.path(name) else { return Err(missing) };
+        let path = match self.locate(name).await {
+            Err(Error::Invalid(_)) => return Err(missing),
+            path => path?,
+        };
         blocking(move || match path.metadata() {
             Ok(found) if found.is_dir() => Ok(LocalVolumeBacking::Directory(path)),
             Ok(found) => Ok(LocalVolumeBacking::Image(path, found.len())),

@@ -93,3 +93,24 @@ async fn local_volume_failed_create_or_stage_leaves_no_files() {
     local.create(&NewVolume::new("plain", 0)).await.unwrap();
     assert!(matches!(local.create(&NewVolume::new("plain", MIB)).await, Err(Error::Conflict(_))));
 }
+
+#[tokio::test]
+async fn local_volume_in_former_directory_is_found_and_deleted_unless_copied() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, link, new] = ["volumes", "link", "new"].map(|name| root.path().join(name));
+    volumes(root.path()).create(&NewVolume::new("a", 0)).await.unwrap();
+    std::os::unix::fs::symlink(&old, &link).unwrap();
+
+    let local = LocalVolumes::new(VolumeFolders::new(&new).with_former_dirs([old.clone(), link]));
+    for (name, dir) in [("a", &old), ("b", &new)] {
+        local.create(&NewVolume::new(name, 0)).await.unwrap();
+        assert_eq!(local.locate(name).await.unwrap(), dir.join(name));
+    }
+
+    std::fs::create_dir(new.join("a")).unwrap();
+    assert!(matches!(local.delete("a").await, Err(Error::Conflict(_))));
+
+    std::fs::remove_dir(new.join("a")).unwrap();
+    local.delete("a").await.unwrap();
+    assert_eq!(old.read_dir().unwrap().count(), 0);
+}
