@@ -3,7 +3,7 @@
 //! A control plane node provisions its own volumes. The leader provisions the workers' volumes through their
 //! kubelets.
 
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,25 +13,38 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::volumes::{self, LocalFolders};
 use kube_cluster_compose::{Failure, objects, rbac};
+use kube_cluster_programs::progress::Progress;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::localpath::{
     DRIVER, LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
 };
-use kube_node::{LocalVolumes, VolumeFolders};
+use kube_node::LocalVolumes;
 use serde_json::json;
 
+use crate::host::local_node::LocalNode;
 use crate::resolve::specs::StorageSpec;
 
 /// The timeout for a kubelet to create or delete a volume.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-fn volume_dirs(data_dir: &Path) -> VolumeFolders {
-    VolumeFolders::new(data_dir.join("volumes"))
+/// Prepares the directory for new volumes.
+pub(super) fn prepare(node: &LocalNode, progress: &Progress) -> Result<(), Failure> {
+    node.volume_dirs.prepare(&node.data_dir)?;
+
+    // Volumes are world-writable, since a pod may run as any user. A directory of the operator's keeps its mode.
+    let dir = &node.volume_dirs.current;
+    if dir.ancestors().all(|dir| dir.metadata().is_ok_and(|dir| dir.mode() & 0o001 != 0)) {
+        progress.say(&format!(
+            "  every user of this host can write to the volumes: run `chmod o-rwx {}`",
+            dir.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Returns this machine's local volumes, for the kubelet.
-pub(crate) fn local(data_dir: &Path) -> LocalVolumes {
-    LocalVolumes::new(volume_dirs(data_dir))
+pub(super) fn local(node: &LocalNode) -> LocalVolumes {
+    LocalVolumes::new(node.volume_dirs.folders())
 }
 
 /// Creates the `local-path` and `local-sized` StorageClasses, and the CSIDriver for `local-sized`.
@@ -62,7 +75,7 @@ pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerMan
     let simulated: Arc<dyn VolumeDirectories> = Arc::new(MemoryFolders::default());
     let dirs: Arc<dyn VolumeDirectories> = match spec.node.has_pod_files {
         false => simulated.clone(),
-        true => Arc::new(LocalFolders(volume_dirs(&spec.node.data_dir))),
+        true => Arc::new(LocalFolders(spec.node.volume_dirs.folders())),
     };
     let node_name = spec.node.name.clone();
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();

@@ -9,6 +9,7 @@ pub(crate) mod domain;
 mod join_request;
 pub(crate) mod kubelet;
 pub(crate) mod labels;
+pub(crate) mod local_storage;
 pub(crate) mod maintenance;
 mod node;
 pub(crate) mod node_name;
@@ -100,6 +101,7 @@ impl MachineConfig {
         config.cluster.cluster_domain = domain::parse(&self.cluster.cluster_domain)
             .map_err(|cause| format!("--cluster-domain: {cause}"))?;
         config.roles = config.roles.normalized()?;
+        local_storage::check(&config.local_storage_path(), &config.data_dir)?;
 
         self.backends.check_node(&self.node)?;
         self.backends.check(&self.control_plane)?;

@@ -1,6 +1,8 @@
 //! A machine's node labels, taints and per-component arguments. A component's arguments are the flags of its
 //! standalone binary, and mean the same in-process and in a static pod.
 
+use std::path::PathBuf;
+
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::{kube_apiserver, kubelet};
 use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, SCHEDULER};
@@ -24,6 +26,10 @@ pub struct ComponentOptions {
     /// The size limit of this machine's store, in bytes. Default: 8 GiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_quota: Option<u64>,
+    /// The directory for this node's new local volumes. Existing ones stay where they are, and keep working.
+    /// Default: `volumes` in the data directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_storage_path: Option<PathBuf>,
     /// The node's labels, as `KEY=VALUE`.
     pub node_label: Vec<String>,
     /// The taints that the node is registered with, as `KEY[=VALUE]:EFFECT`.
@@ -48,6 +54,7 @@ impl ComponentOptions {
         Self {
             emulated_version: self.emulated_version.clone().or(previous.emulated_version),
             store_quota: self.store_quota.or(previous.store_quota),
+            local_storage_path: self.local_storage_path.clone().or(previous.local_storage_path),
             node_label: or(&self.node_label, previous.node_label),
             node_taint: or(&self.node_taint, previous.node_taint),
             kube_apiserver_arg: or(&self.kube_apiserver_arg, previous.kube_apiserver_arg),
@@ -66,6 +73,9 @@ impl ComponentOptions {
         self.emulated_version.as_deref().map(kube_apiserver::emulated_version).transpose()?;
         self.node_label.iter().try_for_each(|label| labels::label(label).map(drop))?;
         self.node_taint.iter().try_for_each(|taint| labels::taint(taint).map(drop))?;
+
+        let path = self.local_storage_path.map(std::path::absolute).transpose();
+        self.local_storage_path = path.map_err(|error| format!("--local-storage-path: {error}"))?;
 
         let roles = [
             (API_SERVER, &mut self.kube_apiserver_arg),

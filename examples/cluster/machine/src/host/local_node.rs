@@ -9,11 +9,13 @@ use kube_cluster_programs::host;
 use super::neighbors::Neighbors;
 use super::privileges::is_network_admin;
 use crate::config::{ClusterCidrs, MachineConfig, RuntimeKind};
+use crate::state::volume_dirs::VolumeDirs;
 
 /// The node's name, runtime and addresses. Facts that change while it runs are methods, which ask the host.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalNode {
     pub(crate) data_dir: PathBuf,
+    pub(crate) volume_dirs: VolumeDirs,
     pub(crate) name: String,
     pub(crate) runtime: RuntimeKind,
     /// Whether pods get files and volumes. They do with the fake runtime too, if a decorator has replaced it.
@@ -36,6 +38,7 @@ impl LocalNode {
 
         Self {
             data_dir: config.data_dir.clone(),
+            volume_dirs: VolumeDirs::of(config),
             name: config.node_name(),
             runtime,
             has_pod_files,

@@ -109,6 +109,7 @@ impl ClusterSpec {
         let both = |list: fn(&ComponentOptions) -> &[String]| [list(shared), list(own)].concat();
 
         let worker = ComponentOptions {
+            local_storage_path: own.local_storage_path.clone().or(shared.local_storage_path.clone()),
             node_label: both(|options| &options.node_label),
             node_taint: both(|options| &options.node_taint),
             kubelet_arg: both(|options| &options.kubelet_arg),

@@ -14,10 +14,11 @@ use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
+use kube_node::{LocalVolumes, VolumeFolders};
 
 use crate::components::node::mesh;
-use crate::components::{dns, host_setup, storage};
-use crate::config::{MachineConfig, Runtime};
+use crate::components::{dns, host_setup};
+use crate::config::{MachineConfig, Runtime, local_storage};
 use crate::host::mounts::unmount_pod_mounts;
 use crate::host::neighbors::Neighbors;
 use crate::host::orphans::{self, Orphans};
@@ -26,6 +27,7 @@ use crate::host::{privileges, rootless, standard_paths};
 use crate::procedures::report::Reporter;
 use crate::resolve::custom_runtime;
 use crate::state::last_runtime::{self, LastRuntime};
+use crate::state::volume_dirs;
 
 /// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
 /// Pods and network settings that belong to another data directory, such as the original of a copy, stay.
@@ -163,12 +165,21 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     }
 
     unmount_pod_mounts(&dir)?;
-    storage::local(&machine.data_dir).detach_all().await?;
+    detach_volumes(&dir, host_owner.as_deref()).await?;
     standard_paths::unmount(&machine.data_dir)?;
 
     let Some(owner) = host_owner else { return clean_network(machine, &neighbors).await };
     reporter.say(&format!("the pods and the network of {} are left alone", owner.display()));
     Ok(())
+}
+
+/// Detaches the loop devices of volumes, except in directories that a copy shares with its original.
+async fn detach_volumes(dir: &Path, host_owner: Option<&Path>) -> Result<(), Failure> {
+    let shared = host_owner.map(volume_dirs::external).unwrap_or_default();
+    let own = &volume_dirs::external(dir) - &shared;
+
+    let folders = VolumeFolders::new(local_storage::default_path(dir)).with_former_dirs(own);
+    Ok(LocalVolumes::new(folders).detach_all().await?)
 }
 
 /// Returns the configured runtime or, for a program with its own, the one that ran in the directory before.

@@ -18,11 +18,11 @@ use crate::host::refusal::Refusal;
 use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
-use crate::state::last_runtime;
 use crate::state::role::{MachineRole, PersistedJoinState};
+use crate::state::{last_runtime, volume_dirs};
 
 /// Stops the cluster's process and pods on this machine, reverts the changes to the host, and deletes the data.
-/// Files in the data directory that the cluster has not created are kept.
+/// Files in the data directory that the cluster has not created are kept, as are volumes outside it.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct UninstallProcedure {
@@ -116,6 +116,10 @@ impl UninstallProcedure {
             _ => "This",
         };
         let steps = plan(role, entries.clone(), self.force)?;
+
+        for kept in volume_dirs::external(dir) {
+            reporter.say(&format!("any volumes in {} are kept", kept.display()));
+        }
 
         if !self.dry_run {
             confirm(format!(

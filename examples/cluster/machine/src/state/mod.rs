@@ -20,3 +20,4 @@ pub(crate) mod shared_store;
 pub(crate) mod store;
 pub(crate) mod store_kind;
 pub(crate) mod stored_cidrs;
+pub(crate) mod volume_dirs;

@@ -83,6 +83,7 @@ const FILES: &[(&str, &str)] = &[
     ("settings.json", r#".*"clusterCidr".*"#),
     ("state.json", r#".*"format".*"hasStore".*"#),
     ("version", r"(stored )?1\.[0-9]{2}"),
+    ("volumes.json", r#".*"localStoragePaths".*"#),
 ];
 
 /// The directories, each with a pattern for the names that the cluster generates in it.

@@ -15,8 +15,8 @@ use kube_cluster_programs::systemd;
 use kube_node::Kubelet;
 use kube_node::adapter::logind::Logind;
 
-use super::disabled;
 use super::node::pod_network;
+use super::{disabled, storage};
 use crate::config::RuntimeKind;
 use crate::host::local_node::LocalNode;
 use crate::host::preflight::{disk, kernel, runtime};
@@ -36,6 +36,7 @@ pub(crate) async fn start(
         runtime::check_host(&node.data_dir)?;
     }
 
+    storage::prepare(node, progress)?;
     address::start(&spec.address, supervisor, progress)?;
     if node.owns_nftables() {
         disabled::clean_up_host(&spec.disabled).await?;

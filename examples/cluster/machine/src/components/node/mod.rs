@@ -91,7 +91,7 @@ pub(crate) async fn start(
 
     let owned = spec.clone();
     let mut node = node.configure_agent(move |agent| {
-        let agent = agent.with_local_volumes(storage::local(&owned.local().data_dir));
+        let agent = agent.with_local_volumes(storage::local(owned.local()));
         let agent = host_setup::with_graceful_shutdown(agent, owned.local());
         match &in_process_command {
             Some(command) => in_process::with_component_pods(agent, &owned, command),

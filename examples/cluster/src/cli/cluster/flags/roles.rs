@@ -1,5 +1,7 @@
 //! Flags for node labels, taints and per-component arguments such as `--kubelet-arg`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use kube_cluster_machine::{ComponentOptions, parse};
 use kube_cluster_programs::binaries::kube_apiserver;
@@ -21,6 +23,11 @@ pub struct RoleOptions {
     #[arg(long, alias = "quota-backend-bytes", value_parser = parse::store_quota, value_name = "SIZE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_quota: Option<u64>,
+    /// Directory for this node's new local volumes. Existing ones stay where they are, and keep working [default:
+    /// DATA_DIR/volumes].
+    #[arg(long, value_name = "DIR")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    local_storage_path: Option<PathBuf>,
     /// Labels of this node, set at every start.
     #[arg(long, value_delimiter = ',', value_parser = parse::label, value_name = "KEY=VALUE")]
     node_label: Vec<String>,
@@ -50,6 +57,7 @@ impl From<RoleOptions> for ComponentOptions {
         let RoleOptions {
             emulated_version,
             store_quota,
+            local_storage_path,
             node_label,
             node_taint,
             kube_apiserver_arg,
@@ -58,6 +66,6 @@ impl From<RoleOptions> for ComponentOptions {
             kubelet_arg,
             kube_proxy_arg,
         } = flags;
-        assign!(Self::default(); emulated_version, store_quota, node_label, node_taint, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg)
+        assign!(Self::default(); emulated_version, store_quota, local_storage_path, node_label, node_taint, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg)
     }
 }

@@ -42,6 +42,7 @@ fn node_values(machine: &MachineConfig) -> Value {
         "cgroup-driver": machine.cgroup_driver().to_string(),
         "kubelet-port": machine.kubelet_port(),
         "no-firewall-rules": node.no_firewall_rules == Some(true),
+        "local-storage-path": machine.local_storage_path().to_string_lossy(),
         "cni": node.cni.is_on(),
         "private-registry": registries.to_string_lossy(),
     })
