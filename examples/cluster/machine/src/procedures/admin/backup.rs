@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use kube_cluster_backup::{BackupFileName, BackupReason};
+use kube_cluster_backup::{BackupFileName, BackupReason, PartialFile};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
-use crate::components::maintenance::backups::{self, SnapshotSource};
+use super::volume::{VolumeInfo, stored};
+use crate::components::maintenance::backups::{self, SnapshotSource, WrittenBackup};
 use crate::components::maintenance::s3;
 use crate::config::{BackupTarget, CustomBackends};
 use crate::procedures::error::Error;
@@ -19,6 +20,8 @@ pub struct TakenBackup {
     pub file: PathBuf,
     /// The uploaded copy as `s3:NAME`, if a bucket is configured.
     pub remote: Option<PathBuf>,
+    /// The PersistentVolumes in the backup, which holds none of their data. `None` if they could not be read.
+    pub omitted_volumes: Option<Vec<VolumeInfo>>,
 }
 
 /// A machine's backups, oldest first. [`Restore`](crate::procedure::Restore) accepts each path.
@@ -79,15 +82,29 @@ async fn take_and_upload(
 ) -> Result<TakenBackup, Failure> {
     let config = target.or_stored(dir)?;
     let source = SnapshotSource::of(dir, backends)?;
-    let (name, file) = backups::take_from(source, dir, &config, BackupReason::Manual, file, progress).await?;
+    let WrittenBackup { name, file, snapshot } =
+        backups::take_with_snapshot(source, dir, &config, BackupReason::Manual, file, progress).await?;
     progress.say(&format!("{} is written and verified", file.display()));
+    let omitted_volumes = report_volumes(snapshot, progress).await;
 
     let _activity = progress.activity("uploading the backup to S3");
     let is_uploaded = s3::upload(&config, &name, &file).await?;
     if is_uploaded {
         progress.say(&format!("s3:{name} is uploaded"));
     }
-    Ok(TakenBackup { file, remote: is_uploaded.then(|| remote_path(&name)) })
+    Ok(TakenBackup { file, remote: is_uploaded.then(|| remote_path(&name)), omitted_volumes })
+}
+
+/// Lists the volumes whose data the backup lacks. The backup is good even if that fails.
+async fn report_volumes(snapshot: PartialFile, progress: &Progress) -> Option<Vec<VolumeInfo>> {
+    let volumes = stored::in_snapshot(snapshot).await;
+    let note = match &volumes {
+        Ok(volumes) => stored::omitted_note(volumes),
+        Err(error) => Some(format!("the backup has no data of any volume; failed to list them: {error}")),
+    };
+
+    note.iter().for_each(|note| progress.say(note));
+    volumes.ok()
 }
 
 /// Prints the backups in the backup directory and in the S3 bucket, oldest first.

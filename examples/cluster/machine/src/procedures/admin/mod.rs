@@ -8,6 +8,7 @@ mod encryption;
 pub(crate) mod status;
 mod token;
 mod user;
+pub(super) mod volume;
 
 pub use crate::components::health::facts::{MemberFacts, MemberState, StoreFacts};
 pub use backup::{
@@ -22,6 +23,7 @@ pub use status::{
 };
 pub use token::{ClusterAdminAccess, IssuedToken, JoinRole, TokenInfo, TokenOutputFormat};
 pub use user::UserKubeconfig;
+pub use volume::{VolumeInfo, VolumeMove, VolumeSelection};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `SettingSource`")]

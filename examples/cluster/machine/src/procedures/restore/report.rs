@@ -4,69 +4,67 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
-use kube_store::{RangeRequest, Store};
+use kube_store::Store;
 use serde_json::Value;
 
 use super::plan::{REVISION_RISK, RestorePlanInput, RestoreTargetKind, StoreKind};
 use crate::components::ha;
-use crate::state::store::peek;
+use crate::config::local_storage;
+use crate::procedures::admin::volume::stored::{describe_all, list, omitted_note};
+use crate::procedures::admin::volume::{HOSTNAME, VolumeInfo, is_built_in, is_sized, pinned_host};
+use crate::state::volume_dirs;
 
-const HOSTNAME: &str = "kubernetes.io/hostname";
-
-/// The restored cluster's Nodes and PersistentVolumes, and the volumes on this machine's disk.
+/// The restored cluster's Nodes and PersistentVolumes, and the volumes on this machine's disks.
 #[derive(Debug, Default)]
 pub(super) struct NodeAndVolumeInventory {
     pub(super) data_dir: PathBuf,
     pub(super) nodes: BTreeMap<String, Value>,
     pub(super) persistent_volumes: BTreeMap<String, Value>,
-    /// The entry names in the `volumes/` directory.
-    pub(super) on_disk: BTreeSet<String>,
+    /// The volumes in this machine's directories, and those that exist at a PersistentVolume's path.
+    pub(super) on_disk: BTreeSet<PathBuf>,
 }
 
 impl NodeAndVolumeInventory {
     pub(super) async fn read(data_dir: &Path, store: &dyn Store) -> Result<Self, Failure> {
-        let entries = data_dir.join("volumes").read_dir().into_iter().flatten().flatten();
-        let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        Ok(Self {
-            data_dir: data_dir.to_owned(),
-            nodes: list(store, "nodes", "minions").await?,
-            persistent_volumes: list(store, "persistentvolumes", "persistentvolumes").await?,
-            on_disk: names.filter(|name| !name.starts_with('.') && name != "lost+found").collect(),
-        })
-    }
+        let nodes = list(store, "nodes", "minions").await?;
+        let persistent_volumes = list(store, "persistentvolumes", "persistentvolumes").await?;
 
-    fn volumes_dir(&self) -> PathBuf {
-        self.data_dir.join("volumes")
-    }
-
-    /// Returns the entry in `volumes/` that a PersistentVolume uses.
-    fn entry_of<'v>(&self, volume: &'v Value) -> Option<&'v str> {
-        let spec = &volume["spec"];
-        if spec["csi"]["driver"] == kube_ctrl::localpath::DRIVER {
-            return spec["csi"]["volumeHandle"].as_str();
+        let is_data = |name: &str| !name.starts_with('.') && name != "lost+found";
+        let mut on_disk = entries(&local_storage::default_path(data_dir), is_data);
+        for dir in volume_dirs::external(data_dir) {
+            // Such a directory may also hold a user's files, or the volumes of k3s.
+            on_disk
+                .extend(entries(&dir, |name| name.strip_prefix("pvc-").is_some_and(|uid| uid.len() == 36)));
         }
-        let path = spec["local"]["path"].as_str().or(spec["hostPath"]["path"].as_str())?;
-        Path::new(path).strip_prefix(self.volumes_dir()).ok()?.iter().next()?.to_str()
+
+        let built_in = persistent_volumes.iter().filter(|(_, volume)| is_built_in(volume));
+        let paths = built_in.map(|(name, volume)| PathBuf::from(VolumeInfo::new(name, volume).location));
+        on_disk.extend(paths.filter(|path| path.exists()));
+
+        Ok(Self { data_dir: data_dir.to_owned(), nodes, persistent_volumes, on_disk })
+    }
+
+    /// Returns the entry of a volume directory that a PersistentVolume uses. A sized one is found in any of them.
+    fn entry_of(&self, volume: &Value) -> Option<PathBuf> {
+        let spec = &volume["spec"];
+        let dir = local_storage::default_path(&self.data_dir);
+        if is_sized(volume) {
+            let name = spec["csi"]["volumeHandle"].as_str()?;
+            return self.on_disk.iter().find(|path| path.ends_with(name)).cloned().or(Some(dir.join(name)));
+        }
+
+        let path = Path::new(spec["local"]["path"].as_str().or(spec["hostPath"]["path"].as_str())?);
+        let is_entry = |entry: &&Path| entry.parent() == Some(&dir) || self.on_disk.contains(*entry);
+        path.ancestors().find(is_entry).or(is_built_in(volume).then_some(path)).map(Path::to_owned)
     }
 }
 
-/// Lists cluster-scoped objects of the core group by name; encrypted objects are null. Upstream's API server
-/// stores them under `upstream_prefix`.
-async fn list(
-    store: &dyn Store,
-    plural: &str,
-    upstream_prefix: &str,
-) -> Result<BTreeMap<String, Value>, Failure> {
-    let mut objects = BTreeMap::new();
-    for prefix in [format!("/registry/core/{plural}/"), format!("/registry/{upstream_prefix}/")] {
-        for kv in store.range(RangeRequest::prefix(prefix.clone()).keys_only()).await?.kvs {
-            let name = String::from_utf8_lossy(kv.key.get(prefix.len()..).unwrap_or_default()).into_owned();
-            let object = peek(store, &format!("core/{plural}/{name}")).await?;
-            objects.insert(name, object);
-        }
-    }
-
-    Ok(objects)
+fn entries(dir: &Path, is_volume: fn(&str) -> bool) -> BTreeSet<PathBuf> {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    entries
+        .filter(|entry| is_volume(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path())
+        .collect()
 }
 
 pub(super) fn how_to_start(facts: &RestorePlanInput) -> String {
@@ -112,17 +110,16 @@ fn former_control_plane<'a>(
     names.map(String::as_str).filter(|name| *name != facts.future_node_name()).collect()
 }
 
-/// Reports PersistentVolumes whose node or data is missing, and data that no PersistentVolume refers to.
+/// Reports all PersistentVolumes, those whose node or data is missing, and data that no PersistentVolume refers to.
 pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInventory) -> Vec<String> {
     let node_name = facts.future_node_name();
-    let dir = inventory.volumes_dir();
     let former = former_control_plane(facts, inventory);
 
     let mut lost = BTreeMap::<_, Vec<_>>::new();
     let mut empty = Vec::new();
     for (name, volume) in &inventory.persistent_volumes {
         let is_missing =
-            || inventory.entry_of(volume).is_some_and(|entry| !inventory.on_disk.contains(entry));
+            || inventory.entry_of(volume).is_some_and(|entry| !inventory.on_disk.contains(&entry));
         match pinned_node(volume, inventory) {
             Some(node) if node == node_name => empty.extend(is_missing().then(|| describe(name, volume))),
             Some(node) if former.contains(node) || !inventory.nodes.contains_key(node) => {
@@ -132,12 +129,12 @@ pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInvento
         }
     }
 
-    let mut lines = Vec::from_iter(lost.iter().map(|(node, volumes)| lost_node(facts, node, volumes)));
-    let heading = format!(
-        "these PersistentVolumes of this node have no data in {}; copy it there before the start",
-        dir.display()
-    );
-    lines.extend(format_list(&heading, &empty));
+    let mut lines = Vec::from_iter(omitted_note(&describe_all(&inventory.persistent_volumes)));
+    lines.extend(lost.iter().map(|(node, volumes)| lost_node(facts, node, volumes)));
+
+    let heading =
+        "these PersistentVolumes of this node have no data at their paths; copy it there before the start";
+    lines.extend(format_list(heading, &empty));
 
     let heading =
         "no PersistentVolume refers to these volumes; delete them, or create PersistentVolumes for them";
@@ -150,7 +147,8 @@ fn lost_node(facts: &RestorePlanInput, node: &str, volumes: &[String]) -> String
         if facts.node_name.is_none() { "start this machine, or join another," } else { "join a machine" };
     let heading = format!(
         "these PersistentVolumes are pinned to the node {node}, and their pods run nowhere else; to get them back, {action} with \
-         --node-name {node} and their data at the same paths, or else delete their claims"
+         --node-name {node} and their data at the same paths; or copy the data to another node and run \
+         `cluster volume move --from {node} --to NODE`; or else delete their claims"
     );
     format_list(&heading, volumes).unwrap_or_default()
 }
@@ -158,38 +156,24 @@ fn lost_node(facts: &RestorePlanInput, node: &str, volumes: &[String]) -> String
 fn unreferenced(inventory: &NodeAndVolumeInventory) -> Vec<String> {
     let volumes = &inventory.persistent_volumes;
     let used = BTreeSet::from_iter(volumes.values().filter_map(|volume| inventory.entry_of(volume)));
-    let unused = inventory
-        .on_disk
-        .iter()
-        .filter(|entry| !volumes.contains_key(*entry) && !used.contains(entry.as_str()));
-    unused.map(|entry| inventory.volumes_dir().join(entry).display().to_string()).collect()
+    let has_volume =
+        |entry: &Path| volumes.contains_key(&*entry.file_name().unwrap_or_default().to_string_lossy());
+
+    let unused = inventory.on_disk.difference(&used).filter(|entry| !has_volume(entry));
+    unused.map(|entry| entry.display().to_string()).collect()
 }
 
 /// Returns the node to which a PersistentVolume's node affinity pins it, if there is exactly one.
 fn pinned_node<'v>(volume: &'v Value, inventory: &'v NodeAndVolumeInventory) -> Option<&'v str> {
-    let [term] = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array()?[..] else {
-        return None;
-    };
-
-    let is_hostname = |expression: &&Value| expression["key"] == HOSTNAME && expression["operator"] == "In";
-    let [host] = &term["matchExpressions"].as_array()?.iter().find(is_hostname)?["values"].as_array()?[..]
-    else {
-        return None;
-    };
-
-    let labelled = inventory.nodes.iter().find(|(_, node)| node["metadata"]["labels"][HOSTNAME] == *host);
-    labelled.map(|(name, _)| name.as_str()).or(host.as_str())
+    let host = pinned_host(volume)?;
+    let labelled = inventory.nodes.iter().find(|(_, node)| node["metadata"]["labels"][HOSTNAME] == host);
+    Some(labelled.map_or(host, |(name, _)| name))
 }
 
 fn describe(name: &str, volume: &Value) -> String {
-    let spec = &volume["spec"];
-    let claim = &volume["spec"]["claimRef"];
-    let claim = claim["namespace"].as_str().zip(claim["name"].as_str());
-    let claim = claim.map(|(namespace, name)| format!("  claim {namespace}/{name}")).unwrap_or_default();
-    let sized =
-        (spec["csi"]["driver"] == kube_ctrl::localpath::DRIVER).then(|| format!("DATA_DIR/volumes/{name}"));
-    let path = spec["local"]["path"].as_str().or(spec["hostPath"]["path"].as_str()).or(sized.as_deref());
-    format!("{name}{claim}  {}", path.unwrap_or_default()).trim_end().to_owned()
+    let VolumeInfo { claim, location, .. } = VolumeInfo::new(name, volume);
+    let claim = claim.map(|claim| format!("  claim {claim}")).unwrap_or_default();
+    format!("{name}{claim}  {location}")
 }
 
 fn format_list(heading: &str, items: &[String]) -> Option<String> {

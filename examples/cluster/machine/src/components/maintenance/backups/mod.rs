@@ -49,6 +49,26 @@ pub(crate) async fn take_from(
     file: Option<PathBuf>,
     progress: &Progress,
 ) -> Result<(BackupFileName, PathBuf), Failure> {
+    let written = take_with_snapshot(source, dir, config, reason, file, progress).await?;
+    Ok((written.name, written.file))
+}
+
+pub(crate) struct WrittenBackup {
+    pub(crate) name: BackupFileName,
+    pub(crate) file: PathBuf,
+    /// The unencrypted snapshot, which is deleted when dropped.
+    pub(crate) snapshot: PartialFile,
+}
+
+/// Like [`take_from`], but also returns the snapshot.
+pub(crate) async fn take_with_snapshot(
+    source: SnapshotSource,
+    dir: &Path,
+    config: &MaintenanceConfig,
+    reason: BackupReason,
+    file: Option<PathBuf>,
+    progress: &Progress,
+) -> Result<WrittenBackup, Failure> {
     let backup_dir = config.backup_dir(dir);
     let mut backup = Backup::new(dir, node_name::stored(dir)?, Timestamp::now());
     backup.recipients.clone_from(&config.target.backup_recipient);
@@ -72,8 +92,8 @@ pub(crate) async fn take_from(
         .map_err(|error| staging::with_remedy(error, &staging_dir))?;
 
     let _activity = progress.activity("compressing and verifying the backup");
-    let file =
-        tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
+    let write = move || backup.write(snapshot.path(), &file).map(|_| (file, snapshot));
+    let (file, snapshot) = tokio::task::spawn_blocking(write).await??;
     if reason == BackupReason::Scheduled {
         tracing::info!(file = %file.display(), "took a scheduled backup");
     }
@@ -83,7 +103,7 @@ pub(crate) async fn take_from(
         json_file::remove(&expired)?;
         tracing::info!(file = %expired.display(), "deleted an expired backup");
     }
-    Ok((name, file))
+    Ok(WrittenBackup { name, file, snapshot })
 }
 
 async fn save_snapshot(

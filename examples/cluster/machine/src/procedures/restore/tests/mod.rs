@@ -143,10 +143,11 @@ fn restore_reports_volumes_missing_node_data_or_pv() {
         data_dir: "/data".into(),
         nodes: ["one", "two", "worker"].map(|name| (name.to_owned(), json!({}))).into(),
         persistent_volumes: volumes.map(|(name, node)| volume(name, node)).into(),
-        on_disk: ["kept", "later"].map(String::from).into(),
+        on_disk: ["/data/volumes/kept", "/data/volumes/later"].map(std::path::PathBuf::from).into(),
     };
     let lines = report::volumes(&facts(Some(RestoreTargetKind::Founder)), &inventory);
     let expected = [
+        ("is not in the backup", "/data/volumes/of-worker"),
         (
             "join a machine with --node-name deleted",
             ":\n  of-deleted  claim default/data  /data/volumes/of-deleted",
@@ -159,5 +160,5 @@ fn restore_reports_volumes_missing_node_data_or_pv() {
     for (line, (advice, list)) in lines.iter().zip(expected) {
         assert!(line.contains(advice) && line.ends_with(list), "{line}");
     }
-    assert!(report::volumes(&facts(None), &inventory)[1].contains("start this machine"));
+    assert!(report::volumes(&facts(None), &inventory)[2].contains("start this machine"));
 }

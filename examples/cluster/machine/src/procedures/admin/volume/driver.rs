@@ -1,0 +1,179 @@
+//! The API calls of `cluster volume`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::{Api, Client, ResourceExt};
+use kube_cluster_compose::{Failure, objects};
+use serde_json::{Value, json};
+
+use super::plan::{ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, node_and_path, plan};
+use super::{VolumeInfo, VolumeMove, stored};
+use crate::procedures::admin::ClusterAdminAccess;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
+
+/// The label of the ConfigMaps that hold PersistentVolumes during a move.
+const SAVED_LABEL: &str = "cluster.local/volume-move";
+/// The timeout for one step, or for reading one set of facts.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+impl ClusterAdminAccess {
+    /// Returns all PersistentVolumes by name, with those that an interrupted move has deleted.
+    ///
+    /// # Errors
+    /// Fails if the API server is unreachable.
+    pub async fn volumes(&self) -> Result<Vec<VolumeInfo>, Error> {
+        let cluster = with_timeout(observe_cluster(&self.client().await?)).await?;
+        let all = cluster.saved.clone().into_iter().chain(cluster.volumes).collect();
+
+        let mut volumes = stored::describe_all(&all);
+        for volume in volumes.iter_mut().filter(|volume| cluster.saved.contains_key(&volume.name)) {
+            volume.location.push_str(" (repeat the unfinished `cluster volume move`)");
+        }
+        Ok(volumes)
+    }
+
+    /// Moves volumes, after checking all of them. After an interruption, repeating the call completes the move.
+    ///
+    /// # Errors
+    /// Returns [`Error::Refused`] if a pod uses a volume or the node lacks its data, and [`Error::NeedsForce`] if the
+    /// copy is empty.
+    pub async fn move_volumes(&self, request: &VolumeMove) -> Result<Report, Error> {
+        let client = self.client().await?;
+        let cluster = with_timeout(observe_cluster(&client)).await?;
+
+        let mut steps = Vec::new();
+        for name in cluster.select(request)? {
+            let volume = cluster.volume(&name)?;
+            let facts = with_timeout(observe_volume(&client, name, volume, &request.to)).await?;
+            steps.extend(plan(request, &cluster, &facts)?);
+        }
+        for step in &steps {
+            with_timeout(check_admission(&client, step)).await?;
+        }
+
+        let reporter = Reporter::logged();
+        for (step, _activity) in reporter.steps(steps, request.dry_run) {
+            let failed =
+                |error| Failure::from(format!("failed to {step}: {error}; repeat the move to complete it"));
+            with_timeout(apply(&client, &step)).await.map_err(failed)?;
+
+            if let MoveStep { name, action: MoveAction::Create(moved) } = &step {
+                let old = node_and_path(name, cluster.volume(name)?);
+                reporter.say(&format!("{name} now uses {} instead of {old}", node_and_path(name, moved)));
+            }
+        }
+        Ok(reporter.finish())
+    }
+}
+
+async fn observe_cluster(client: &Client) -> Result<ClusterFacts, Failure> {
+    let mut saved = BTreeMap::new();
+    for config_map in config_maps(client).list(&ListParams::default().labels(SAVED_LABEL)).await? {
+        let text = config_map.data["data"]["volume"].as_str().unwrap_or_default();
+        let volume: PersistentVolume = serde_json::from_str(text)
+            .map_err(|error| format!("ConfigMap kube-system/{}: {error}", config_map.name_any()))?;
+        saved.insert(volume.name_any(), json!(volume));
+    }
+
+    let nodes = by_name(objects::all::<Node>(client)).await?;
+    let volumes = by_name(objects::all::<PersistentVolume>(client)).await?;
+    Ok(ClusterFacts { nodes, volumes, saved })
+}
+
+async fn observe_volume(
+    client: &Client,
+    name: String,
+    volume: &Value,
+    node: &str,
+) -> Result<VolumeFacts, Failure> {
+    let copy = inspect_copy(client, node, &name).await?;
+    let mut facts = VolumeFacts { name, copy, ..VolumeFacts::default() };
+
+    let claim = &volume["spec"]["claimRef"];
+    if let Some((namespace, claim)) = claim["namespace"].as_str().zip(claim["name"].as_str()) {
+        let claim = objects::namespaced::<PersistentVolumeClaim>(client, namespace).get_opt(claim).await?;
+        // A retained volume may name a claim that has been recreated with another volume.
+        facts.claim = json!(claim.filter(|claim| claim.data["spec"]["volumeName"] == facts.name));
+        facts.pods = by_name(objects::namespaced::<Pod>(client, namespace)).await?;
+    }
+    Ok(facts)
+}
+
+async fn inspect_copy(client: &Client, node: &str, name: &str) -> Result<VolumeCopy, Failure> {
+    let request = http::Request::get(format!("/api/v1/nodes/{node}/proxy/volumes/{name}")).body(Vec::new())?;
+
+    let cause = match client.request_text(request).await {
+        Ok(answer) => return Ok(serde_json::from_str(&answer)?),
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 405) => {
+            "it has no local volumes, or runs an earlier release".to_owned()
+        }
+        Err(kube::Error::Api(status)) => status.message.trim().to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(format!("failed to look for {name} on the node {node}: {cause}").into())
+}
+
+/// Fails if the API server would reject a replacement, while the original still exists.
+async fn check_admission(client: &Client, step: &MoveStep) -> Result<(), Failure> {
+    let MoveAction::Create(volume) = &step.action else { return Ok(()) };
+    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+
+    match objects::all::<PersistentVolume>(client)
+        .create(&dry_run, &serde_json::from_value(volume.clone())?)
+        .await
+    {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+        Err(kube::Error::Api(status)) => Err(format!("cannot {step}: {}", status.message).into()),
+        created => Ok(created.map(drop)?),
+    }
+}
+
+async fn apply(client: &Client, MoveStep { name, action }: &MoveStep) -> Result<(), Failure> {
+    let volumes = objects::all::<PersistentVolume>(client);
+    let saved_name = format!("volume-move-{name}");
+
+    match action {
+        MoveAction::Save(volume) => {
+            let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": saved_name, "labels": {SAVED_LABEL: "true"}},
+                "data": {"volume": volume.to_string()}});
+            objects::put(&config_maps(client), config_map).await
+        }
+        MoveAction::Delete { uid } => delete_volume(&volumes, name, uid).await,
+        MoveAction::Create(volume) => match objects::create(&volumes, volume.clone()).await? {
+            true => Ok(()),
+            false => Err("it exists already".into()),
+        },
+        MoveAction::DeleteSaved => objects::delete_if(&config_maps(client), &saved_name, |_| true).await,
+    }
+}
+
+/// Deletes only the object. The finalizers go second, because a controller would add its own again.
+async fn delete_volume(volumes: &Api<DynamicObject>, name: &str, uid: &Value) -> Result<(), Failure> {
+    objects::delete_if(volumes, name, |volume| volume.metadata.uid.as_deref() == uid.as_str()).await?;
+
+    let patch = Patch::Merge(json!({"metadata": {"uid": uid, "finalizers": null}}));
+    match volumes.patch(name, &PatchParams::default(), &patch).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        patched => Ok(patched.map(drop)?),
+    }
+}
+
+fn config_maps(client: &Client) -> Api<DynamicObject> {
+    objects::namespaced::<ConfigMap>(client, "kube-system")
+}
+
+async fn by_name(api: Api<DynamicObject>) -> Result<BTreeMap<String, Value>, Failure> {
+    let list = api.list(&ListParams::default()).await?;
+    Ok(list.iter().map(|object| (object.name_any(), json!(object))).collect())
+}
+
+async fn with_timeout<T>(call: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    tokio::time::timeout(TIMEOUT, call)
+        .await
+        .map_err(|_| "the API server or the node's kubelet does not answer")?
+}

@@ -1,0 +1,66 @@
+//! The `cluster volume` subcommands.
+
+use clap::{Args, Subcommand};
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::admin::{ClusterAdminAccess, VolumeInfo, VolumeMove, VolumeSelection};
+use kube_cluster_programs::progress::Progress;
+
+use super::token::AdminFlags;
+
+#[derive(Subcommand, Debug)]
+pub(super) enum VolumeCommand {
+    /// List the PersistentVolumes, and where their data is.
+    List(AdminFlags),
+    /// Point local volumes at a copy of their data that you have put on a node. Copies and deletes no data.
+    Move(MoveFlags),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct MoveFlags {
+    /// The names of the PersistentVolumes.
+    #[arg(value_name = "VOLUME", required_unless_present = "from")]
+    volumes: Vec<String>,
+    /// Move all local volumes of this node, which need not exist any more.
+    #[arg(long, conflicts_with = "volumes", value_name = "NODE")]
+    from: Option<String>,
+    /// The node that has the data in its --local-storage-path.
+    #[arg(long, value_name = "NODE")]
+    to: String,
+    /// Run the checks and print the steps without applying them.
+    #[arg(long)]
+    dry_run: bool,
+    /// Move a volume even if its copy is an empty directory.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    of: AdminFlags,
+}
+
+impl VolumeCommand {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let output = match self {
+            Self::List(of) => VolumeInfo::table(&ClusterAdminAccess::from(of).volumes().await?),
+            Self::Move(flags) => flags.run().await?,
+        };
+
+        Progress::new().say(&output);
+        Ok(())
+    }
+}
+
+impl MoveFlags {
+    async fn run(self) -> Result<String, Failure> {
+        let Self { volumes, from, to, dry_run, force, of } = self;
+        let volumes = from.map_or(VolumeSelection::Named(volumes), VolumeSelection::OfNode);
+        let request = assign!(VolumeMove::new(volumes, to); dry_run, force);
+        let report = ClusterAdminAccess::from(of).move_volumes(&request).await?;
+
+        Ok(if dry_run && !report.steps.is_empty() {
+            format!("dry run: nothing was changed; the steps would be\n  {}", report.steps.join("\n  "))
+        } else if report.notes.is_empty() {
+            format!("the volumes are on {} already", request.to)
+        } else {
+            report.notes.join("\n")
+        })
+    }
+}
