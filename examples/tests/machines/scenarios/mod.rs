@@ -4,3 +4,4 @@ mod containerd;
 mod etcd;
 mod status;
 mod store;
+mod volumes;

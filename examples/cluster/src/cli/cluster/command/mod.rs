@@ -23,6 +23,7 @@ mod runtime;
 mod status;
 mod token;
 mod uninstall;
+mod volume;
 mod why;
 
 use std::path::PathBuf;
@@ -79,6 +80,9 @@ enum ClusterSubcommand {
     Backup(Box<backup::BackupCommand>),
     /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
     Restore(Box<restore::RestoreCommand>),
+    /// List volumes, or move local ones to another node. Run it on a control plane node while the cluster is running.
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// Make this machine the only control plane node after a permanent loss of etcd quorum (etcd's
     /// --force-new-cluster).
     Recover(recover::RecoverCommand),
@@ -231,6 +235,7 @@ impl Command {
                 interruptible(&shutdown, "see `systemctl status cluster` for its state", command.run()).await
             }
             ClusterSubcommand::Doctor(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            ClusterSubcommand::Volume(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             ClusterSubcommand::Envtest(command) => command.run(),
             ClusterSubcommand::Explore(command) => command.run(shutdown).await,
             ClusterSubcommand::Console(command) => command.run(shutdown).await,
