@@ -1,9 +1,9 @@
-//! Dumps the conntrack table and deletes selected entries.
+//! Looks up and deletes conntrack entries.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 
-use crate::attribute::{find_attribute, parse_address};
+use crate::attribute::{AttributeWriter, find_attribute, parse_address};
 use crate::message::{Ack, MessageHeader, NetlinkBatch, ProtocolFamily, flags};
 use crate::socket::{NetlinkError, NetlinkSocket};
 
@@ -11,6 +11,7 @@ use crate::socket::{NetlinkError, NetlinkSocket};
 const SUBSYSTEM: u16 = 1;
 const GET: u16 = 1;
 pub const DELETE: u16 = 2;
+const TUPLE_REPLY: u16 = 2;
 
 /// A tracked connection of a protocol that has ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,20 +46,39 @@ pub fn delete_flows(
     result
 }
 
-/// Returns the flows whose replies are sent to `client`.
-pub fn flows_of(
+/// Looks up the flow whose replies go from `backend` to `client`. The kernel rejects an unknown one with `ENOENT`.
+pub fn find_by_reply(
     socket: &NetlinkSocket,
-    family: ProtocolFamily,
-    client: SocketAddr,
-) -> Result<Vec<Flow>, NetlinkError> {
-    let mut flows = Vec::new();
-    socket.request(dump(family), |entry| {
-        let reply = find_attribute(entry.attributes(), 2);
-        if reply.and_then(|(_, reply)| parse_end(reply, [2, 4, 3])) == Some(client) {
-            flows.extend(parse_entry(entry.attributes()).map(|(_, flow)| flow));
-        }
-    })?;
-    Ok(flows)
+    protocol: u8,
+    backend: SocketAddrV4,
+    client: SocketAddrV4,
+) -> Result<Option<Flow>, NetlinkError> {
+    let mut request = NetlinkBatch::non_atomic(Ack::Last);
+    request.message(header(GET, ProtocolFamily::Ipv4, 0), |out| {
+        out.nested(TUPLE_REPLY, |tuple| write_tuple(tuple, protocol, backend, client));
+    });
+
+    let mut found = None;
+    socket.request(request, |entry| found = parse_entry(entry.attributes()).map(|(_, flow)| flow))?;
+    Ok(found)
+}
+
+/// Writes `CTA_TUPLE_IP` and `CTA_TUPLE_PROTO`.
+fn write_tuple(
+    tuple: &mut AttributeWriter<'_>,
+    protocol: u8,
+    source: SocketAddrV4,
+    destination: SocketAddrV4,
+) {
+    tuple.nested(1, |ips| {
+        ips.bytes(1, &source.ip().octets());
+        ips.bytes(2, &destination.ip().octets());
+    });
+    tuple.nested(2, |ports| {
+        ports.bytes(1, &[protocol]);
+        ports.bytes(2, &source.port().to_be_bytes());
+        ports.bytes(3, &destination.port().to_be_bytes());
+    });
 }
 
 fn dump(family: ProtocolFamily) -> NetlinkBatch {
@@ -80,7 +100,7 @@ fn delete(socket: &NetlinkSocket, family: ProtocolFamily, tuple: &[u8]) -> Resul
 /// Returns an entry's encoded `CTA_TUPLE_ORIG`, which identifies it, and its flow.
 fn parse_entry(entry: &[u8]) -> Option<(&[u8], Flow)> {
     let (encoded, original) = find_attribute(entry, 1)?;
-    let (_, reply) = find_attribute(entry, 2)?;
+    let (_, reply) = find_attribute(entry, TUPLE_REPLY)?;
     let protocol = *find_attribute(find_attribute(original, 2)?.1, 1)?.1.first()?;
     let destination = parse_end(original, [2, 4, 3])?;
     let backend = parse_end(reply, [1, 3, 2])?;

@@ -2,13 +2,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_netproxy_netlink::conntrack;
-use kube_netproxy_netlink::message::ProtocolFamily;
 use kube_netproxy_netlink::socket::NetlinkSocket;
 use kube_node_host::safe_dir::proc_fd_path;
 use kube_node_seam::Protocol;
@@ -113,12 +112,12 @@ impl Lan {
 
     /// Returns where `client` has sent the datagrams that were redirected to `port`. `SO_ORIGINAL_DST` is only for TCP.
     pub fn udp_destination(&self, client: SocketAddr, port: u16) -> io::Result<SocketAddr> {
+        let SocketAddr::V4(client) = client else { return Err(io::ErrorKind::NotFound.into()) };
+        let relay = SocketAddrV4::new(self.gateway.addr(), port);
+
         let socket =
             Self::run_in(&self.namespace(), || Ok(NetlinkSocket::open(NetlinkSubsystem::Netfilter)?))?;
-        let flows = conntrack::flows_of(&socket, ProtocolFamily::Ipv4, client)?;
-
-        let udp = protocol_number(Protocol::Udp);
-        let flow = flows.iter().find(|flow| flow.protocol == udp && flow.backend.port() == port);
+        let flow = conntrack::find_by_reply(&socket, protocol_number(Protocol::Udp), relay, client)?;
         Ok(flow.ok_or(io::ErrorKind::NotFound)?.destination)
     }
 

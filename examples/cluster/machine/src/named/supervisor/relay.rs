@@ -28,7 +28,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const UDP_IDLE_TIMEOUT: Duration = Duration::from_secs(28);
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Limits concurrent lookups, each of which takes a thread and reads the whole conntrack table.
+/// Limits concurrent lookups, each of which takes a thread.
 static CONNTRACK_LOOKUPS: Semaphore = Semaphore::const_new(4);
 
 /// A bound socket. It needs no runtime, so it can be created on a thread in another namespace.
