@@ -1,5 +1,6 @@
 //! Computes a pod's status.
 
+mod containers;
 mod details;
 mod messages;
 pub(super) mod reported;
@@ -16,6 +17,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 
+use self::containers::ContainerStatuses;
 use super::{
     backoff, conditions,
     phase::{PodPhase, has_terminal_phase, is_terminal_phase, phase_to_report, stopped_phase, target_phase},
@@ -54,29 +56,14 @@ pub(crate) fn compute(
     let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
     let is_final = is_terminal_phase(phase) || (stopped && is_deleted);
 
-    let statuses_of = |kinds: &[ContainerKind]| -> Vec<ApiContainerStatus> {
-        let chosen = input.containers.iter().filter(|c| kinds.contains(&c.kind));
-        let statuses = chosen.map(|c| container_status(input, c, is_final, node));
-        statuses.map(|status| messages::truncated(status, input.containers.len())).collect()
-    };
-    let by_name = |kind| {
-        let mut statuses = statuses_of(&[kind]);
-        statuses.sort_by(|a, b| a.name.cmp(&b.name));
-        statuses
-    };
+    let containers = ContainerStatuses::compute(input, is_final, node);
+    let is_rejected = is_rejected(input, phase, &old);
+    let unless_rejected = |list: Vec<ApiContainerStatus>| (!is_rejected && !list.is_empty()).then_some(list);
 
-    // A pod rejected at admission gets no container statuses, so that clients show the rejection reason.
-    let untouched = phase == PodPhase::Failed && input.observed.containers().is_empty();
-    let was_rejected = !is_deleted || input.memory.termination.is_some() || has_terminal_phase(&old);
-    let rejected = untouched && old.container_statuses.is_none() && was_rejected;
-    let unless_rejected = |list: Vec<ApiContainerStatus>| (!rejected && !list.is_empty()).then_some(list);
-
-    let init = statuses_of(&[ContainerKind::Init, ContainerKind::Sidecar]);
-    let apps = by_name(ContainerKind::App);
     let ips = pod_ips(input, node);
     let ended = input.memory.termination.as_ref().filter(|_| is_terminal_phase(phase));
-    let conditions =
-        conditions::compute(input, phase, &init, &apps, old.conditions.as_deref().unwrap_or_default());
+    let old_conditions = old.conditions.as_deref().unwrap_or_default();
+    let conditions = conditions::compute(input, phase, &containers.init, &containers.apps, old_conditions);
     let (resources, allocated_resources) = totals::compute(input);
 
     PodStatus {
@@ -87,9 +74,9 @@ pub(crate) fn compute(
         reason: ended.map(|ending| ending.reason.to_owned()).or(old.reason),
         message: ended.map(|ending| ending.message.clone()).or(old.message),
         conditions: Some(conditions),
-        init_container_statuses: unless_rejected(init),
-        container_statuses: unless_rejected(apps),
-        ephemeral_container_statuses: unless_rejected(by_name(ContainerKind::Ephemeral)),
+        init_container_statuses: unless_rejected(containers.init),
+        container_statuses: unless_rejected(containers.apps),
+        ephemeral_container_statuses: unless_rejected(containers.ephemeral),
         host_ip: node.node_ips.first().map(IpAddr::to_string),
         host_ips: Some(node.node_ips.iter().map(|ip| HostIP { ip: ip.to_string() }).collect()),
         pod_ip: ips.first().map(IpAddr::to_string).or(old.pod_ip),
@@ -103,6 +90,15 @@ pub(crate) fn compute(
         resource_claim_statuses: old.resource_claim_statuses,
         ..PodStatus::default()
     }
+}
+
+/// A pod rejected at admission gets no container statuses, so that clients show the rejection reason.
+fn is_rejected(input: &PodSyncInput<'_>, phase: PodPhase, old: &PodStatus) -> bool {
+    let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
+    let untouched = phase == PodPhase::Failed && input.observed.containers().is_empty();
+    let was_rejected = !is_deleted || input.memory.termination.is_some() || has_terminal_phase(old);
+
+    untouched && old.container_statuses.is_none() && was_rejected
 }
 
 fn pod_ips(input: &PodSyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
