@@ -12,14 +12,24 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::action::{OUTPUT_LIMIT, ProbeOutcome, connect, with_deadline};
-use super::tls::{NOT_TLS, connect_unverified};
+use super::tls::connect_unverified;
 use super::url::{ProbeUrl, is_absolute};
 use crate::{Error, Result};
 
 /// The start of the message for a response with an error status.
 pub(super) const STATUS_FAILURE: &str = "HTTP probe failed with statuscode";
+const NOT_TLS: &str = "http: server gave HTTP response to HTTPS client";
 const MAX_REQUESTS: usize = 10;
 const MAX_RESPONSE_HEADERS: usize = 1000;
+
+#[derive(Debug, thiserror::Error)]
+enum GetError {
+    /// The server does not speak TLS.
+    #[error(transparent)]
+    NotTls(Error),
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
 
 /// An unread response body, which keeps its connection open.
 struct ResponseBody {
@@ -46,7 +56,7 @@ impl ResponseBody {
 pub(super) async fn probe(url: &ProbeUrl, headers: &[HTTPHeader], deadline: Instant) -> Result<ProbeOutcome> {
     let timed_out = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)";
     let sent = tokio::time::timeout_at(deadline, get(url.clone(), headers, "kube-probe/1.35")).await;
-    let response = match sent.unwrap_or_else(|_| Err(get_error(url, &timed_out))) {
+    let response = match sent.unwrap_or_else(|_| Err(get_error(url, &timed_out).into())) {
         Ok(response) => response,
         Err(error) => return Ok(ProbeOutcome::Failure(error.to_string())),
     };
@@ -64,7 +74,7 @@ pub(super) async fn probe(url: &ProbeUrl, headers: &[HTTPHeader], deadline: Inst
 /// request is repeated in plain text without `Authorization`, and a warning is returned.
 pub(super) async fn hook(url: ProbeUrl, headers: &[HTTPHeader]) -> Result<Option<String>> {
     match call_hook(url.clone(), headers).await {
-        Err(error) if error.to_string().ends_with(NOT_TLS) => {
+        Err(GetError::NotTls(error)) => {
             let mut headers = headers.to_vec();
             headers.retain(|header| !header.name.eq_ignore_ascii_case("authorization"));
             call_hook(ProbeUrl { tls: false, ..url.clone() }, &headers).await.or(Err(error))?;
@@ -74,22 +84,29 @@ pub(super) async fn hook(url: ProbeUrl, headers: &[HTTPHeader]) -> Result<Option
                 "request to HTTPS lifecycle hook {host}:{port} got HTTP response, retry with HTTP succeeded"
             )))
         }
-        result => result.map(|()| None),
+        Err(GetError::Failed(error)) => Err(error),
+        Ok(()) => Ok(None),
     }
 }
 
-async fn call_hook(url: ProbeUrl, headers: &[HTTPHeader]) -> Result<()> {
+async fn call_hook(url: ProbeUrl, headers: &[HTTPHeader]) -> Result<(), GetError> {
     let response = get(url, headers, "kube-lifecycle/1.35").await?;
     // The handler may work until it ends the body.
     drop(response.into_body().read().await);
     Ok(())
 }
 
-async fn get(mut url: ProbeUrl, headers: &[HTTPHeader], user_agent: &str) -> Result<Response<ResponseBody>> {
+async fn get(
+    mut url: ProbeUrl,
+    headers: &[HTTPHeader],
+    user_agent: &str,
+) -> Result<Response<ResponseBody>, GetError> {
     let mut headers: Vec<&HTTPHeader> = headers.iter().collect();
     for _ in 0..MAX_REQUESTS {
         let request = build_request(&url, &headers, user_agent)?;
         let response = send(&url, request).await.map_err(|error| get_error(&url, &error))?;
+        let response = response.ok_or_else(|| GetError::NotTls(get_error(&url, &NOT_TLS)))?;
+
         let Some(location) = redirect_location(&response) else { return Ok(response) };
         let next = url
             .join(&location)
@@ -100,7 +117,7 @@ async fn get(mut url: ProbeUrl, headers: &[HTTPHeader], user_agent: &str) -> Res
         headers.retain(|header| !(is_absolute(&location) && header.name.eq_ignore_ascii_case("host")));
         url = next;
     }
-    Err(get_error(&url, &format!("stopped after {MAX_REQUESTS} redirects")))
+    Err(get_error(&url, &format!("stopped after {MAX_REQUESTS} redirects")).into())
 }
 
 fn http_error(error: hyper::Error) -> Error {
@@ -152,10 +169,12 @@ fn build_request(
     request.body(Empty::new()).map_err(|e| Error::Invalid(e.to_string()))
 }
 
-async fn send(url: &ProbeUrl, request: Request<Empty<Bytes>>) -> Result<Response<ResponseBody>> {
+/// Returns `None` if the URL needs TLS and the server does not speak it.
+async fn send(url: &ProbeUrl, request: Request<Empty<Bytes>>) -> Result<Option<Response<ResponseBody>>> {
     let mut stream = Stream::new(connect(&url.host, url.port).await?);
     if url.tls {
-        stream = connect_unverified(stream, &url.host).await?;
+        let Some(secured) = connect_unverified(stream, &url.host).await? else { return Ok(None) };
+        stream = secured;
     }
 
     // Small servers depend on how Go's client spells header names, and on what it tolerates.
@@ -170,7 +189,7 @@ async fn send(url: &ProbeUrl, request: Request<Empty<Bytes>>) -> Result<Response
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
 
     let response = sender.send_request(request).await.map_err(http_error)?;
-    Ok(response.map(|incoming| ResponseBody { incoming, _connection: connection }))
+    Ok(Some(response.map(|incoming| ResponseBody { incoming, _connection: connection })))
 }
 
 #[cfg(test)]

@@ -1,6 +1,10 @@
 //! Checks the container runtime, and can start a container if it is the embedded one.
 
+use std::path::Path;
+
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::host;
+use kube_node_host::{mount_table, user_namespace};
 
 use super::DoctorOptions;
 use crate::config::{MachineConfig, Runtime};
@@ -22,8 +26,7 @@ pub(super) async fn check(machine: &MachineConfig, options: &DoctorOptions) -> V
     findings.push(match start_container(machine).await {
         Ok(()) => PreflightCheckResult::ok("a test container has run"),
         Err(error) => {
-            let cause = error.to_string();
-            PreflightCheckResult::failure(format!("a test container has failed: {cause}"), remedy(&cause))
+            PreflightCheckResult::failure(format!("a test container has failed: {error}"), remedy())
         }
     });
     findings
@@ -49,9 +52,32 @@ async fn start_container(machine: &MachineConfig) -> Result<(), Failure> {
     tokio::task::spawn_blocking(move || HelperProcess::TrialPod.run(&dir)).await?
 }
 
-fn remedy(cause: &str) -> &'static str {
-    match cause.contains("mount proc") {
+/// A user namespace gets no new procfs if a part of the host's is covered.
+fn remedy() -> &'static str {
+    let is_unprivileged = !host::is_root() || user_namespace::is_nested();
+    let mounts = mount_table::read().unwrap_or_default();
+
+    match is_unprivileged && mounts.iter().any(|mount| covers_proc(&mount.point)) {
         true => "unmount what covers parts of /proc; in Docker, pass --security-opt systempaths=unconfined",
         false => "",
+    }
+}
+
+/// The kernel's own empty mount points hide nothing.
+fn covers_proc(point: &Path) -> bool {
+    let harmless = ["/proc", "/proc/fs/nfsd", "/proc/sys/fs/binfmt_misc", "/proc/xen"];
+    point.starts_with("/proc") && harmless.iter().all(|path| point != Path::new(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn doctor_blames_only_mounts_that_cover_proc() {
+        assert!(covers_proc("/proc/kcore".as_ref()));
+        for point in ["/proc", "/proc/sys/fs/binfmt_misc", "/processes"] {
+            assert!(!covers_proc(point.as_ref()), "{point}");
+        }
     }
 }

@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 pub enum ImageRequest {
     List,
     Remove(String),
+    /// Like `Remove`, but the reply for an unknown image is an empty list.
+    RemoveIfPresent(String),
     /// Loads the archive that follows the request. The path is its original file name.
     Load(PathBuf),
     /// Loads the OCI layout at this absolute path.

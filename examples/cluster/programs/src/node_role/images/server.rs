@@ -96,7 +96,11 @@ impl ImageRequestHandler {
             .ok_or("a CRI runtime imports images itself: ctr -n k8s.io images import FILE");
         let loaded = match serde_json::from_str(&line)? {
             ImageRequest::List => return Ok(before),
-            ImageRequest::Remove(name) => return self.remove(&name).await,
+            ImageRequest::Remove(name) => {
+                let removed = self.remove(&name).await?;
+                return Ok(vec![removed.ok_or_else(|| format!("no such image: {name}"))?]);
+            }
+            ImageRequest::RemoveIfPresent(name) => return Ok(Vec::from_iter(self.remove(&name).await?)),
             ImageRequest::LoadFolder(dir) => store?.load_folder(&dir, &dir, &self.progress).await?,
             ImageRequest::Load(origin) => self.load(store?, input, &origin).await?,
         };
@@ -111,10 +115,10 @@ impl ImageRequestHandler {
         Ok(loaded.into_iter().map(status).collect())
     }
 
-    async fn remove(&self, name: &str) -> Result<Vec<ImageStatus>, Failure> {
-        let found = self.images.status(name).await?.ok_or_else(|| format!("no such image: {name}"))?;
+    async fn remove(&self, name: &str) -> kube_node::Result<Option<ImageStatus>> {
+        let Some(found) = self.images.status(name).await? else { return Ok(None) };
         self.images.remove(&found.id).await?;
-        Ok(vec![found])
+        Ok(Some(found))
     }
 
     async fn load(

@@ -71,15 +71,12 @@ fn remove(cluster: &NamedCluster, image: &str) -> Result<(), Failure> {
         connections.push((NodeConnection::open(&node.data_dir())?.ok_or_else(stopped)?, node));
     }
 
-    let not_found = format!("no such image: {image}");
+    let request = ImageRequest::RemoveIfPresent(image.to_owned());
     let mut is_found = false;
     for (connection, node) in connections {
-        match connection.request(&ImageRequest::Remove(image.to_owned())) {
-            Ok(images) => print_images(&format!("{}: removed", node.name()), &images),
-            Err(error) if error.to_string() == not_found => continue,
-            Err(error) => return Err(format!("{}: {error}", node.name()).into()),
-        }
-        is_found = true;
+        let removed = connection.request(&request).map_err(|error| format!("{}: {error}", node.name()))?;
+        print_images(&format!("{}: removed", node.name()), &removed);
+        is_found |= !removed.is_empty();
     }
-    if is_found { Ok(()) } else { Err(not_found.into()) }
+    if is_found { Ok(()) } else { Err(format!("no such image: {image}").into()) }
 }
