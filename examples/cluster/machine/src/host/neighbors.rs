@@ -18,6 +18,7 @@ use kube_cluster_programs::state_dir::{holder, is_other_file_for};
 use kube_node::shim;
 
 use super::refusal::Refusal;
+use super::rootless::processes::processes;
 use super::{dns_standby, rootless};
 use crate::config::{MachineConfig, Runtime};
 use crate::state::last_runtime::{self, LastRuntime};
@@ -215,13 +216,6 @@ pub(super) fn processes_of_this_user() -> impl Iterator<Item = PathBuf> {
     processes().filter(move |process| {
         fs::read_to_string(process.join("status")).is_ok_and(|status| status.contains(&uid_line))
     })
-}
-
-/// Returns the directories of all processes in `/proc`.
-pub(super) fn processes() -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes = entries.filter(|entry| entry.file_name().as_bytes().iter().all(u8::is_ascii_digit));
-    processes.map(|entry| entry.path())
 }
 
 pub(super) fn command_line(process: &Path) -> Vec<OsString> {

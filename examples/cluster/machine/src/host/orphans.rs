@@ -11,16 +11,14 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_node::shim;
 use kube_node_host::cgroup::CgroupHierarchies;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use super::neighbors::{command_line, has_veth, is_same_dir, open_files, processes, processes_of_this_user};
+use super::neighbors::{command_line, has_veth, is_same_dir, open_files, processes_of_this_user};
 use super::preflight::disk::nearest_existing_dir;
 use super::refusal::Refusal;
 use super::rootless::members;
 use super::rootless::process::Process;
+use super::rootless::processes::{kill_all, parent, pid, processes};
 use super::{dns_standby, rootless};
-
-const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The processes of a deleted data directory, each as its directory in `/proc`.
 #[derive(Debug, Default)]
@@ -86,8 +84,7 @@ impl Orphans {
     }
 
     async fn kill_node(&self, holder: &Path) -> Result<(), Failure> {
-        let member = pid(holder).and_then(|pid| Process::find(pid.as_raw_nonzero().get().unsigned_abs()));
-        let Some(member) = member else { return Ok(()) };
+        let Some(member) = Process::at(holder) else { return Ok(()) };
         let is_member = |process: &Path| share_namespace("user", process, holder);
 
         let is_holder = has_role(holder, rootless::HOLDER_ARGUMENT, &self.dir);
@@ -154,36 +151,6 @@ fn uses_existing_dir(process: &Path) -> bool {
 fn share_namespace(kind: &str, one: &Path, other: &Path) -> bool {
     let namespace = |process: &Path| fs::read_link(process.join("ns").join(kind)).ok();
     namespace(one).is_some_and(|one| Some(one) == namespace(other))
-}
-
-fn pid(process: &Path) -> Option<Pid> {
-    Pid::from_raw(process.file_name()?.to_str()?.parse().ok()?)
-}
-
-/// Returns `None` for a process that has exited.
-fn parent(process: &Path) -> Option<PathBuf> {
-    let status = fs::read(process.join("status")).ok()?;
-    let status = String::from_utf8_lossy(&status);
-    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-
-    let has_exited = field("State:")?.starts_with('Z') && field("Threads:")? == "1";
-    field("PPid:").filter(|_| !has_exited).map(|parent| Path::new("/proc").join(parent))
-}
-
-async fn kill_all(is_selected: impl Fn(&Path) -> bool) -> Result<(), Failure> {
-    // The pidfd is opened first, so that a reused PID is never signalled.
-    let kill = |process: PathBuf| {
-        let pidfd = pidfd_open(pid(&process)?, PidfdFlags::empty()).ok()?;
-        (is_selected(&process) && parent(&process).is_some()).then(|| pidfd_send_signal(pidfd, Signal::KILL))
-    };
-
-    let killed = async {
-        // A process that is reparented during one pass shows only in the next.
-        while processes().chain(processes()).filter_map(kill).count() > 0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(KILL_TIMEOUT, killed).await.map_err(|_| "a process of a pod does not exit".into())
 }
 
 /// Returns the cgroup above that of `process`, if the name of its own starts with `prefix`.

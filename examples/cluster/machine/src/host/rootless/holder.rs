@@ -84,7 +84,7 @@ impl StartingHolder {
         starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
         starting.step("")?;
 
-        let user_namespace = members::user_namespace(&process).ok_or(EXITED)?;
+        let user_namespace = members::user_namespace(&process.proc_dir()).ok_or(EXITED)?;
         Ok((Holder { process, user_namespace, cgroup: starting.cgroup.clone() }, starting))
     }
 

@@ -5,20 +5,17 @@ use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_node::shim;
-use rustix::process::{Signal, pidfd_send_signal};
 
 use super::process::Process;
+use super::processes;
 use crate::host::dns_standby;
 
-const KILL_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Returns the inode number of a process's user namespace.
-pub(super) fn user_namespace(process: &Process) -> Option<u64> {
-    fs::metadata(process.proc_dir().join("ns/user")).ok().map(|file| file.ino())
+pub(super) fn user_namespace(proc_dir: &Path) -> Option<u64> {
+    fs::metadata(proc_dir.join("ns/user")).ok().map(|file| file.ino())
 }
 
 /// Kills every process in the user namespace of `member`, if that is still running.
@@ -30,13 +27,7 @@ pub(crate) async fn kill_all(member: &Process) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let killed = async {
-        while members(inode).inspect(kill).count() > 0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let killed = tokio::time::timeout(KILL_TIMEOUT, killed).await;
-    killed.map_err(|_| "a process of the rootless node does not exit".into())
+    processes::kill_all(|process| user_namespace(process) == Some(inode)).await
 }
 
 /// Finds a process of this data directory that outlived its holder. The inode number alone proves nothing,
@@ -54,13 +45,8 @@ fn is_node_process(command_line: &[u8], data_dir: &Path) -> bool {
 }
 
 fn members(inode: u64) -> impl Iterator<Item = Process> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes = entries.filter_map(|entry| Process::find(entry.file_name().to_str()?.parse().ok()?));
-    processes.filter(move |process| user_namespace(process) == Some(inode))
-}
-
-fn kill(process: &Process) {
-    let _gone = process.open().map(|pidfd| pidfd_send_signal(pidfd, Signal::KILL));
+    let running = processes::processes().filter_map(|process| Process::at(&process));
+    running.filter(move |process| user_namespace(&process.proc_dir()) == Some(inode))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //! | `id_map`, `cgroup` | outside | subordinate IDs, and a delegated cgroup v2 subtree |
 //! | `entry` | both | re-executes the process, and enters the namespaces |
 //! | `pasta` | inside | the outbound traffic of pods |
-//! | `process` | both | identifies a process |
+//! | `process`, `processes` | both | identifies a process; lists and kills processes |
 //! | `limitation` | both | describes what the host lacks, with remedies |
 //! | `clean`, `members` | both | removes the pods and the namespaces |
 
@@ -25,6 +25,7 @@ pub(crate) mod limitation;
 pub(crate) mod members;
 pub(crate) mod pasta;
 pub(crate) mod process;
+pub(super) mod processes;
 mod select;
 pub(crate) mod temporary;
 

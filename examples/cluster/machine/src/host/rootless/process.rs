@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -28,6 +28,11 @@ impl Process {
     pub(crate) fn find(pid: u32) -> Option<Self> {
         let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
         Some(Self { pid, start_ticks: start_ticks(&String::from_utf8_lossy(&stat))?, boot_id: boot_id()? })
+    }
+
+    /// Returns the process with this directory in `/proc`, unless it has exited.
+    pub(crate) fn at(proc_dir: &Path) -> Option<Self> {
+        Self::find(proc_dir.file_name()?.to_str()?.parse().ok()?)
     }
 
     pub(crate) fn is_running(&self) -> bool {
