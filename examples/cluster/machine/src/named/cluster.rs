@@ -182,7 +182,13 @@ impl NamedCluster {
     /// Refuses a directory in which the host has a mount. After a failure, the call can be repeated.
     pub async fn delete(&self) -> Result<(), Error> {
         let remedy = "repair that file, or use --force to leave the context in it";
-        self.delete_with(|error| Err(Error::Refused(format!("{error}: {remedy}")))).await
+        for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
+            context::check_removal(&kubeconfig, &self.kubeconfig())
+                .map_err(|error| Error::Refused(format!("{error}: {remedy}")))?;
+        }
+
+        let incomplete = |error| format!("the nodes are deleted, but not the context: {error}: {remedy}");
+        self.delete_with(|error| Err(Failure::from(incomplete(error)).into())).await
     }
 
     /// Like [`delete`](Self::delete), but skips the kubeconfigs that cannot be edited, and returns a warning for each.
@@ -209,14 +215,17 @@ impl NamedCluster {
         let lock = self.lock().await?;
         self.kill().await?;
 
+        // The data goes first, because editing a kubeconfig needs free space.
+        let cluster = self.clone();
+        let lock = run_locked(lock, move || removal::remove_data(&cluster)).await?;
+
         // Once the CA is deleted, nothing identifies the entries.
         for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
             context::remove(&kubeconfig, &self.kubeconfig())
                 .or_else(|error| on_context_error(error.to_string()))?;
         }
 
-        let cluster = self.clone();
-        Ok(run_locked(lock, move || removal::remove(&cluster)).await?)
+        Ok(removal::remove_records(&self.dir).map(|()| lock.unlock())?)
     }
 
     /// Adds or updates the context with the cluster's name, and makes it current. A cluster that has never started
@@ -266,7 +275,7 @@ impl NamedCluster {
         }
 
         self.kill().await?;
-        run_locked(lock, launch).await
+        run_locked(lock, launch).await.map(StateDir::unlock)
     }
 
     /// Ends the processes, which take their mounts and networks along, and removes their cgroups.
@@ -314,8 +323,8 @@ impl NamedCluster {
 async fn run_locked(
     lock: StateDir,
     work: impl FnOnce() -> Result<(), Failure> + Send + 'static,
-) -> Result<(), Failure> {
-    tokio::task::spawn_blocking(move || work().map(|()| lock.unlock())).await?
+) -> Result<StateDir, Failure> {
+    tokio::task::spawn_blocking(move || work().map(|()| lock)).await?
 }
 
 fn limitations(supervisor: &Holder) -> Vec<String> {

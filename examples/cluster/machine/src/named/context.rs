@@ -50,6 +50,15 @@ pub(super) fn remove(target: &Path, own: &Path) -> Result<(), Failure> {
     kubeconfig::edit(target, |existing| Ok(context.remove_from(existing)?))
 }
 
+/// Checks that [`remove`] can read both kubeconfigs.
+pub(super) fn check_removal(target: &Path, own: &Path) -> Result<(), Failure> {
+    if own.try_exists()? {
+        let edited = read_context(own)?.remove_from(&kubeconfig::read(target)?);
+        edited.map_err(|error| format!("{}: {error}", target.display()))?;
+    }
+    Ok(())
+}
+
 /// Updates the API server's port and the administrator's credentials in the entries that [`remove`] would remove.
 /// Adds no entry, and changes no context.
 pub(super) fn refresh(target: &Path, own: &Path) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use kube_cluster_compose::Failure;
 
 use super::inside::{enter, init, machine};
-use super::{removal, supervisor};
+use super::supervisor;
 use crate::Error;
 use crate::host::helper_hook;
 
@@ -15,7 +15,6 @@ pub(super) const SUPERVISOR: &str = "kube-named-supervisor";
 pub(super) const INIT: &str = "kube-named-init";
 pub(super) const MACHINE: &str = "kube-named-machine";
 pub(super) const ENTER: &str = "kube-named-enter";
-pub(super) const REMOVE: &str = "kube-named-remove";
 
 const NODE_PATH: &str = "/opt/cluster/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The variables that name the host's trusted certificates.
@@ -32,7 +31,6 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
 
     Some(match role.to_str()? {
         SUPERVISOR => supervisor::run(Path::new(&subject)),
-        REMOVE => removal::run(Path::new(&subject)),
         INIT => init::run(Path::new(&subject)),
         MACHINE => machine::run(),
         ENTER => enter::run(&subject, arguments).unwrap_or_else(|error| print_failure(&error)),

@@ -5,19 +5,17 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::process::ExitCode;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::{host, json_file};
 use kube_node_host::mount_table;
 use kube_node_host::safe_dir::SafeDir;
 
+use super::NamedCluster;
 use super::clusters::DEFAULT_DIR_NAME;
-use super::layout::{ClusterRecord, KUBECONFIG, NODES, RECORD, RUN};
-use super::{NamedCluster, helper};
+use super::layout::{KUBECONFIG, NODES, RECORD, RUN};
 use crate::Error;
-use crate::host::rootless::hold;
-use crate::host::rootless::holder::StartingHolder;
+use crate::procedures::helper_process::HelperProcess;
 
 pub(super) fn refuse_mounts(dir: &Path) -> Result<(), Error> {
     let mut points = mount_table::read().map_err(Failure::from)?.into_iter().map(|mount| mount.point);
@@ -27,38 +25,35 @@ pub(super) fn refuse_mounts(dir: &Path) -> Result<(), Error> {
     }
 }
 
-/// Deletes the record last, so that an interrupted call can be repeated. The contexts are already removed.
-pub(super) fn remove(cluster: &NamedCluster) -> Result<(), Failure> {
-    let dir = cluster.dir();
-    match SafeDir::remove_path(&dir.join(NODES)) {
-        // Images and volumes have files of the user's subordinate IDs.
-        Err(error) if error.kind() == ErrorKind::PermissionDenied && !host::is_root() => {
-            StartingHolder::start_as(helper::REMOVE, dir)?;
-        }
-        removed => removed.map_err(|error| format!("{}: {error}", dir.join(NODES).display()))?,
-    }
-    SafeDir::remove_path(&dir.join(RUN))?;
+/// Deletes the nodes and the logs, and needs no free space.
+pub(super) fn remove_data(cluster: &NamedCluster) -> Result<(), Failure> {
+    let mut logs = cluster.logs().into_iter().flat_map(|logs| [logs.current, logs.previous]);
+    logs.try_for_each(|file| json_file::remove(&file))?;
 
-    // A repeated call could not identify the contexts without the kubeconfig.
-    ClusterRecord { kubeconfigs: Vec::new(), ..cluster.record.clone() }.write(dir)?;
-    let last = [KUBECONFIG, "lock", RECORD].map(|name| dir.join(name));
-    let logs = cluster.logs().into_iter().flat_map(|logs| [logs.current, logs.previous]);
-    logs.chain(last).try_for_each(|file| json_file::remove(&file))?;
+    for tree in [NODES, RUN].map(|name| cluster.dir().join(name)) {
+        remove_tree(&tree).map_err(|error| format!("{}: {error}", tree.display()))?;
+    }
+    Ok(())
+}
+
+/// Deletes the remaining files. The record comes last, so that an interrupted call can be repeated.
+pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
+    for name in [KUBECONFIG, "lock", RECORD] {
+        json_file::remove(&dir.join(format!(".{name}.tmp")))?;
+        json_file::remove(&dir.join(name))?;
+    }
 
     let default_parent = dir.parent().filter(|parent| parent.ends_with(DEFAULT_DIR_NAME));
     let _not_empty = [dir].into_iter().chain(default_parent).try_for_each(fs::remove_dir);
     Ok(())
 }
 
-/// Deletes the nodes' files as root of a user namespace.
-pub(super) fn run(dir: &Path) -> ExitCode {
-    let remove = || {
-        hold::become_root()?;
-        hold::next_step()?;
-
-        let nodes = dir.join(NODES);
-        SafeDir::remove_path(&nodes).map_err(|error| format!("{}: {error}", nodes.display()))?;
-        hold::next_step()
-    };
-    remove().map_or_else(|error| hold::fail_step(&error), |_| ExitCode::SUCCESS)
+fn remove_tree(tree: &Path) -> Result<(), Failure> {
+    match SafeDir::remove_path(tree) {
+        // Images and volumes have files of the user's subordinate IDs.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && !host::is_root() => {
+            HelperProcess::DeleteTree.run(tree)
+        }
+        removed => Ok(removed?),
+    }
 }

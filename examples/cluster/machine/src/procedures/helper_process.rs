@@ -8,25 +8,40 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, Removal};
 use kube_cluster_programs::{host, roles};
 use kube_node::shim::node;
+use kube_node_host::safe_dir::SafeDir;
 
 use super::trial_pod;
+use crate::host::rootless::hold;
+use crate::host::rootless::holder::StartingHolder;
 use crate::host::{helper_hook, rootless};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum HelperProcess {
     /// Deletes the cluster's files in a data directory.
     DeleteData,
+    /// Deletes a directory with all its files.
+    DeleteTree,
     /// Runs a pod, with its files in a temporary subdirectory.
     TrialPod,
 }
 
 impl HelperProcess {
     /// Runs the step on `dir`. For an ordinary user, it runs as root of a user namespace. Blocks.
-    pub(super) fn run(self, dir: &Path) -> Result<(), Failure> {
+    pub(crate) fn run(self, dir: &Path) -> Result<(), Failure> {
         if !helper_hook::is_installed() {
             return Err(helper_hook::MISSING.into());
         }
 
+        match self {
+            Self::TrialPod => self.run_in_node(dir),
+            // A user namespace is enough, and unlike a node it needs no free space.
+            Self::DeleteData | Self::DeleteTree => {
+                StartingHolder::start_as(self.argument(), &std::path::absolute(dir)?).map(drop)
+            }
+        }
+    }
+
+    fn run_in_node(self, dir: &Path) -> Result<(), Failure> {
         let output = match host::is_root() {
             true => Command::new(std::env::current_exe()?).arg(self.argument()).arg(dir).output()?,
             false => rootless::temporary::run(self.argument(), dir)?,
@@ -43,27 +58,46 @@ impl HelperProcess {
     /// Performs the step for which this process was started, if any.
     pub(crate) fn maybe_run() -> Option<ExitCode> {
         let argument = std::env::args_os().nth(1)?;
-        let helper = [Self::DeleteData, Self::TrialPod].into_iter().find(|it| argument == it.argument())?;
+        let helpers = [Self::DeleteData, Self::DeleteTree, Self::TrialPod];
+        let helper = helpers.into_iter().find(|it| argument == it.argument())?;
         let dir = PathBuf::from(std::env::args_os().nth(2)?);
 
-        // Only the threads that start afterwards are in the new namespaces.
-        let isolated = if host_network::is_separate() { Ok(()) } else { node::unshare_node() };
-
-        Some(roles::main(|_| async move {
-            isolated.map_err(|error| format!("create namespaces: {error}"))?;
-            match helper {
-                Self::DeleteData => delete_data(&dir),
-                Self::TrialPod => trial_pod::run(&dir).await,
-            }
-        }))
+        Some(match helper {
+            Self::DeleteData => as_root(|| delete_data(&dir)),
+            Self::DeleteTree => as_root(|| Ok(SafeDir::remove_path(&dir)?)),
+            Self::TrialPod => run_trial_pod(dir),
+        })
     }
 
     fn argument(self) -> &'static str {
         match self {
             Self::DeleteData => "kube-delete-data",
+            Self::DeleteTree => "kube-delete-tree",
             Self::TrialPod => "kube-trial-pod",
         }
     }
+}
+
+fn run_trial_pod(dir: PathBuf) -> ExitCode {
+    // Only the threads that start afterwards are in the new namespaces.
+    let isolated = if host_network::is_separate() { Ok(()) } else { node::unshare_node() };
+
+    roles::main(|_| async move {
+        isolated.map_err(|error| format!("create namespaces: {error}"))?;
+        trial_pod::run(&dir).await
+    })
+}
+
+/// Takes the steps of a [holder](hold), with `work` as the last.
+fn as_root(work: impl FnOnce() -> Result<(), Failure>) -> ExitCode {
+    let steps = || {
+        hold::become_root()?;
+        hold::next_step()?;
+
+        work()?;
+        hold::next_step()
+    };
+    steps().map_or_else(|error| hold::fail_step(&error), |_| ExitCode::SUCCESS)
 }
 
 fn delete_data(dir: &Path) -> Result<(), Failure> {
