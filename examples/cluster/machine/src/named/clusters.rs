@@ -55,9 +55,16 @@ impl Clusters {
         plan::check_name(name).and_then(|()| spec.validate()).map_err(refused)?;
 
         let dir = self.dir.join(name);
-        match fs::create_dir_all(&self.dir).and_then(|()| DirBuilder::new().mode(0o700).create(&dir)) {
+        refuse_foreign(&dir)?;
+        fs::create_dir_all(&self.dir).map_err(|error| failed(&self.dir, &error))?;
+
+        match DirBuilder::new().mode(0o700).create(&dir) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.join(RECORD).exists() => {
                 return Err(Error::Refused(format!("the cluster {name} exists: start or delete it")));
+            }
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                let remedy = "move it away, or choose another name";
+                return Err(Error::Refused(format!("{} is not a cluster: {remedy}", dir.display())));
             }
             created => created.map_err(|error| failed(&dir, &error))?,
         }
@@ -74,9 +81,7 @@ impl Clusters {
     pub fn open(&self, name: &str) -> Result<NamedCluster, Error> {
         plan::check_name(name).map_err(refused)?;
         let dir = self.dir.join(name);
-        if fs::metadata(&dir).is_ok_and(|dir| dir.uid() != rustix::process::geteuid().as_raw()) {
-            return Err(Error::Refused(format!("{} belongs to another user", dir.display())));
-        }
+        refuse_foreign(&dir)?;
         if !dir.join(RECORD).exists() {
             return Err(Error::Refused(format!("there is no cluster {name} in {}", self.dir.display())));
         }
@@ -108,6 +113,13 @@ impl Clusters {
         let open = |name: &String| self.open(name).inspect_err(|error| tracing::warn!("{error}")).ok();
         Ok(names.iter().filter_map(open).collect())
     }
+}
+
+fn refuse_foreign(dir: &Path) -> Result<(), Error> {
+    if fs::metadata(dir).is_ok_and(|dir| dir.uid() != rustix::process::geteuid().as_raw()) {
+        return Err(Error::Refused(format!("{} belongs to another user", dir.display())));
+    }
+    Ok(())
 }
 
 fn refused(cause: Failure) -> Error {

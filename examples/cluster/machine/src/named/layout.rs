@@ -63,7 +63,9 @@ struct ProcessRecord<T> {
 /// Records a process. The file is not synced, because a power loss also ends the process.
 pub(super) fn write_process(dir: &Path, name: &str, process: &impl Serialize) -> Result<(), Failure> {
     let record = serde_json::to_vec(&ProcessRecord { directory: identity(dir)?, process })?;
-    Ok(kube_api_compat::file::replace(&process_file(dir, name), 0o600, &record)?)
+    let file = process_file(dir, name);
+    kube_api_compat::file::replace(&file, 0o600, &record)
+        .map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
 /// Returns a recorded process, which may have exited.

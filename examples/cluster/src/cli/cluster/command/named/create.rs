@@ -69,7 +69,9 @@ impl CreateCommand {
             Ok(cluster.start().await?)
         };
         if let Err(error) = interruptible(shutdown, "the cluster is not created", start).await {
-            if self.retain || cluster.delete().await.is_err() {
+            let is_left = self.retain || cluster.delete().await.is_err();
+            // Another command may have deleted it.
+            if is_left && clusters.open(&name).is_ok() {
                 return Err(format!(
                     "{error}\n{} remains until `cluster delete {name}`",
                     cluster.dir().display()
