@@ -117,7 +117,7 @@ impl NamedCluster {
         let is_first_start = !record.has_started();
 
         self.start_supervisor().await?;
-        let endpoints = self.call(Request::Start, START_TIMEOUT).await?;
+        let endpoints = self.request_start(Request::Start).await?;
 
         let client = self.client().await?;
         if is_first_start {
@@ -125,11 +125,9 @@ impl NamedCluster {
         }
         readiness::wait(&client, self.spec(), &self.nodes()).await?;
 
-        for kubeconfig in &record.kubeconfigs {
-            if is_first_start {
+        if is_first_start {
+            for kubeconfig in &record.kubeconfigs {
                 context::add(kubeconfig, self.name(), &self.kubeconfig())?;
-            } else if let Err(error) = context::refresh(kubeconfig, &self.kubeconfig()) {
-                tracing::warn!(%error, "failed to update the context");
             }
         }
 
@@ -150,7 +148,7 @@ impl NamedCluster {
             )));
         }
 
-        self.call(Request::StartNode(node.name.clone()), START_TIMEOUT).await?;
+        self.request_start(Request::StartNode(node.name.clone())).await?;
         Ok(readiness::wait(&self.client().await?, self.spec(), &[node]).await?)
     }
 
@@ -290,6 +288,21 @@ impl NamedCluster {
             cgroup::remove(supervisor.cgroup.as_deref());
         }
         json_file::remove(&layout::process_file(&self.dir, SUPERVISOR))
+    }
+
+    /// Starts nodes, which rewrites the cluster's kubeconfig, and updates the contexts from it.
+    async fn request_start(&self, request: Request) -> Result<Vec<Endpoint>, Failure> {
+        // After a rotation, only the former CA identifies the entries.
+        let previous = fs::read_to_string(self.kubeconfig());
+        let endpoints = self.call(request, START_TIMEOUT).await?;
+        let previous = previous.or_else(|_| fs::read_to_string(self.kubeconfig()))?;
+
+        for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
+            if let Err(error) = context::refresh(&kubeconfig, &previous, &self.kubeconfig()) {
+                tracing::warn!(%error, "failed to update the context");
+            }
+        }
+        Ok(endpoints)
     }
 
     async fn call(&self, request: Request, timeout: Duration) -> Result<Vec<Endpoint>, Failure> {

@@ -59,10 +59,10 @@ pub(super) fn check_removal(target: &Path, own: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Updates the API server's port and the administrator's credentials in the entries that [`remove`] would remove.
-/// Adds no entry, and changes no context.
-pub(super) fn refresh(target: &Path, own: &Path) -> Result<(), Failure> {
-    let context = read_context(own)?;
+/// Copies the port, the CA and the credentials of `own` to the entries that [`remove`] would have removed when `own`
+/// had the text `previous`. Adds no entry, and changes no context.
+pub(super) fn refresh(target: &Path, previous: &str, own: &Path) -> Result<(), Failure> {
+    let context = KubeconfigContext::parse(previous)?;
     let own: Value = yaml::from_str(&kubeconfig::read(own)?)?;
 
     kubeconfig::edit(target, |existing| {
@@ -171,6 +171,20 @@ mod tests {
         assert!(add(&target, "dev", &own).unwrap_err().to_string().contains("another cluster's"));
         remove(&target, &own).unwrap();
         assert_eq!(fs::read(&target).unwrap(), before);
+    }
+
+    #[test]
+    fn context_follows_rotated_ca() {
+        let dir = tempfile::tempdir().unwrap();
+        let before = new_cluster(&dir.path().join("before"));
+        let after = new_cluster(&dir.path().join("after"));
+        let target = dir.path().join("config");
+        fs::write(&target, WORK).unwrap();
+
+        add(&target, "dev", &before).unwrap();
+        refresh(&target, &fs::read_to_string(before).unwrap(), &after).unwrap();
+        remove(&target, &after).unwrap();
+        assert_eq!(parse(&fs::read_to_string(&target).unwrap()), parse(WORK));
     }
 
     #[test]
