@@ -23,6 +23,11 @@ use super::{dns_standby, rootless};
 use crate::config::{MachineConfig, Runtime};
 use crate::state::last_runtime::{self, LastRuntime};
 
+/// The file that describes a named cluster.
+pub(crate) const NAMED_RECORD: &str = "cluster.json";
+/// A named cluster's directory with each node's root file system.
+pub(crate) const NAMED_NODES: &str = "nodes";
+
 /// The other data directories that have processes on this host.
 #[derive(Debug)]
 pub(crate) struct Neighbors {
@@ -173,6 +178,13 @@ pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
         dir.display()
     );
     Err(if is_in_use { Refusal::Final(text) } else { Refusal::NeedsForce(text) })
+}
+
+/// Whether this is the host's path of the data directory of a named cluster's node.
+pub(crate) fn is_named_node(data_dir: &Path) -> bool {
+    let data_dir = data_dir.canonicalize().unwrap_or_default();
+    let nodes = data_dir.ancestors().nth(4).filter(|_| data_dir.ends_with("var/lib/kube"));
+    nodes.is_some_and(|nodes| nodes.ends_with(NAMED_NODES) && nodes.with_file_name(NAMED_RECORD).is_file())
 }
 
 /// Returns the directory of the last start, if `dir` was copied from there rather than moved.

@@ -11,11 +11,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::ClusterSpec;
+pub(super) use crate::host::neighbors::{NAMED_NODES as NODES, NAMED_RECORD as RECORD};
 
-pub(super) const RECORD: &str = "cluster.json";
 pub(super) const KUBECONFIG: &str = "kubeconfig";
-/// The directory with each node's root file system.
-pub(super) const NODES: &str = "nodes";
 /// The directory with the process records, the supervisor's socket, and the executable that the nodes run.
 pub(super) const RUN: &str = "run";
 pub(super) const PROGRAM: &str = "run/cluster";

@@ -20,6 +20,7 @@ use crate::components::ha::EtcdMembershipClient;
 use crate::components::ha::peers::{ControlPlanePeer, PeerState};
 use crate::config::{MachineConfig, MaintenanceConfig};
 use crate::host::addresses;
+use crate::host::neighbors::is_named_node;
 use crate::resolve::ranges;
 use crate::state::former_join::FORMER_JOIN_FILE;
 use crate::state::history::DataDirState;
@@ -65,6 +66,8 @@ pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force:
 
     RestorePlanInput {
         role,
+        is_named_node: is_named_node(dir),
+        is_etcd_member: matches!(ControlPlaneMembership::read_etcd_member(dir), Ok(Some(_))),
         node_name: machine.node.name.clone().filter(|_| is_node),
         host_name: host::host_name(),
         store: store_kind(dir),

@@ -9,6 +9,9 @@ use crate::host::refusal::Refusal;
 #[derive(Clone, Debug, Default)]
 pub(super) struct RestorePlanInput {
     pub(super) role: RestoreTargetKind,
+    /// Whether the machine is a node of a named cluster.
+    pub(super) is_named_node: bool,
+    pub(super) is_etcd_member: bool,
     /// This machine's node name, if it has ever been a node.
     pub(super) node_name: Option<String>,
     pub(super) host_name: String,
@@ -117,6 +120,9 @@ pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, Refusal
     if let Some(custom) = facts.custom_store {
         check_empty(custom.contents)?;
     }
+    if facts.is_named_node {
+        check_named_node(facts)?;
+    }
     if !facts.force {
         check(facts)?;
     }
@@ -148,6 +154,19 @@ fn check_empty(contents: StoreContents) -> Result<(), Refusal> {
     Err(Refusal::Final(format!(
         "this program's own store {cause}; nothing was changed: stop every machine that uses it, and give the \
          program an empty store"
+    )))
+}
+
+/// The other nodes of a named cluster start with this one, and cannot leave and join again.
+fn check_named_node(facts: &RestorePlanInput) -> Result<(), Refusal> {
+    let cause = match facts.role {
+        RestoreTargetKind::Worker => "on a worker",
+        _ if facts.is_etcd_member => "if it has several control plane nodes",
+        _ if facts.ca_differs => "from a backup with another CA",
+        _ => return Ok(()),
+    };
+    Err(Refusal::Final(format!(
+        "a named cluster cannot be restored {cause}; nothing was changed: restore into another --data-dir"
     )))
 }
 
