@@ -10,7 +10,7 @@ use kube_node_seam::progress::{ByteCountingReader, LayerByteCounter, Progress};
 use kube_node_seam::{Error, Result};
 
 use super::index::ImageIndex;
-use super::layer::extract;
+use super::layer::{contains_any, extract};
 use super::layout::{self, OciLayoutImage};
 use super::record::Image;
 use super::scratch::ScratchDir;
@@ -58,7 +58,6 @@ impl ImageStore {
         origin: &Path,
         progress: &Progress,
     ) -> Result<Vec<Image>> {
-        let failed = || Error::io(format!("import {}: not an image archive", origin.display()));
         let scratch = ScratchDir::create(self.temp_path("import"))
             .map_err(Error::io("create a directory for the archive"))?;
         let (scratch, extracted) = blocking(move || {
@@ -68,10 +67,7 @@ impl ImageStore {
         .await?;
         let images = match extracted {
             Ok(_) => self.load_folder(scratch.path(), origin, progress).await,
-            Err(error) if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::StorageFull => {
-                Err(Error::io(format!("import {}", origin.display()))(error))
-            }
-            Err(error) => Err(failed()(error)),
+            Err(error) => Err(extraction_error(origin, error)),
         };
         blocking(move || {
             scratch.remove();
@@ -97,6 +93,17 @@ impl ImageStore {
         Ok(images)
     }
 
+    /// Checks that an archive is a complete tar file with an index of images. Extracts nothing. Blocks.
+    #[doc(hidden)]
+    pub fn check_archive(archive: impl Read, origin: &Path) -> Result<()> {
+        let cause = match contains_any(archive, &["manifest.json", "index.json"]) {
+            Ok(true) => return Ok(()),
+            Ok(false) => io::Error::other("it has neither manifest.json nor index.json"),
+            Err(error) => error,
+        };
+        Err(extraction_error(origin, cause))
+    }
+
     async fn load_parts(&self, parts: OciLayoutImage, progress: &Progress) -> Result<Image> {
         let local = |path| Box::new(LocalLayer(path, LayerByteCounter::default())) as Box<dyn LayerSource>;
         let sources = parts.layers.into_iter().map(local).collect();
@@ -110,6 +117,12 @@ impl ImageStore {
         })
         .await
     }
+}
+
+fn extraction_error(origin: &Path, error: io::Error) -> Error {
+    let is_host_fault = error.raw_os_error().is_some() || error.kind() == io::ErrorKind::StorageFull;
+    let cause = if is_host_fault { "" } else { ": not an image archive" };
+    Error::io(format!("import {}{cause}", origin.display()))(error)
 }
 
 /// A layer blob in a local file.

@@ -80,6 +80,19 @@ pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<Ext
     })
 }
 
+/// Reads all entries of an archive, and returns whether one has any of these paths.
+pub(super) fn contains_any(source: impl Read, paths: &[&str]) -> io::Result<bool> {
+    let plain = decompress(BufReader::with_capacity(CHUNK_BYTES, source))?;
+    let mut is_found = false;
+
+    let read = headers::for_each_entry(plain, MAX_LAYER_BYTES, |entry, _| {
+        is_found |= tree::clean(&entry.path()?).to_str().is_some_and(|path| paths.contains(&path));
+        Ok(())
+    });
+    read.map(|()| is_found)
+        .map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))
+}
+
 fn write_entries(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
     let mut writer = TarEntryWriter::new(LayerTree::open(target)?);
     let written = headers::for_each_entry(source, MAX_LAYER_BYTES, |entry, pax_header| {

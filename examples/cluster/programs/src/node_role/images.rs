@@ -88,7 +88,7 @@ impl ImageFlags {
         let runtime = open_embedded_with(dir, network).await?;
         runtime.image_store().set_registry_access(access);
         let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
-        queue::drain(dir, runtime.image_store()).await;
+        queue::drain(dir, runtime.image_store()).await?;
         let work = join(import_dir.watch(runtime.image_store()), serving).map(drop).boxed();
         Ok((runtime, work))
     }
