@@ -87,9 +87,14 @@ impl Host {
 
     /// Runs a shell command as the user, in the home directory.
     pub(crate) fn run(&self, script: &str) -> Result<String, String> {
+        self.run_as(&self.uid, script)
+    }
+
+    /// Like [`run`](Self::run), with the same environment and another user's ID.
+    pub(crate) fn run_as(&self, uid: &str, script: &str) -> Result<String, String> {
         let mut command = Command::new("nsenter");
         command.arg(format!("--target={}", self.namespaces.id())).args(["--net", "--mount"]);
-        command.args(["setpriv", "--reuid", &self.uid, "--regid", &self.uid, "--clear-groups"]);
+        command.args(["setpriv", "--reuid", uid, "--regid", uid, "--clear-groups"]);
 
         command.env_clear().env("HOME", self.home()).env("KUBE_CLUSTERS_DIR", self.clusters_dir());
         command.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.dir.path().display()));

@@ -9,6 +9,7 @@
 
 mod cluster;
 mod host;
+mod maintenance;
 mod outside;
 mod scenarios;
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::host::output;
+use super::maintenance::on_node;
 use super::{Cluster, HOST_IP, Host, User, eventually, outside};
 
 #[tokio::test]
@@ -58,7 +59,9 @@ async fn named_cluster_survives_its_first_control_plane_node() {
     let label = "label namespace default written=yes --overwrite -o name";
     eventually("namespace/default", || cluster.kubectl(label)).await;
 
+    host.run(&on_node("backup", "ha", "control-plane")).unwrap();
     cluster.command("stop").unwrap();
+    assert_fails(host.run(&on_node("restore --force", "ha", "control-plane")), "several control plane nodes");
     cluster.command("start").unwrap();
     eventually("namespace/default", || cluster.kubectl("get namespaces -l written -o name")).await;
     cluster.run_pod("web", "control-plane").await;
@@ -176,7 +179,7 @@ fn network_and_mounts(host: &Host) -> [String; 2] {
 }
 
 #[track_caller]
-fn assert_fails(outcome: Result<String, String>, cause: &str) {
+pub(super) fn assert_fails(outcome: Result<String, String>, cause: &str) {
     assert!(
         outcome.as_ref().is_err_and(|error| error.contains(cause)),
         "expected {cause:?}, got {outcome:?}"
