@@ -20,7 +20,7 @@ use super::config_map::ConfigMapData;
 use super::resolver::DnsResolver;
 use super::settings::{SettingsSources, watch_settings};
 use super::watches::{self, LockedRecords};
-use super::{Config, Upstreams, listen, snapshot};
+use super::{Config, Metrics, Upstreams, listen, snapshot};
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::{Error, Result};
 
@@ -86,6 +86,15 @@ impl Dns {
         // The resolver is not shared until the server runs, so `get_mut` succeeds.
         if let Some(resolver) = Arc::get_mut(&mut self.resolver) {
             resolver.extra_clients = Some(clients);
+        }
+        self
+    }
+
+    /// Counts queries and responses in `metrics`.
+    #[must_use]
+    pub fn with_metrics(mut self, metrics: Metrics) -> Self {
+        if let Some(resolver) = Arc::get_mut(&mut self.resolver) {
+            resolver.metrics = Some(metrics);
         }
         self
     }

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::Config;
 use super::message::{self, ParsedRequest};
+use super::metrics::{Arrival, RequestTimer};
 use super::resolver::{DnsResolver, QueryResolution};
 
 /// Serves DNS until the future is dropped.
@@ -30,16 +31,26 @@ async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
         match message::parse_request(buffer.get(..length).unwrap_or_default()) {
             ParsedRequest::Ignore => {}
-            ParsedRequest::Rejected(response) => send(&socket, client, response, u16::MAX).await,
+            ParsedRequest::Rejected(response) => {
+                send(&socket, client, encode(response, u16::MAX, None)).await
+            }
             ParsedRequest::Valid(request, query) => {
                 let limit = message::udp_limit(&request);
+                let arrival = Arrival { protocol: "udp", client: client.ip(), bytes: length };
+                let timer = resolver
+                    .metrics
+                    .as_ref()
+                    .map(|metrics| metrics.record_request(&arrival, &request, &query));
+
                 match resolver.resolve(client.ip(), request, query) {
-                    QueryResolution::Ready(response) => send(&socket, client, response, limit).await,
+                    QueryResolution::Ready(response) => {
+                        send(&socket, client, encode(response, limit, timer)).await
+                    }
                     QueryResolution::Pending(pending) => {
                         let socket = socket.clone();
                         tokio::spawn(async move {
                             let response = pending.await;
-                            send(&socket, client, response, limit).await;
+                            send(&socket, client, encode(response, limit, timer)).await;
                         });
                     }
                 }
@@ -48,8 +59,17 @@ async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
     }
 }
 
-async fn send(socket: &UdpSocket, client: SocketAddr, response: Message, limit: u16) {
-    if let Some(bytes) = message::encode_response(response, limit)
+fn encode(response: Message, limit: u16, timer: Option<RequestTimer>) -> Option<Vec<u8>> {
+    let code = response.metadata.response_code;
+    let bytes = message::encode_response(response, limit)?;
+    if let Some(timer) = timer {
+        timer.finish(code, bytes.len());
+    }
+    Some(bytes)
+}
+
+async fn send(socket: &UdpSocket, client: SocketAddr, response: Option<Vec<u8>>) {
+    if let Some(bytes) = response
         && let Err(error) = socket.send_to(&bytes, client).await
     {
         tracing::debug!(%client, %error, "failed to send DNS response");
@@ -93,15 +113,23 @@ async fn serve_connection(
     let _ = stream.set_nodelay(true);
     loop {
         let question = timeout(idle_timeout, read_frame(&mut stream)).await.ok()??;
-        let response = match message::parse_request(&question) {
+        let (response, timer) = match message::parse_request(&question) {
             ParsedRequest::Ignore => return None,
-            ParsedRequest::Rejected(response) => response,
-            ParsedRequest::Valid(request, query) => match resolver.resolve(client, request, query) {
-                QueryResolution::Ready(response) => response,
-                QueryResolution::Pending(pending) => pending.await,
-            },
+            ParsedRequest::Rejected(response) => (response, None),
+            ParsedRequest::Valid(request, query) => {
+                let arrival = Arrival { protocol: "tcp", client, bytes: question.len() };
+                let timer = resolver
+                    .metrics
+                    .as_ref()
+                    .map(|metrics| metrics.record_request(&arrival, &request, &query));
+
+                match resolver.resolve(client, request, query) {
+                    QueryResolution::Ready(response) => (response, timer),
+                    QueryResolution::Pending(pending) => (pending.await, timer),
+                }
+            }
         };
-        let bytes = message::encode_response(response, u16::MAX)?;
+        let bytes = encode(response, u16::MAX, timer)?;
         let mut framed = u16::try_from(bytes.len()).ok()?.to_be_bytes().to_vec();
         framed.extend_from_slice(&bytes);
         timeout(idle_timeout, stream.write_all(&framed)).await.ok()?.ok()?;

@@ -35,6 +35,7 @@ mod entry;
 mod forward;
 mod listen;
 mod message;
+mod metrics;
 mod records;
 mod resolver;
 mod settings;
@@ -48,6 +49,7 @@ pub use self::AutopathMode as Shortcuts;
 pub use autopath::AutopathMode;
 pub use config::Config;
 pub use driver::Dns;
+pub use metrics::Metrics;
 pub use records::{Answer, Records};
 #[doc(hidden)]
 pub use snapshot::serve_snapshot;

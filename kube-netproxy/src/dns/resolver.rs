@@ -19,7 +19,7 @@ use super::config_map::ConfigMapData;
 use super::custom::{HostsAnswer, ServerBlock};
 use super::forward::{DnsForwarder, UpstreamQuery};
 use super::message::{authoritative_response, empty_response, is_usable, relay, shuffle_addresses};
-use super::{Answer, AutopathMode, Config, Records};
+use super::{Answer, AutopathMode, Config, Metrics, Records};
 
 /// The maximum number of aliases that are followed out of the cluster. A `rewrite` can lead back into it.
 const MAX_ALIAS_DEPTH: u8 = 4;
@@ -32,6 +32,7 @@ pub(super) struct DnsResolver {
     /// Notified when the records or the forwarder have changed.
     pub(super) changed: Notify,
     pub(super) random: Mutex<fastrand::Rng>,
+    pub(super) metrics: Option<Metrics>,
     clients: Vec<IpNet>,
     pub(super) extra_clients: Option<watch::Receiver<Vec<IpAddr>>>,
     /// Maps a pod IP to its namespace, for pods that use the default search path.
@@ -70,6 +71,7 @@ impl DnsResolver {
             random: Mutex::new(random.fork()),
             clients: config.clients.clone(),
             extra_clients: None,
+            metrics: None,
             pod_namespaces: RwLock::default(),
             forwarder: RwLock::new(Arc::new(DnsForwarder::new(config.clone(), custom, random)?.0)),
         })
@@ -153,7 +155,12 @@ impl Lookup<'_> {
         let dnssec_ok = self.request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
         let query = UpstreamQuery { query, dnssec_ok, rule };
         let request = self.request;
-        if let Some(response) = self.forwarder.cached(&query) {
+        let cached = self.forwarder.cached(&query);
+        if let Some(metrics) = &self.resolver.metrics {
+            metrics.record_cache_lookup(cached.as_ref());
+        }
+
+        if let Some(response) = cached {
             return QueryResolution::Ready(relay(&request, response));
         }
         let forwarder = self.forwarder.clone();
