@@ -3,7 +3,9 @@
 mod excluded_networks;
 
 use futures::future::BoxFuture;
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +16,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::compile::NodeBalancer;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
-use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Result};
+use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Protocol, Result};
 
 /// The proxy's sync status.
 #[derive(Debug, Clone, Default)]
@@ -80,6 +83,9 @@ pub struct Proxy {
     /// The CIDRs from the cluster's ServiceCIDR objects.
     service_cidrs: Vec<IpNet>,
     excluded_networks: Option<watch::Receiver<Vec<IpNet>>>,
+    host_ports: Option<watch::Receiver<BTreeSet<(Protocol, u16)>>>,
+    /// The addresses in the status of the proxy's own Node.
+    node_addresses: Vec<IpAddr>,
 }
 
 /// How long startup waits for the ServiceCIDRs. A proxy without permission to list them runs without them.
@@ -111,6 +117,8 @@ impl Proxy {
             watch_service_cidrs: false,
             service_cidrs: Vec::new(),
             excluded_networks: None,
+            host_ports: None,
+            node_addresses: Vec::new(),
         }
     }
 
@@ -140,6 +148,18 @@ impl Proxy {
     #[deprecated(note = "renamed to `with_excluded_networks`")]
     pub fn sparing(self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
         self.with_excluded_networks(networks)
+    }
+
+    /// Serves load balancers at this node's own addresses: the ports that a Service's status lists for one of them
+    /// with `ipMode: Proxy`. The `host_ports`, which the host itself uses, are never served. Implies
+    /// [`with_node`](Self::with_node).
+    #[must_use]
+    pub fn with_node_load_balancers(
+        mut self,
+        host_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    ) -> Self {
+        self.host_ports = Some(host_ports);
+        self.with_node()
     }
 
     /// Serves each Service's `healthCheckNodePort`, which tells load balancers whether this node has endpoints.
@@ -174,15 +194,7 @@ impl Proxy {
     async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
         self.config.validate()?;
         let seed = seed_for(&self.config.node_name);
-        let mut ranges = ServiceCidrWatcher::new(&self.client, self.watch_service_cidrs, seed);
-        if self.watch_service_cidrs
-            && let Ok(cidrs) = tokio::time::timeout(SERVICE_CIDR_SYNC_TIMEOUT, ranges.next()).await
-        {
-            self.service_cidrs = cidrs;
-        }
-        if !self.service_cidrs.is_empty() || self.excluded_networks.is_some() {
-            self.sync_service_cidrs().await?;
-        }
+        let mut ranges = self.load_service_cidrs(seed).await?;
         self.prepare().await?;
         let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::ForProxies, seed);
         let mut node = NodeWatcher::new(&self.client, self.with_node.then_some(&self.config.node_name));
@@ -214,6 +226,7 @@ impl Proxy {
                 node_state = node.next() => if let Some(node_state) = node_state {
                     self.status.send_modify(|status| status.node_eligible = Some(node_state.eligible));
                     tracker.compiler.set_zone(&node_state.zone);
+                    self.node_addresses = node_state.addresses;
                     dirty = true;
                 },
                 cidrs = ranges.next() => {
@@ -221,7 +234,8 @@ impl Proxy {
                     self.sync_service_cidrs().await?;
                     dirty = true;
                 }
-                () = excluded_networks::changed(&mut self.excluded_networks) => {
+                () = changed(&mut self.host_ports) => dirty = true,
+                () = changed(&mut self.excluded_networks) => {
                     self.sync_service_cidrs().await?;
                     dirty = true;
                 }
@@ -233,6 +247,20 @@ impl Proxy {
                 }
             }
         }
+    }
+
+    async fn load_service_cidrs(&mut self, seed: u64) -> Result<ServiceCidrWatcher> {
+        let mut ranges = ServiceCidrWatcher::new(&self.client, self.watch_service_cidrs, seed);
+        if self.watch_service_cidrs
+            && let Ok(cidrs) = tokio::time::timeout(SERVICE_CIDR_SYNC_TIMEOUT, ranges.next()).await
+        {
+            self.service_cidrs = cidrs;
+        }
+
+        if !self.service_cidrs.is_empty() || self.excluded_networks.is_some() {
+            self.sync_service_cidrs().await?;
+        }
+        Ok(ranges)
     }
 
     fn mark_pending(&self) {
@@ -276,6 +304,12 @@ impl Proxy {
     /// Applies the current ruleset to the dataplane. Returns whether the sync succeeded.
     async fn sync(&mut self, tracker: &mut ChangeTracker) -> Result<bool> {
         let started = Instant::now();
+        if let Some(host_ports) = self.host_ports.as_ref().map(|ports| ports.borrow().clone()) {
+            tracker
+                .compiler
+                .set_node_balancer(NodeBalancer { addresses: self.node_addresses.clone(), host_ports });
+        }
+
         let ruleset = tracker.compiler.refresh();
         if !self.dataplane.honours_sources() {
             for service in ruleset.guarded_services() {
@@ -318,6 +352,16 @@ impl Proxy {
             }
         }
     }
+}
+
+/// Waits for a value to change. Never completes if there is no sender.
+async fn changed<T>(value: &mut Option<watch::Receiver<T>>) {
+    if let Some(value) = value
+        && value.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
 }
 
 /// Whether the error is permanent, so that a retry cannot succeed.

@@ -82,6 +82,7 @@ impl ServiceSink for ChangeTracker {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NodeState {
     pub(crate) zone: String,
+    pub(crate) addresses: Vec<std::net::IpAddr>,
     /// Whether load balancers should send traffic to this node.
     pub(crate) eligible: bool,
 }
@@ -92,7 +93,9 @@ impl NodeState {
         let is_terminating = node.metadata.deletion_timestamp.is_some()
             || taints.into_iter().any(|t| t.key == TO_BE_DELETED_TAINT);
         let zone = node.metadata.labels.as_ref().and_then(|labels| labels.get(ZONE_LABEL));
-        Self { zone: zone.cloned().unwrap_or_default(), eligible: !is_terminating }
+        let reported = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+        let addresses = reported.filter_map(|reported| reported.address.parse().ok()).collect();
+        Self { zone: zone.cloned().unwrap_or_default(), addresses, eligible: !is_terminating }
     }
 }
 

@@ -1,7 +1,7 @@
 //! A load balancer provider that needs no cloud: it assigns virtual IPs that the local kube-proxies serve.
 
 mod assignments;
-mod sharing;
+pub(super) mod sharing;
 #[cfg(test)]
 mod tests;
 

@@ -147,7 +147,7 @@ fn load_balancer_result_updates_service_status_and_events() {
     let service = Arc::new(service_with_ip("a", json!({}), ""));
     let retry = Duration::from_secs(5);
     let summary = |view: service::LoadBalancerReconcileInput| -> (Vec<Value>, Option<Duration>) {
-        let Plan { actions, requeue } = service::plan_service(&view);
+        let Plan { actions, requeue } = service::plan_service(&view, jiff::Timestamp::UNIX_EPOCH);
         (summarize(&actions), requeue)
     };
     let finalizer = json!(["service.kubernetes.io/load-balancer-cleanup"]);

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::NodeBalancer;
 use super::health::{HealthCheck, NoLocalEndpointsCounts};
 use super::service::{CompiledService, compile_all};
 use crate::{Config, Ruleset};
@@ -41,6 +42,7 @@ pub fn compile<'a>(
 #[derive(Debug)]
 pub struct Compiler {
     config: Config,
+    node_balancer: NodeBalancer,
     services: HashMap<String, Service>,
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
     /// The Service that each EndpointSlice belongs to, keyed by the slice's `namespace/name`.
@@ -59,6 +61,7 @@ impl Compiler {
     pub fn new(config: Config) -> Self {
         Self {
             config,
+            node_balancer: NodeBalancer::default(),
             services: HashMap::new(),
             slices: HashMap::new(),
             slice_owners: HashMap::new(),
@@ -74,6 +77,13 @@ impl Compiler {
     pub fn set_zone(&mut self, zone: &str) {
         if self.config.zone != zone {
             zone.clone_into(&mut self.config.zone);
+            self.dirty.extend(self.services.keys().cloned());
+        }
+    }
+
+    pub(crate) fn set_node_balancer(&mut self, balancer: NodeBalancer) {
+        if self.node_balancer != balancer {
+            self.node_balancer = balancer;
             self.dirty.extend(self.services.keys().cloned());
         }
     }
@@ -141,7 +151,8 @@ impl Compiler {
         for name in std::mem::take(&mut self.dirty) {
             let slices: Vec<_> = self.slices.get(&name).into_iter().flat_map(BTreeMap::values).collect();
             let service = self.services.get(&name);
-            let compiled = service.and_then(|service| compile_all(service, &slices, &self.config));
+            let compiled =
+                service.and_then(|service| compile_all(service, &slices, &self.config, &self.node_balancer));
             self.store_compiled(&name, compiled);
         }
         &self.ruleset

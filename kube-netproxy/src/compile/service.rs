@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
+use super::NodeBalancer;
 use super::endpoints::PortEndpoints;
 use super::health::{HealthCheck, NoLocalEndpointsCounts};
 use crate::{
@@ -37,7 +38,7 @@ pub fn compile_service(
     slices: &[&EndpointSlice],
     config: &Config,
 ) -> Option<ServiceRules> {
-    compile_all(service, slices, config).map(|compiled| compiled.rules)
+    compile_all(service, slices, config, &NodeBalancer::default()).map(|compiled| compiled.rules)
 }
 
 /// Like [`compile_service`], but also returns the source ranges, the health check and the counts of ports
@@ -46,6 +47,7 @@ pub(super) fn compile_all(
     service: &Service,
     slices: &[&EndpointSlice],
     config: &Config,
+    node: &NodeBalancer,
 ) -> Option<CompiledService> {
     let spec = service.spec.as_ref()?;
     let addresses = cluster_ips(spec);
@@ -59,11 +61,13 @@ pub(super) fn compile_all(
         let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else {
             continue;
         };
+        let on_node = node.addresses_for(service, protocol, port.port);
         for (family, cluster_ip) in &addresses {
             let endpoints = PortEndpoints::from_slices(port, *family, slices, config);
             local.extend(endpoints.local_addresses());
             ready.extend(endpoints.local_ready());
-            let port = PortCompiler::new(service, spec, port, protocol, *family, config);
+            let mut port = PortCompiler::new(service, spec, port, protocol, *family, config);
+            port.ingress.extend(on_node.iter().filter(|address| Family::of(**address) == *family));
             port.compile(*cluster_ip, &endpoints, &mut out);
         }
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use ipnet::IpNet;
-use tokio::sync::watch;
 
 /// Subtracts the `excluded` networks from `ranges`, and returns the remaining CIDRs, sorted.
 pub(super) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[IpNet]) -> Vec<IpNet> {
@@ -19,16 +18,6 @@ pub(super) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[Ip
         }
     }
     remaining.into_iter().collect()
-}
-
-/// Waits for the excluded networks to change. Never completes if there is no sender.
-pub(super) async fn changed(excluded: &mut Option<watch::Receiver<Vec<IpNet>>>) {
-    if let Some(excluded) = excluded
-        && excluded.changed().await.is_ok()
-    {
-        return;
-    }
-    std::future::pending().await
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Determines which Node or Service owns a DNS name or IP address.
 
+use crate::cloud::is_on_nodes;
 use crate::runner::{Cached, Informer};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, Service};
 use std::net::IpAddr;
@@ -41,10 +42,12 @@ fn is_service_name(name: &str) -> bool {
     matches!(labels.next(), Some("localhost" | "kubernetes")) || labels.any(|label| label == "svc")
 }
 
-/// Returns the load balancer ingress points in a Service's status.
+/// Returns the load balancer ingress points in a Service's status, except those that are the nodes' own addresses.
 fn load_balancer_ingress(service: &Service) -> impl Iterator<Item = &LoadBalancerIngress> {
     let balancers = service.status.iter().filter_map(|status| status.load_balancer.as_ref());
-    balancers.flat_map(|balancer| balancer.ingress.iter().flatten())
+    let is_node =
+        |entry: &LoadBalancerIngress| entry.ip_mode.as_deref() == Some("Proxy") && is_on_nodes(service);
+    balancers.flat_map(|balancer| balancer.ingress.iter().flatten()).filter(move |entry| !is_node(entry))
 }
 
 /// Returns the index key of a DNS name or IP address.

@@ -18,7 +18,7 @@ pub(super) fn sharing_key(service: &Service) -> Option<String> {
 }
 
 /// Returns the IP that a Service requests, or the reason that the request cannot be met.
-pub(super) fn requested_ip(service: &Service) -> Result<Option<&str>, String> {
+pub(in crate::cloud) fn requested_ip(service: &Service) -> Result<Option<&str>, String> {
     let field =
         service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_deref()).filter(|ip| !ip.is_empty());
     match (annotation(service, "loadBalancerIPs").map(str::trim), field) {

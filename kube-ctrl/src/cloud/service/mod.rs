@@ -2,6 +2,7 @@
 
 mod plan;
 
+use super::on_nodes::{NodeBalancers, Placement, is_on_nodes};
 use super::{CloudError, CloudProvider};
 use crate::Result;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) use plan::plan_service;
+pub(super) use plan::{event, plan_service};
 
 /// The finalizer that keeps a Service until its load balancer is deleted.
 pub(super) const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
@@ -30,6 +31,7 @@ pub struct ServiceController {
     services: Informer<Service>,
     nodes: Informer<Node>,
     cloud: Arc<dyn CloudProvider>,
+    on_nodes: Option<NodeBalancers>,
     cache: Mutex<HashMap<Key, CachedLoadBalancer>>,
 }
 
@@ -78,9 +80,15 @@ pub enum LoadBalancerReconcileInput {
         /// The delay before a failure is retried.
         retry: Duration,
     },
+    /// The load balancer is at the nodes' own addresses.
+    #[doc(hidden)]
+    OnNodes(Arc<Service>, Placement),
+    /// The status has the nodes' addresses, and must lose them.
+    #[doc(hidden)]
+    LeavingNodes(Arc<Service>),
 }
 
-fn wants_load_balancer(service: &Service) -> bool {
+pub(super) fn wants_load_balancer(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     service.metadata.deletion_timestamp.is_none()
         && spec.is_some_and(|spec| {
@@ -94,7 +102,7 @@ fn has_finalizer(service: &Service) -> bool {
 
 /// Whether a node is a load balancer backend. Nodes that are not ready stay included, since load balancers do
 /// their own health checks.
-fn is_backend_node(node: &Node) -> bool {
+pub(super) fn is_backend_node(node: &Node) -> bool {
     let labels = node.metadata.labels.as_ref();
     let excluded = labels.is_some_and(|labels| labels.contains_key(EXCLUDE_LABEL));
     let is_to_be_deleted =
@@ -105,7 +113,43 @@ fn is_backend_node(node: &Node) -> bool {
 impl ServiceController {
     /// Creates the controller for a cloud provider's load balancers.
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>) -> Self {
-        Self { services: informers.get(), nodes: informers.get(), cloud, cache: Mutex::default() }
+        Self {
+            services: informers.get(),
+            nodes: informers.get(),
+            cloud,
+            on_nodes: None,
+            cache: Mutex::default(),
+        }
+    }
+
+    /// Puts load balancers at the addresses of the nodes on which their ports are free. Only a Service that requests
+    /// another address gets it from the provider.
+    ///
+    /// A node takes part by setting [`HOST_PORTS_ANNOTATION`](super::HOST_PORTS_ANNOTATION), and must forward the
+    /// traffic itself, as kube-netproxy's `Proxy::with_node_load_balancers` does.
+    #[must_use]
+    pub fn on_nodes(self, informers: &Arc<Informers>) -> Self {
+        Self { on_nodes: Some(NodeBalancers::new(informers)), ..self }
+    }
+
+    /// Returns `None` for a Service that neither has nor gets the nodes' addresses.
+    async fn observe_on_nodes(&self, key: &Key, service: Arc<Service>) -> Option<LoadBalancerReconcileInput> {
+        let nodes = self.on_nodes.as_ref().filter(|_| wants_load_balancer(&service));
+        let Some(placement) = nodes.and_then(|nodes| nodes.place(&service)) else {
+            return is_on_nodes(&service).then_some(LoadBalancerReconcileInput::LeavingNodes(service));
+        };
+        if !has_finalizer(&service) {
+            return is_on_nodes(&service).then_some(LoadBalancerReconcileInput::Unprotected(service));
+        }
+
+        if let Some(balancers) = self.cloud.load_balancers().filter(|_| !is_on_nodes(&service)) {
+            let answer = balancers.remove(&service).await;
+            let retry = self.record_result(key, None, &answer);
+            if answer.as_ref().is_err_and(|error| *error != CloudError::Elsewhere) {
+                return Some(LoadBalancerReconcileInput::Removed { service, answer, retry });
+            }
+        }
+        Some(LoadBalancerReconcileInput::OnNodes(service, placement))
     }
 
     /// Records the result of a cloud provider call, and returns the retry delay to use if it failed.
@@ -169,6 +213,10 @@ impl Reconcile for ServiceController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Service>();
+        if let Some(on_nodes) = &self.on_nodes {
+            on_nodes.wire(wiring);
+        }
+
         let services = self.services.clone();
         wiring.watch::<Node>(move |change| {
             let target = |node: &Option<Arc<Node>>| node.as_ref().is_some_and(|node| is_backend_node(node));
@@ -187,6 +235,10 @@ impl Reconcile for ServiceController {
             self.cache.lock().remove(key);
             return Ok(None);
         };
+        if let Some(view) = self.observe_on_nodes(key, service.clone()).await {
+            return Ok(Some(view));
+        }
+
         Ok(match (wants_load_balancer(&service), has_finalizer(&service)) {
             (false, false) => None,
             (true, false) if self.cloud.load_balancers().is_some_and(|all| all.is_elsewhere(&service)) => {
@@ -205,8 +257,8 @@ impl Reconcile for ServiceController {
         })
     }
 
-    fn plan(&self, view: &LoadBalancerReconcileInput, _: Timestamp) -> Plan {
-        plan_service(view)
+    fn plan(&self, view: &LoadBalancerReconcileInput, now: Timestamp) -> Plan {
+        plan_service(view, now)
     }
 
     /// Forgets the last applied load balancer configuration if the Service's status could not be written, so

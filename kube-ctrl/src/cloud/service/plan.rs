@@ -2,12 +2,19 @@
 
 use super::{FINALIZER, LoadBalancerReconcileInput};
 use crate::cloud::CloudError;
+use crate::cloud::on_nodes::{plan_placement, plan_release};
 use crate::runner::{Action, EventToRecord, Patch, Plan, Severity, Target, reference};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{LoadBalancerStatus, Service};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-fn event(service: &Service, severity: Severity, reason: &'static str, message: &str) -> Action {
+pub(in crate::cloud) fn event(
+    service: &Service,
+    severity: Severity,
+    reason: &'static str,
+    message: &str,
+) -> Action {
     EventToRecord { about: reference(service), severity, reason, message: message.to_owned() }.into()
 }
 
@@ -50,8 +57,10 @@ fn ensured_actions(
     written.into_iter().chain([event(service, Severity::Normal, reason, message)])
 }
 
-pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput) -> Plan {
+pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Timestamp) -> Plan {
     match view {
+        LoadBalancerReconcileInput::OnNodes(service, placement) => plan_placement(service, placement, now),
+        LoadBalancerReconcileInput::LeavingNodes(service) => plan_release(service),
         LoadBalancerReconcileInput::Unprotected(service) => Plan::of(vec![
             event(service, Severity::Normal, "EnsuringLoadBalancer", "Ensuring load balancer"),
             set_finalizer(service, true),

@@ -1,0 +1,179 @@
+//! Chooses the nodes that serve a load balancer. Does no I/O.
+
+use super::HOST_PORTS_ANNOTATION;
+use crate::cloud::local::sharing::requested_ip;
+use crate::cloud::service::is_backend_node;
+use crate::runner::Key;
+use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service, ServicePort};
+use kube::ResourceExt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The maximum number of nodes in a Service's status.
+const MAX_NODES: usize = 100;
+const MAX_REPORTED_CONFLICTS: usize = 5;
+/// The annotation on the Services of the built-in ingress controller's Gateways.
+const GATEWAY_ANNOTATION: &str = "cluster.local/gateway-controller";
+
+/// The addresses of a load balancer, and the reason that some or all are missing.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Placement {
+    pub(super) ingress: Vec<LoadBalancerIngress>,
+    pub(super) problem: Option<String>,
+}
+
+pub(super) struct PlacementInput {
+    pub(super) nodes: BTreeMap<String, Candidate>,
+    /// The Services that compete for ports.
+    pub(super) services: Vec<Arc<Service>>,
+    /// The nodes that have an endpoint of the Service to place.
+    pub(super) endpoint_nodes: BTreeSet<String>,
+}
+
+/// A node that offers to serve load balancers.
+#[derive(PartialEq)]
+pub(super) struct Candidate {
+    addresses: Vec<IpAddr>,
+    is_ready: bool,
+    /// The user of each port.
+    ports: BTreeMap<String, &'static str>,
+}
+
+impl PlacementInput {
+    /// Returns `None` if the Service needs an address of its own.
+    pub(super) fn place(mut self, service: &Service) -> Option<Placement> {
+        self.reserve_ports_ahead_of(service);
+        self.nodes.retain(|_, node| !node.addresses_for(service).is_empty());
+        if self.nodes.is_empty() && requested_ip(service) != Ok(None) {
+            return None;
+        }
+
+        let conflicts = self
+            .nodes
+            .iter()
+            .filter_map(|(name, node)| Some(format!("{} on node {name}", node.conflict(service)?)));
+        let mut problems = Vec::from_iter(conflicts.take(MAX_REPORTED_CONFLICTS));
+        if self.nodes.is_empty() {
+            problems.push("no node serves load balancers of this Service's IP family".to_owned());
+        }
+
+        self.nodes.retain(|_, node| node.conflict(service).is_none());
+        // Most Gateways have the ports of the ingress controller, which never become free.
+        if self.nodes.is_empty() && service.annotations().contains_key(GATEWAY_ANNOTATION) {
+            return None;
+        }
+
+        Some(Placement {
+            ingress: self.into_ingress(service),
+            problem: (!problems.is_empty()).then(|| problems.join("; ")),
+        })
+    }
+
+    /// Gives ports to the Services that already hold them, and then to the older ones.
+    fn reserve_ports_ahead_of(&mut self, service: &Service) {
+        let rank =
+            |service: &Service| (!holds_ports(service), service.creation_timestamp(), Key::of(service));
+        let own_rank = rank(service);
+        self.services.retain(|other| Key::of(other.as_ref()) != Key::of(service) && rank(other) < own_rank);
+        self.services.sort_by_cached_key(|other| rank(other));
+
+        for other in &self.services {
+            let fits =
+                |node: &Candidate| !node.addresses_for(other).is_empty() && node.conflict(other).is_none();
+            for node in self.nodes.values_mut().filter(|node| fits(node)) {
+                service_ports(other).for_each(|port| node.reserve(&port, "another LoadBalancer Service"));
+            }
+        }
+    }
+
+    fn into_ingress(mut self, service: &Service) -> Vec<LoadBalancerIngress> {
+        if has_local_policy(service) {
+            self.nodes.retain(|name, _| self.endpoint_nodes.contains(name));
+        }
+        // A node that is not ready may still forward, which is better than no address.
+        if self.nodes.values().any(|node| node.is_ready) {
+            self.nodes.retain(|_, node| node.is_ready);
+        }
+
+        let addresses = self.nodes.values().take(MAX_NODES).flat_map(|node| node.addresses_for(service));
+        let entry = |ip: IpAddr| LoadBalancerIngress {
+            hostname: None,
+            ip: Some(ip.to_string()),
+            ip_mode: Some("Proxy".to_owned()),
+            ports: Some(port_statuses(service).collect()),
+        };
+        BTreeSet::from_iter(addresses).into_iter().map(entry).collect()
+    }
+}
+
+impl Candidate {
+    pub(super) fn of(node: &Node) -> Option<Self> {
+        let ports = node.annotations().get(HOST_PORTS_ANNOTATION).filter(|_| is_backend_node(node))?;
+        let status = node.status.as_ref()?;
+        let addresses = status.addresses.iter().flatten().filter(|address| address.type_.ends_with("IP"));
+        let mut conditions = status.conditions.iter().flatten();
+
+        Some(Self {
+            addresses: addresses.filter_map(|address| address.address.parse().ok()).collect(),
+            is_ready: conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True"),
+            ports: ports.split(',').map(|port| (port.to_owned(), "the host")).collect(),
+        })
+    }
+
+    pub(super) fn reserve(&mut self, port: &str, user: &'static str) {
+        self.ports.insert(port.to_owned(), user);
+    }
+
+    fn conflict(&self, service: &Service) -> Option<String> {
+        service_ports(service)
+            .find_map(|port| Some(format!("port {port} is used by {}", self.ports.get(&port)?)))
+    }
+
+    /// Returns the address that the Service requests, or else all those of its IP families.
+    fn addresses_for(&self, service: &Service) -> Vec<IpAddr> {
+        let Ok(requested) = requested_ip(service) else { return Vec::new() };
+        let allowed = || {
+            self.addresses.iter().copied().filter(|ip| requested.is_none_or(|text| text.parse() == Ok(*ip)))
+        };
+
+        let families = service.spec.iter().flat_map(|spec| spec.ip_families.iter().flatten());
+        families.flat_map(|family| allowed().filter(move |ip| ip.is_ipv4() == (family == "IPv4"))).collect()
+    }
+}
+
+/// Whether the status grants all of the Service's ports. An edit that adds one thus cannot displace its holder.
+pub(super) fn holds_ports(service: &Service) -> bool {
+    let granted = current_ingress(service).first().and_then(|entry| entry.ports.as_ref());
+    granted.is_some_and(|granted| port_statuses(service).all(|port| granted.contains(&port)))
+}
+
+pub(super) fn current_ingress(service: &Service) -> &[LoadBalancerIngress] {
+    service
+        .status
+        .as_ref()
+        .and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref())
+        .unwrap_or_default()
+}
+
+pub(super) fn has_local_policy(service: &Service) -> bool {
+    service.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy.as_deref() == Some("Local"))
+}
+
+pub(super) fn service_ports(service: &Service) -> impl Iterator<Item = String> {
+    port_statuses(service).map(|port| port_name(port.port, Some(&port.protocol)))
+}
+
+pub(super) fn port_name(port: i32, protocol: Option<&str>) -> String {
+    format!("{port}/{}", protocol.unwrap_or("TCP"))
+}
+
+fn port_statuses(service: &Service) -> impl Iterator<Item = PortStatus> {
+    let status = |port: &ServicePort| PortStatus {
+        error: None,
+        port: port.port,
+        protocol: port.protocol.as_deref().unwrap_or("TCP").to_owned(),
+    };
+    service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()).map(status)
+}
