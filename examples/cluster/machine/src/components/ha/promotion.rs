@@ -7,14 +7,15 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Node;
-use kube::{Client, ResourceExt};
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::Client;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{containerd, json_file, kubeconfig};
 
-use super::{LABEL, retry};
+use super::{LEASE, retry};
 use crate::config::RuntimeKind;
 use crate::host::local_node::LocalNode;
 use crate::resolve::specs::PromotionSpec;
@@ -32,17 +33,28 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
         None => send_request(dir).await?,
     };
 
-    retry(|| async {
-        let node = objects::all::<Node>(admin).get(&membership.node).await?;
-        node.labels()
-            .get(LABEL)
-            .map(drop)
-            .ok_or_else(|| format!("the control plane of {} has not restarted", membership.node).into())
-    })
-    .await?;
+    wait_for_leader(admin)
+        .await
+        .map_err(|error| format!("the control plane of {} has not restarted: {error}", membership.node))?;
 
     // The start has completed the record.
     Ok(ControlPlaneMembership::read(dir)?.unwrap_or(membership))
+}
+
+/// Waits until the [`LEASE`] is renewed, which only a member with a working control plane does, in every release.
+/// Its mere existence proves nothing, since it may come from a backup.
+async fn wait_for_leader(admin: &Client) -> Result<(), Failure> {
+    let leases = objects::namespaced::<Lease>(admin, "kube-system");
+    let first = OnceLock::new();
+
+    retry(|| async {
+        let renewed = leases.get_opt(LEASE).await?.map(|lease| lease.data["spec"]["renewTime"].clone());
+        match *first.get_or_init(|| renewed.clone()) != renewed && renewed.is_some() {
+            true => Ok(()),
+            false => Err(format!("no machine renews the Lease kube-system/{LEASE}").into()),
+        }
+    })
+    .await
 }
 
 async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
