@@ -3,6 +3,8 @@
 mod delegated_auth;
 pub(crate) mod metrics;
 #[doc(hidden)]
+pub mod plain;
+#[doc(hidden)]
 pub mod zpages;
 
 use std::convert::Infallible;

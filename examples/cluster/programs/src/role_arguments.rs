@@ -1,6 +1,6 @@
 //! Defines which flags of each component an operator may set.
 
-use std::net::SocketAddr;
+use std::net::{AddrParseError, SocketAddr};
 use std::path::Path;
 
 use clap::error::ErrorKind;
@@ -32,9 +32,9 @@ pub struct ProxyOptions {
     pub masquerade_all: Option<bool>,
     #[arg(long, value_parser = clap::value_parser!(u8).range(..32))]
     pub iptables_masquerade_bit: Option<u8>,
-    #[arg(long, default_value = "127.0.0.1:10256")]
+    #[arg(long, default_value = "127.0.0.1:10256", value_parser = |text: &str| socket_address(text, 10256))]
     pub healthz_bind_address: SocketAddr,
-    #[arg(long, default_value = "127.0.0.1:10249")]
+    #[arg(long, default_value = "127.0.0.1:10249", value_parser = |text: &str| socket_address(text, 10249))]
     pub metrics_bind_address: SocketAddr,
     #[arg(long, value_delimiter = ',')]
     feature_gates: Vec<String>,
@@ -64,7 +64,8 @@ pub const SCHEDULER: ComponentFlagSet = ComponentFlagSet {
     command: stock_flags::command::<scheduler::SchedulerFlags>,
     ignored: || serving_flags::IGNORED.to_vec(),
     is_settable: |flag| {
-        ["config", "feature-gates", "pod-max-in-unschedulable-pods-duration", "profiling"].contains(&flag)
+        ["bind-address", "config", "feature-gates", "pod-max-in-unschedulable-pods-duration", "profiling"]
+            .contains(&flag)
     },
 };
 pub const KUBELET: ComponentFlagSet = ComponentFlagSet {
@@ -79,6 +80,11 @@ pub const PROXY: ComponentFlagSet = ComponentFlagSet {
     ignored: Vec::new,
     is_settable: |_| true,
 };
+
+/// Parses `IP` or `IP:PORT`.
+pub fn socket_address(text: &str, default_port: u16) -> Result<SocketAddr, AddrParseError> {
+    text.parse().map(|ip| SocketAddr::new(ip, default_port)).or_else(|_| text.parse())
+}
 
 /// Returns the `NAME` in `--NAME=VALUE`.
 pub fn name(argument: &str) -> &str {

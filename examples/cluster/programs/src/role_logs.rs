@@ -19,12 +19,14 @@ use crate::logging::{LineFormat, LogFlags};
 /// The maximum bytes buffered per component until its log file is opened. Further output goes only to the terminal.
 const MAX_BUFFERED_BYTES: usize = 64 << 10;
 
-/// Each component's crate name, its name in the progress output, and its log name.
-const ROLES: [(&str, &str, &str); 4] = [
+/// Each component's module path, its name in the progress output, and its log name.
+const ROLES: [(&str, &str, &str); 6] = [
     ("kube_api", "kube-apiserver", "kube-apiserver"),
     ("kube_ctrl", "kube-controllers", "kube-controller-manager"),
     ("kube_sched", "kube-scheduler", "kube-scheduler"),
     ("kube_store", "store", "etcd"),
+    ("kube_netproxy::dns", "cluster DNS", "kube-dns"),
+    ("kube_netproxy", "kube-proxy", "kube-proxy"),
 ];
 
 #[derive(Debug, Default)]
@@ -122,8 +124,13 @@ impl<'a> MakeWriter<'a> for LogRouter {
     }
 
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> EventWriter {
-        let name = metadata.target().split("::").next().unwrap_or_default();
-        EventWriter(ROLES.iter().find(|(candidate, ..)| *candidate == name).map(|(.., role)| *role))
+        let is_within = |module: &str| {
+            metadata
+                .target()
+                .strip_prefix(module)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+        };
+        EventWriter(ROLES.iter().find(|(module, ..)| is_within(module)).map(|(.., role)| *role))
     }
 }
 

@@ -8,6 +8,7 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::ingress::remove_classes;
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
+use kube_ctrl::cloud::ON_NODES_CONDITION;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 
@@ -89,16 +90,20 @@ async fn release_load_balancers(spec: &LoadBalancerSpec, admin: &Client) -> Resu
         let has_managed_ip =
             address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_in_range);
 
-        if has_managed_ip && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
+        let mut conditions = service.data["status"]["conditions"].as_array().into_iter().flatten();
+        let is_on_nodes = conditions.any(|condition| condition["type"] == ON_NODES_CONDITION);
+
+        if (has_managed_ip || is_on_nodes)
+            && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER)
+        {
             let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
             let name = service.name_any();
             let params = PatchParams::default();
-            api.patch_status(
-                &name,
-                &params,
-                &Patch::Merge(json!({"status": {"loadBalancer": {"ingress": null}}})),
-            )
-            .await?;
+            let mut status = json!({"loadBalancer": {"ingress": null}});
+            if is_on_nodes {
+                status["conditions"] = json!([{"type": ON_NODES_CONDITION, "$patch": "delete"}]);
+            }
+            api.patch_status(&name, &params, &Patch::Strategic(json!({"status": status}))).await?;
 
             let finalizers = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
             api.patch(&name, &params, &Patch::Strategic(finalizers)).await?;

@@ -1,14 +1,29 @@
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use kube_cluster_compose::ComponentAssembler;
+use kube_cluster_compose::{ComponentAssembler, Failure};
 use kube_cluster_programs::health::{Check, DelegatedAuth, Endpoint, Health};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
+use crate::config::ComponentOptions;
+use crate::resolve::specs::MetricsSpec;
+
+/// Rejects a metrics address that the host does not have, with which a static pod would crash.
+pub(super) fn check_addresses(options: &ComponentOptions) -> Result<(), Failure> {
+    let spec = MetricsSpec::new(options);
+    let addresses = options.metrics_bind_address.into_iter().chain([spec.controller_manager, spec.scheduler]);
+
+    for ip in addresses.filter(|ip| *ip != Ipv4Addr::LOCALHOST) {
+        TcpListener::bind((ip, 0))
+            .map_err(|error| format!("cannot serve metrics at the bind address {ip}: {error}"))?;
+    }
+    Ok(())
+}
+
 /// Serves a component's health and metrics endpoints on its standard port, where monitoring tools expect them.
 pub(super) fn serve(
-    (role, port): (&'static str, u16),
+    (role, address): (&'static str, SocketAddr),
     ready: watch::Receiver<bool>,
     metrics: Registry,
     assembly: &ComponentAssembler,
@@ -23,7 +38,7 @@ pub(super) fn serve(
         gate: Some(gate),
     };
 
-    let endpoint = Endpoint { address: (Ipv4Addr::LOCALHOST, port).into(), identity: None };
+    let endpoint = Endpoint { address, identity: None };
     let supervisor = assembly.supervisor();
     supervisor.spawn_infallible(role, health.serve_component(role, endpoint, supervisor.shutdown()));
 }

@@ -1,7 +1,7 @@
 //! The ingress controller that runs on this node.
 
 use std::io::ErrorKind;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 use kube_api::serve::IdentityFiles;
@@ -111,7 +111,8 @@ fn with_control_plane_config(
     Ok(ingress.configure(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);
-        health_endpoint::serve(("ingress", METRICS_PORT), proxy.ready(), metrics, &assembly, &ca_pem);
+        let address = (Ipv4Addr::LOCALHOST, METRICS_PORT).into();
+        health_endpoint::serve(("ingress", address), proxy.ready(), metrics, &assembly, &ca_pem);
         proxy.default_certificate(renewed)
     }))
 }

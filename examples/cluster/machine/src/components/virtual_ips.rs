@@ -34,6 +34,13 @@ pub(crate) fn check(spec: &VirtualIpSpec) -> Result<(), Failure> {
     let is_virtual = |ip: IpAddr| Some(ip) == spec.api_server_ip || balancers.is_in_range(ip);
 
     match (spec.api_server_ip, spec.node.ips().into_iter().find(|ip| is_virtual(*ip))) {
+        _ if balancers.on_nodes && !(balancers.is_enabled && spec.has_proxy) => {
+            Err("--load-balancer-on-nodes needs load-balancer and kube-proxy: remove them from --disable"
+                .into())
+        }
+        _ if balancers.on_nodes && !spec.node.owns_nftables() => {
+            Err("--load-balancer-on-nodes needs root, and no other cluster on this host".into())
+        }
         (None, _) if balancers.range.is_none() => Ok(()),
         _ if !host::is_root() => Err("--virtual-ip and --load-balancer-range need root".into()),
         (_, Some(own)) => {

@@ -39,6 +39,8 @@ pub struct ClusterSettings {
     pub virtual_ip: Option<IpAddr>,
     /// The first and last address of an unused LAN range for Services of type LoadBalancer.
     pub load_balancer_range: Option<(IpAddr, IpAddr)>,
+    /// Whether Services of type LoadBalancer answer at the nodes' own addresses. Default: `false`.
+    pub load_balancer_on_nodes: bool,
     /// The routing mode for pods on other nodes. Default: direct routes on a shared link, otherwise VXLAN.
     #[serde(with = "crate::config::text")]
     pub pod_network: Mode,
@@ -89,6 +91,7 @@ impl Default for ClusterSettings {
             gateway_api: false,
             virtual_ip: None,
             load_balancer_range: None,
+            load_balancer_on_nodes: false,
             pod_network: Mode::default(),
             eviction_hard: thresholds.into_iter().map(|(signal, value)| (signal.to_owned(), value)).collect(),
             image_gc_high_threshold: 85,
@@ -105,7 +108,7 @@ impl ClusterSettings {
     }
 
     pub(crate) fn has_virtual_ips(&self) -> bool {
-        self.virtual_ip.is_some() || self.load_balancer_range.is_some()
+        self.virtual_ip.is_some() || self.load_balancer_range.is_some() || self.load_balancer_on_nodes
     }
 }
 

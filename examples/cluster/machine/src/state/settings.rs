@@ -67,6 +67,8 @@ pub(crate) struct BuiltInComponentSettings {
     pub(crate) load_balancer_range: Option<(IpAddr, IpAddr)>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) gateway_api: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) load_balancer_on_nodes: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) ingress_trusted_proxies: Vec<IpNet>,
 }
@@ -80,6 +82,7 @@ impl PublishedSettings {
             load_balancer_range,
             gateway_api,
             ingress_trusted_proxies,
+            load_balancer_on_nodes,
         } = self.features.clone();
 
         let mut settings = ClusterSettings {
@@ -89,6 +92,7 @@ impl PublishedSettings {
             virtual_ip,
             load_balancer_range,
             ingress_trusted_proxies,
+            load_balancer_on_nodes,
             cluster_domain: self.domain.clone(),
             ..Default::default()
         };

@@ -11,12 +11,11 @@ use tokio::sync::watch;
 use super::{ControlPlaneHandle, with_cluster_controllers, with_local_provisioners};
 use crate::components::health_endpoint;
 use crate::components::readiness::is_ready_in_time;
-use crate::resolve::specs::ControlPlaneSpec;
+use crate::resolve::specs::{ControlPlaneSpec, MetricsSpec};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::pki;
 
-const CONTROLLER_MANAGER: (&str, u16) = ("kube-controller-manager", 10257);
-const SCHEDULER: (&str, u16) = ("kube-scheduler", scheduler::PORT);
+const CONTROLLER_MANAGER_PORT: u16 = 10257;
 
 #[derive(Clone)]
 pub(super) struct InProcessControllers {
@@ -96,6 +95,11 @@ impl InProcessControllers {
         ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
+        let ips = MetricsSpec::new(&self.spec.arguments.roles);
+        let controllers =
+            ("kube-controller-manager", (ips.controller_manager, CONTROLLER_MANAGER_PORT).into());
+        let scheduler = ("kube-scheduler", (ips.scheduler, scheduler::PORT).into());
+
         let serve = |component, ready, metrics| {
             health_endpoint::serve(component, ready, metrics, assembly, pki.ca_pem())
         };
@@ -107,15 +111,15 @@ impl InProcessControllers {
         if self.is_elected {
             // As upstream, a candidate that waits for the Lease is ready.
             let (_, ready) = watch::channel(true);
-            serve(CONTROLLER_MANAGER, ready.clone(), controller_metrics);
-            serve(SCHEDULER, ready, scheduler_metrics);
+            serve(controllers, ready.clone(), controller_metrics);
+            serve(scheduler, ready, scheduler_metrics);
             progress.ready("leader election", "for the controllers and the scheduler");
             return Ok(());
         }
 
         startup.spawn_scheduler()?;
         let observe = |manager: ControllerManager| {
-            serve(CONTROLLER_MANAGER, manager.ready(), controller_metrics);
+            serve(controllers, manager.ready(), controller_metrics);
             manager
         };
         if is_ready_in_time("kube-controller-manager", startup.start_controllers(observe)).await? {
@@ -123,7 +127,7 @@ impl InProcessControllers {
         }
 
         if let Some(ready) = startup.start_scheduler().await? {
-            serve(SCHEDULER, ready, scheduler_metrics);
+            serve(scheduler, ready, scheduler_metrics);
             progress.ready("kube-scheduler", "default-scheduler");
         }
         Ok(())

@@ -52,9 +52,7 @@ pub(crate) async fn start(
     if spec.store.is_external {
         server::serve_for_backups(&spec.node.data_dir, store.inner, supervisor).await;
     } else {
-        let quota_bytes = spec.store.quota_bytes();
-        let serving =
-            server::serve(&spec.node, store.inner, quota_bytes, supervisor.shutdown(), progress).await?;
+        let serving = server::serve(spec, store.inner, supervisor.shutdown(), progress).await?;
         supervisor.spawn("etcd", serving);
     }
 
@@ -203,6 +201,7 @@ pub(crate) fn with_cluster_controllers(
 ) -> ControllerManager {
     let range = spec.load_balancers.cidr;
     let explicit_range = spec.load_balancers.range;
+    let on_nodes = spec.load_balancers.on_nodes;
 
     if spec.load_balancers.is_enabled {
         manager = manager.with_account("service-controller", move |informers| {
@@ -210,7 +209,8 @@ pub(crate) fn with_cluster_controllers(
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
                 None => LocalBalancers::new(informers.get(), range),
             };
-            ServiceController::new(informers, Arc::new(balancers))
+            let controller = ServiceController::new(informers, Arc::new(balancers));
+            if on_nodes { controller.on_nodes(informers) } else { controller }
         });
     }
 

@@ -5,7 +5,7 @@ use kube_cluster_programs::binaries::{kube_apiserver, kube_controller_manager};
 use kube_cluster_programs::role_arguments as role;
 use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER};
 
-use crate::components::encryption;
+use crate::components::{encryption, health_endpoint};
 use crate::config::cidrs;
 use crate::resolve::specs::ControlPlaneArguments;
 
@@ -50,6 +50,7 @@ impl ControlPlaneArguments {
     /// Validates the control plane options by building a throwaway API server, so that an error is reported
     /// here instead of crashing a static pod.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
+        health_endpoint::check_addresses(&self.roles)?;
         let options = self.api_server_options()?;
 
         let builder = async || {

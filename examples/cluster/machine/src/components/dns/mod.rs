@@ -7,10 +7,12 @@ pub(crate) mod standby;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::{IpNet, Ipv4Net};
-use kube_cluster_compose::{ClusterDnsServer, Failure, Node};
+use kube_cluster_compose::{ClusterDnsServer, Failure, Node, TaskSupervisor};
+use kube_cluster_programs::health::plain;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{host, reach};
-use kube_netproxy::dns::{Config, Upstreams};
+use kube_netproxy::dns::{Config, Metrics, Upstreams};
+use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
 use crate::config::RuntimeKind;
@@ -31,6 +33,7 @@ pub(crate) async fn add(
     node: Node,
     spec: &DnsSpec,
     other_nodes: watch::Receiver<Vec<IpAddr>>,
+    supervisor: &TaskSupervisor,
     progress: &Progress,
 ) -> Result<Node, Failure> {
     reach::proxy::bypass_domain(&spec.cluster_domain);
@@ -52,12 +55,26 @@ pub(crate) async fn add(
     let clients = [spec.node.ranges.cluster_cidrs(), vec![spec.node.ip.into(), LOOPBACK]].concat();
     let config = Config { clients, cluster_domain: spec.cluster_domain.clone(), ..Config::default() };
 
-    let dns = bind(spec, config).await?;
+    let mut dns = bind(spec, config).await?;
+    if let Some(address) = spec.metrics_address {
+        let metrics = serve_metrics(address, supervisor);
+        dns = dns.configure(|server| server.with_metrics(metrics));
+    }
+
     let upstreams = host::follow(move || Some(host_upstreams(service_ip)));
     Ok(node.dns(
         dns.service_ip(service_ip)
             .configure(|server| server.with_clients(other_nodes).with_upstreams(upstreams)),
     ))
+}
+
+fn serve_metrics(address: SocketAddr, supervisor: &TaskSupervisor) -> Metrics {
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
+    metrics.register(&mut registry);
+
+    supervisor.spawn_until_shutdown("cluster DNS", plain::serve_metrics(address, registry));
+    metrics
 }
 
 /// Opens the server's sockets. Where pods outlive this process, a standby shares them.

@@ -13,9 +13,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::wrap::WrapperAdapter;
-use kube_node::Kubelet;
 use kube_node::seam::Runtime;
 
 use crate::host::local_node::LocalNode;
@@ -23,8 +23,8 @@ use crate::resolve::specs::NodeSpec;
 use runtime::InProcessRuntime;
 
 /// Wraps a container runtime so that it also hosts the in-process containers.
-pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, node: &LocalNode) -> Arc<dyn Runtime> {
-    remove_stale_logs(&node.data_dir.join("logs"), &node.name);
+pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, node: &LocalNode, pods: &[Pod]) -> Arc<dyn Runtime> {
+    remove_stale_logs(&node.data_dir.join("logs"), &node.name, pods);
     Arc::new(WrapperAdapter(InProcessRuntime::new(
         inner,
         Timestamp::now(),
@@ -32,22 +32,23 @@ pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, node: &LocalNode) -> Arc<dyn
     )))
 }
 
-/// Registers the in-process components as static pods with this node's kubelet.
-pub(super) fn with_component_pods(
-    agent: Kubelet,
-    spec: &NodeSpec,
-    command: &[String],
-) -> Result<Kubelet, Failure> {
+/// Returns the static pods of this process. It has a `command` if it runs the control plane.
+pub(super) fn component_pods(spec: &NodeSpec, command: Option<&[String]>) -> Result<Vec<Pod>, Failure> {
     let since = format!("{} on {}", Timestamp::now(), spec.local().name);
-    Ok(agent.with_static_pods(pods::pods(spec, command, &since)?)?)
+    let mut all = pods::scrape_targets(spec, &since)?;
+    if let Some(command) = command {
+        all.extend(pods::pods(spec, command, &since)?);
+    }
+    Ok(all)
 }
 
 /// Removes the pod logs of earlier processes, whose pods had other UIDs. A kubelet with the fake runtime does
 /// not clean them up.
-fn remove_stale_logs(dir: &Path, node_name: &str) {
+fn remove_stale_logs(dir: &Path, node_name: &str, pods: &[Pod]) {
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if pods::COMPONENTS.iter().any(|role| name.starts_with(&format!("kube-system_{role}-{node_name}_"))) {
+        let mut roles = pods.iter().filter_map(|pod| pod.metadata.name.as_ref());
+        if roles.any(|role| name.starts_with(&format!("kube-system_{role}-{node_name}_"))) {
             // Best effort: a leftover log directory is harmless.
             let _ = std::fs::remove_dir_all(entry.path());
         }

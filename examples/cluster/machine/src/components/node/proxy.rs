@@ -1,11 +1,13 @@
 //! The kube-proxy that runs on this node.
 
+mod host_ports;
+
 use std::sync::Arc;
 
 use futures::FutureExt;
-use kube_cluster_compose::{Failure, Node, TaskSupervisor};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node};
 use kube_cluster_programs::binaries::kube_proxy::HealthAndMetricsServers;
-use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Settings, Userspace, UserspaceConfig};
+use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Proxy, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
 use serde_json::json;
 
@@ -18,7 +20,7 @@ pub(crate) fn mode(node: &LocalNode) -> &'static str {
     if node.owns_nftables() { "nftables" } else { "userspace" }
 }
 
-pub(crate) fn add(node: Node, spec: &ProxySpec, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
+pub(crate) fn add(node: Node, spec: &ProxySpec, assembly: &ComponentAssembler) -> Result<Node, Failure> {
     if !spec.is_enabled {
         return Ok(node);
     }
@@ -31,7 +33,8 @@ pub(crate) fn add(node: Node, spec: &ProxySpec, supervisor: &TaskSupervisor) -> 
 
     let ports = HealthPorts::new(spec.node.ips(), settings.sync_period * 2);
     let spared = host_setup::watch_overlapping_networks(&spec.node.ranges);
-    let supervisor = supervisor.clone();
+    let host_ports = spec.serves_load_balancers.then(|| host_ports::watch(spec, assembly)).transpose()?;
+    let supervisor = assembly.supervisor().clone();
 
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
         let mut metrics = Registry::default();
@@ -39,6 +42,8 @@ pub(crate) fn add(node: Node, spec: &ProxySpec, supervisor: &TaskSupervisor) -> 
 
         let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
+
+        let proxy = host_ports.into_iter().fold(proxy, Proxy::with_node_load_balancers);
         proxy.with_excluded_networks(spared).with_health_checks(ports)
     }))
 }

@@ -2,6 +2,7 @@
 //! was added, so that a later start can revert it. Does no I/O.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::components::store::quota;
-use crate::resolve::specs::ControlPlaneArguments;
+use crate::resolve::specs::{ControlPlaneArguments, MetricsSpec};
 
 const ANNOTATION: &str = "cluster.local/options";
 /// The name prefix of the volumes that a patch adds.
@@ -57,6 +58,9 @@ pub(crate) fn manifest_patches(arguments: &ControlPlaneArguments) -> Vec<Manifes
         ManifestPatch::new(&SCHEDULER, options.kube_scheduler_arg.clone(), &options.kube_scheduler_arg),
     ];
 
+    let metrics = MetricsSpec::new(options);
+    patches.iter_mut().for_each(|patch| patch.add_metrics_address(&metrics));
+
     let log = LogFlags::active().unwrap_or_default();
     patches.iter_mut().for_each(|patch| patch.arguments.extend(log.arguments_for(patch.role)));
     patches
@@ -82,6 +86,19 @@ impl ManifestPatch {
         Self { role: role.name, arguments, mounts }
     }
 
+    fn add_metrics_address(&mut self, metrics: &MetricsSpec) {
+        let bind = |ip: IpAddr| (ip != Ipv4Addr::LOCALHOST).then(|| format!("--bind-address={ip}"));
+        let argument = match self.role {
+            "etcd" => metrics.etcd.map(|address| format!("--listen-metrics-urls=http://{address}")),
+            "kube-controller-manager" => bind(metrics.controller_manager),
+            "kube-scheduler" => bind(metrics.scheduler),
+            _ => None,
+        };
+
+        let argument = argument.filter(|argument| !role::overrides(&self.arguments, argument));
+        self.arguments.extend(argument);
+    }
+
     fn apply(&self, pod: &mut Value, earlier: AppliedPatch) -> Result<(), Failure> {
         let container = &mut pod["spec"]["containers"][0];
         let mut command: Vec<String> = serde_json::from_value(container["command"].take())?;
@@ -91,6 +108,13 @@ impl ManifestPatch {
             .chain(earlier.displaced)
             .partition(|word| role::overrides(&self.arguments, word));
         container["command"] = json!([kept, self.arguments.clone()].concat());
+
+        for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
+            let host = container.pointer_mut(&format!("/{probe}/httpGet/host"));
+            if let Some(host) = host.filter(|host| **host == probe_host(&earlier.added)) {
+                *host = probe_host(&self.arguments);
+            }
+        }
 
         // Add an unlimited startup probe, so that the API server waits while etcd has no quorum instead of
         // entering CrashLoopBackOff.
@@ -124,6 +148,15 @@ impl ManifestPatch {
         });
         *list = list.as_array().into_iter().flatten().filter(is_foreign).cloned().chain(own).collect();
     }
+}
+
+/// Returns an address at which a component with these added arguments serves its health checks.
+fn probe_host(arguments: &[String]) -> Value {
+    let address = arguments.iter().find_map(|argument| {
+        argument.strip_prefix("--bind-address=").or(argument.strip_prefix("--listen-metrics-urls=http://"))
+    });
+    let ip = address.and_then(|address| Some(role::socket_address(address, 0).ok()?.ip()));
+    json!(ip.filter(|ip| !ip.is_unspecified()).unwrap_or(Ipv4Addr::LOCALHOST.into()))
 }
 
 /// Applies the component's patch to its manifest. A manifest that is already patched, is invalid, or uses

@@ -11,7 +11,7 @@ use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio_util::sync::CancellationToken;
 
 use super::local_store::StoreSocket;
-use crate::host::local_node::LocalNode;
+use crate::resolve::specs::{ControlPlaneSpec, MetricsSpec};
 use crate::state::pki;
 
 /// The store's client URL, the same as for a stacked etcd member. Clients need a certificate from the store's
@@ -23,12 +23,12 @@ pub(crate) const URL: &str = "https://127.0.0.1:2379";
 /// # Errors
 /// Fails if the certificates cannot be loaded or issued.
 pub(crate) async fn serve(
-    node: &LocalNode,
+    spec: &ControlPlaneSpec,
     store: Arc<dyn Store>,
-    quota_bytes: u64,
     shutdown: CancellationToken,
     progress: &Progress,
 ) -> Result<impl Future<Output = Result<(), Failure>> + Send + use<>, Failure> {
+    let node = &spec.node;
     let (identity, ca) = etcd_member::identity(&node.data_dir.join("pki"), &node.name, node.ip)?;
     let tls = pki::mutual_tls(&identity, &ca, &node.data_dir.join("pki/etcd"), "server")?;
 
@@ -43,11 +43,19 @@ pub(crate) async fn serve(
         }
     }
 
+    let mut metrics = Vec::new();
+    if let Some(address) = MetricsSpec::new(&spec.arguments.roles).etcd {
+        match etcd_member::listen(&format!("http://{address}"), None).await {
+            Ok(listener) => metrics.push(listener),
+            Err(error) => progress.say(&format!("  this store serves no metrics: {error}")),
+        }
+    }
+
     let member = Member { name: node.name.clone(), client_urls: vec![URL.to_owned()], peer_urls: Vec::new() };
     let config = ServerConfig {
         member,
         max_request_bytes: MAX_REQUEST_BYTES,
-        quota_bytes,
+        quota_bytes: spec.store.quota_bytes(),
         space_alarm_blocks_puts: false,
         ..ServerConfig::default()
     };
@@ -56,7 +64,7 @@ pub(crate) async fn serve(
         if listeners.is_empty() {
             return Ok(());
         }
-        etcd_member::serve(&EtcdServer::with_config(store, config), listeners, Vec::new(), shutdown).await
+        etcd_member::serve(&EtcdServer::with_config(store, config), listeners, metrics, shutdown).await
     })
 }
 

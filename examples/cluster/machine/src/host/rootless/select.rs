@@ -86,6 +86,7 @@ pub(crate) fn check_options(machine: &MachineConfig) -> Result<(), Failure> {
         ("--store etcd", matches!(control_plane.store, Store::Etcd(_))),
         ("--virtual-ip", cluster.virtual_ip.is_some()),
         ("--load-balancer-range", cluster.load_balancer_range.is_some()),
+        ("--load-balancer-on-nodes", cluster.load_balancer_on_nodes),
         ("IPv6", machine.ranges.has_ipv6()),
     ];
 

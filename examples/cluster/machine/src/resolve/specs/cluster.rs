@@ -86,6 +86,7 @@ pub(crate) struct LoadBalancerSpec {
     pub(crate) cidr: IpNet,
     /// The first and last address of a LAN range, which takes the place of `cidr`.
     pub(crate) range: Option<(IpAddr, IpAddr)>,
+    pub(crate) on_nodes: bool,
 }
 
 impl LoadBalancerSpec {
@@ -94,6 +95,7 @@ impl LoadBalancerSpec {
             is_enabled: config.cluster.has(BuiltinComponent::LoadBalancer),
             cidr: config.ranges.load_balancers,
             range: config.cluster.load_balancer_range,
+            on_nodes: config.cluster.load_balancer_on_nodes,
         }
     }
 
@@ -108,6 +110,7 @@ pub(crate) struct VirtualIpSpec {
     pub(crate) node: LocalNode,
     pub(crate) api_server_ip: Option<IpAddr>,
     pub(crate) api_server_port: u16,
+    pub(crate) has_proxy: bool,
     pub(crate) load_balancers: LoadBalancerSpec,
 }
 
@@ -117,6 +120,7 @@ impl VirtualIpSpec {
             node: node.clone(),
             api_server_ip: config.cluster.virtual_ip,
             api_server_port: config.control_plane.secure_port,
+            has_proxy: config.cluster.has(BuiltinComponent::KubeProxy),
             load_balancers: LoadBalancerSpec::new(config),
         }
     }

@@ -7,6 +7,7 @@ mod cluster;
 mod control_plane;
 mod host;
 mod maintenance;
+mod metrics;
 mod node;
 
 pub(crate) use api_server::{ApiEndpoint, CertificatesSpec};
@@ -18,4 +19,5 @@ pub(crate) use control_plane::{
 };
 pub(crate) use host::{AddressSpec, HostPorts, HostSpec};
 pub(crate) use maintenance::{DataDirSpec, HealthSpec, MaintenanceSpec};
+pub(crate) use metrics::MetricsSpec;
 pub(crate) use node::{DnsSpec, KubeletSpec, NodeSpec, ProxySpec, RuntimeSpec, SimulatedNodesSpec};

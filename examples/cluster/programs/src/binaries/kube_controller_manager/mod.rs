@@ -37,6 +37,9 @@ pub struct ControllerManagerOptions {
     #[command(flatten)]
     #[doc(hidden)]
     pub settings: settings::ControllerTuningFlags,
+    /// The address of the health and metrics endpoints.
+    #[arg(long, value_name = "IP")]
+    pub bind_address: Option<std::net::IpAddr>,
 }
 
 /// Runs `kube-controller-manager`.

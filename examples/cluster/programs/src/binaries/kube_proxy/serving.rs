@@ -1,7 +1,6 @@
 //! Serves `/healthz` and `/livez` for load balancers, and `/metrics`, `/proxyMode`, `/configz` and z-pages, over plain
 //! HTTP like upstream.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::Timestamp;
 use kube_api_compat::zpages::ZPages;
 use kube_cluster_compose::Failure;
@@ -20,19 +16,16 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use serde_json::json;
-use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::health::plain::{self, not_found, respond};
 use crate::health::{metrics, zpages};
 
 type StatusCodeCounters = Family<[(&'static str, &'static str); 1], Counter>;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-/// The maximum number of concurrent connections per listener.
-const MAX_CONNECTIONS: usize = 128;
-const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The health and metrics servers of kube-proxy.
 #[doc(hidden)]
@@ -114,51 +107,11 @@ async fn listen(
     handler: fn(&HealthHandlerState, &str) -> TextResponse,
     pages: Option<Arc<ZPages>>,
 ) -> Result<(), Failure> {
-    if address.port() == 0 {
-        return Ok(());
-    }
-    let listener =
-        TcpListener::bind(address).await.map_err(|error| format!("listening on {address}: {error}"))?;
-    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let slot = slots.clone().acquire_owned().await?;
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
-            continue;
-        };
-        let state = state.clone();
-        let pages = pages.clone();
-        tokio::spawn(async move {
-            let service = service_fn(|request: Request<hyper::body::Incoming>| {
-                let page = pages.as_deref().and_then(|pages| state.handle_page(pages, &request));
-                let response = page.unwrap_or_else(|| respond(handler(&state, request.uri().path())));
-                async move { Ok::<_, Infallible>(response) }
-            });
-            let mut server = http1::Builder::new();
-            server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
-            _ = tokio::time::timeout(
-                HEADER_READ_TIMEOUT * 2,
-                server.serve_connection(TokioIo::new(stream), service),
-            )
-            .await;
-            drop(slot);
-        });
-    }
-}
-
-fn respond(
-    (status, content_type, body): (StatusCode, &'static str, impl Into<Bytes>),
-) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body.into()));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
-    headers.insert(http::header::X_CONTENT_TYPE_OPTIONS, http::HeaderValue::from_static("nosniff"));
-    response
-}
-
-fn not_found() -> TextResponse {
-    (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into())
+    plain::serve(address, move |request| {
+        let page = pages.as_deref().and_then(|pages| state.handle_page(pages, request));
+        page.unwrap_or_else(|| respond(handler(&state, request.uri().path())))
+    })
+    .await
 }
 
 impl HealthHandlerState {

@@ -7,7 +7,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
 /// The names of the flags that map to [`ClusterSettings`](kube_cluster_machine::ClusterSettings).
-pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 14] = [
+pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 15] = [
     "disable",
     "ingress-class",
     "ingress-http-port",
@@ -17,6 +17,7 @@ pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 14] = [
     "gateway-api",
     "virtual-ip",
     "load-balancer-range",
+    "load-balancer-on-nodes",
     "pod-network",
     "eviction-hard",
     "image-gc-high-threshold",

@@ -32,6 +32,10 @@ pub struct Features {
     /// node holds each address and announces it by ARP or NDP.
     #[arg(long, value_parser = parse_ip_range, value_name = "FIRST-LAST|CIDR")]
     pub load_balancer_range: Option<(IpAddr, IpAddr)>,
+    /// Serve Services of type LoadBalancer at the nodes' own addresses, on each node where their ports are free.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub load_balancer_on_nodes: bool,
 }
 
 /// A built-in component that can be disabled. The aliases are the names of the equivalent k3s components.
