@@ -2,6 +2,8 @@
 
 mod containerd;
 mod etcd;
+mod node_balancers;
+mod scrape_targets;
 mod status;
 mod store;
 mod volumes;

@@ -30,6 +30,10 @@ pub struct ComponentOptions {
     /// Default: `volumes` in the data directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_storage_path: Option<PathBuf>,
+    /// The address of the metrics of the scheduler, the controller manager, etcd, kube-proxy and DNS. Default:
+    /// loopback.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metrics_bind_address: Option<std::net::IpAddr>,
     /// The node's labels, as `KEY=VALUE`.
     pub node_label: Vec<String>,
     /// The taints that the node is registered with, as `KEY[=VALUE]:EFFECT`.
@@ -55,6 +59,7 @@ impl ComponentOptions {
             emulated_version: self.emulated_version.clone().or(previous.emulated_version),
             store_quota: self.store_quota.or(previous.store_quota),
             local_storage_path: self.local_storage_path.clone().or(previous.local_storage_path),
+            metrics_bind_address: self.metrics_bind_address.or(previous.metrics_bind_address),
             node_label: or(&self.node_label, previous.node_label),
             node_taint: or(&self.node_taint, previous.node_taint),
             kube_apiserver_arg: or(&self.kube_apiserver_arg, previous.kube_apiserver_arg),

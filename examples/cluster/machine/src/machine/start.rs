@@ -182,6 +182,8 @@ pub(super) async fn start_control_plane(
 
             if ControlPlaneMembership::read(&machine.control_plane.node.data_dir)?.is_some() {
                 machine_controllers::start(&machine.control_plane, &handle).await?;
+            } else {
+                machine_controllers::label_node(&machine.control_plane, &handle.assembly).await;
             }
             handle
         }

@@ -68,6 +68,7 @@ impl PublishedSettings {
             virtual_ip,
             load_balancer_range,
             pod_network,
+            load_balancer_on_nodes,
             eviction_hard: _,
             image_gc_high_threshold: _,
             shutdown_grace_period: _,
@@ -92,6 +93,7 @@ impl PublishedSettings {
                 ingress_class,
                 virtual_ip,
                 load_balancer_range,
+                load_balancer_on_nodes,
                 gateway_api,
                 ingress_trusted_proxies,
             },
@@ -222,7 +224,7 @@ mod tests {
     #[test]
     fn all_settings_round_trip_through_config_maps() {
         let values = json!({"disable": ["dns"], "ingress-class": ["nginx"], "ingress-http-port": 0, "ingress-https-port": 8443,
-            "ingress-trusted-proxies": ["192.0.2.0/24"], "cluster-domain": "k8s.example",
+            "ingress-trusted-proxies": ["192.0.2.0/24"], "cluster-domain": "k8s.example", "load-balancer-on-nodes": true,
             "gateway-api": true, "virtual-ip": "192.0.2.9", "load-balancer-range": ["192.0.2.20", "192.0.2.29"], "pod-network": "vxlan",
             "eviction-hard": {}, "image-gc-high-threshold": 100, "shutdown-grace-period": "2m", "system-reserved": {"cpu": "1"}});
         let machine =

@@ -36,13 +36,7 @@ pub(crate) async fn start(
     let ready = volumes.ready();
     supervisor.spawn("volumes", volumes.run(supervisor.shutdown()));
 
-    if let Some(node) = membership.as_ref().map(|membership| membership.node.clone()) {
-        assembly
-            .reconcile("the node's control plane label", move |admin| {
-                label_control_plane_node(admin, node.clone())
-            })
-            .await;
-    }
+    label_node(spec, assembly).await;
 
     if membership.is_some() && !spec.store.is_external {
         let dir = spec.node.data_dir.clone();
@@ -59,6 +53,13 @@ pub(crate) async fn start(
     supervisor.spawn("controllers of the machine", controllers.run(membership, supervisor.shutdown()));
 
     is_ready_in_time("the volume provisioner", wait_until_ready(ready)).await.map(drop)
+}
+
+/// Keeps the control plane label on this machine's Node.
+pub(crate) async fn label_node(spec: &ControlPlaneSpec, assembly: &ComponentAssembler) {
+    let node = spec.node.name.clone();
+    let label = move |admin| label_control_plane_node(admin, node.clone());
+    assembly.reconcile("the node's control plane label", label).await;
 }
 
 async fn label_control_plane_node(admin: Client, node: String) -> Result<(), Failure> {

@@ -69,18 +69,18 @@ pub(crate) async fn start(
         ControlPlaneHosting::InProcess { command, .. } => Some(command.clone()),
         _ => None,
     };
-    if in_process_command.is_some() {
-        runtime = in_process::wrap_runtime(runtime, spec.local());
+    super::health_endpoint::check_addresses(&spec.kubelet.roles)?;
+    let component_pods = in_process::component_pods(spec, in_process_command.as_deref())?;
+    if !component_pods.is_empty() {
+        runtime = in_process::wrap_runtime(runtime, spec.local(), &component_pods);
     }
 
     let config = kubelet_config(&spec.kubelet, &role)?;
     let tls_limits = kube_cluster_programs::tls_flags::kubelet_limits(&config);
     let node = Node::with_config(runtime, config);
-    let node = policies
-        .into_iter()
-        .fold(proxy::add(node, &spec.proxy, assembly.supervisor())?, Node::network_policies);
+    let node = policies.into_iter().fold(proxy::add(node, &spec.proxy, assembly)?, Node::network_policies);
     let (node, other_nodes) = mesh::add(node, spec.network(), assembly)?;
-    let node = dns::add(node, &spec.dns, other_nodes, progress).await?;
+    let node = dns::add(node, &spec.dns, other_nodes, assembly.supervisor(), progress).await?;
 
     let board = health.clone();
     let health = Arc::new(move || board.page());
@@ -93,10 +93,7 @@ pub(crate) async fn start(
     let mut node = node.configure_agent(move |agent| {
         let agent = agent.with_local_volumes(storage::local(owned.local()));
         let agent = host_setup::with_graceful_shutdown(agent, owned.local());
-        match &in_process_command {
-            Some(command) => in_process::with_component_pods(agent, &owned, command),
-            None => Ok(agent),
-        }
+        Ok(agent.with_static_pods(component_pods)?)
     });
 
     if let ControlPlaneHosting::StaticPods(_, api_ready) = role {

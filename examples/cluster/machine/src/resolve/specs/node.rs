@@ -10,6 +10,7 @@ use kube_cluster_programs::role_arguments::{PROXY, ProxyOptions};
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::seam::Runtime;
 
+use super::MetricsSpec;
 use crate::config::backends::{CustomizeFnChain, OpenedRuntime};
 use crate::config::{BuiltinComponent, ClusterSettings, ComponentOptions, MachineConfig};
 use crate::host::local_node::LocalNode;
@@ -101,21 +102,32 @@ pub(crate) struct ProxySpec {
     pub(crate) node: LocalNode,
     pub(crate) is_enabled: bool,
     pub(crate) arguments: Vec<String>,
+    pub(crate) metrics_address: SocketAddr,
+    pub(crate) serves_load_balancers: bool,
+    /// The TCP ports of the API server, the kubelet and the ingress.
+    pub(crate) configured_ports: Vec<u16>,
 }
 
 impl ProxySpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        let mut configured_ports = vec![config.control_plane.secure_port, config.kubelet_port()];
+        if config.cluster.has(BuiltinComponent::Ingress) {
+            configured_ports.extend([config.cluster.ingress_http_port, config.cluster.ingress_https_port]);
+        }
         Self {
             node: node.clone(),
             is_enabled: config.cluster.has(BuiltinComponent::KubeProxy),
             arguments: config.roles.kube_proxy_arg.clone(),
+            metrics_address: MetricsSpec::new(&config.roles).proxy,
+            serves_load_balancers: config.cluster.load_balancer_on_nodes && node.owns_nftables(),
+            configured_ports,
         }
     }
 
     /// Returns kube-proxy's healthz and metrics bind addresses.
     pub(crate) fn bind_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
         let options: ProxyOptions = PROXY.read(&self.arguments)?;
-        Ok((options.healthz_bind_address, options.metrics_bind_address))
+        Ok((options.healthz_bind_address, self.metrics_address))
     }
 
     pub(crate) fn rules_config(&self) -> Result<kube_netproxy::Config, Failure> {
@@ -136,6 +148,7 @@ impl ProxySpec {
 #[derive(Clone)]
 pub(crate) struct DnsSpec {
     pub(crate) node: LocalNode,
+    pub(crate) metrics_address: Option<SocketAddr>,
     pub(crate) is_enabled: bool,
     pub(crate) cluster_domain: String,
 }
@@ -144,6 +157,7 @@ impl DnsSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
             node: node.clone(),
+            metrics_address: MetricsSpec::new(&config.roles).dns,
             is_enabled: config.cluster.has(BuiltinComponent::Dns),
             cluster_domain: config.cluster.cluster_domain.clone(),
         }

@@ -28,6 +28,11 @@ pub struct RoleOptions {
     #[arg(long, value_name = "DIR")]
     #[serde(skip_serializing_if = "Option::is_none")]
     local_storage_path: Option<PathBuf>,
+    /// Address for the metrics of the scheduler, controller manager, etcd, kube-proxy and DNS, such as 0.0.0.0
+    /// for Prometheus. The last three have no authentication [default: loopback].
+    #[arg(long, value_name = "IP")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metrics_bind_address: Option<std::net::IpAddr>,
     /// Labels of this node, set at every start.
     #[arg(long, value_delimiter = ',', value_parser = parse::label, value_name = "KEY=VALUE")]
     node_label: Vec<String>,
@@ -65,7 +70,8 @@ impl From<RoleOptions> for ComponentOptions {
             kube_scheduler_arg,
             kubelet_arg,
             kube_proxy_arg,
+            metrics_bind_address,
         } = flags;
-        assign!(Self::default(); emulated_version, store_quota, local_storage_path, node_label, node_taint, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg)
+        assign!(Self::default(); emulated_version, store_quota, local_storage_path, node_label, node_taint, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg, metrics_bind_address)
     }
 }
