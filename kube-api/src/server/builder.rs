@@ -542,8 +542,8 @@ impl Builder {
         let mut metrics = ApiServerMetrics::new(&registry, calls);
         reload::register(metrics.registry(), reloads.into_iter().flatten());
         let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
-        let audit = self.audit.map(auditing);
         let state = ApiServerState {
+            audit: self.audit.map(auditing),
             tracer: self.identity.tracer(&registry)?,
             identity_lease: self.identity.start_lease(&registry),
             zpages: zpages::describe(&registry.config, self.flags),
@@ -552,9 +552,9 @@ impl Builder {
             authenticator,
             authorizer,
             node_connector: self.nodes,
+            node_tunnels: Default::default(),
             heavy_pool: CpuHeavyRequestPool::new(),
             metrics,
-            audit,
             flow,
             shutdown: ShutdownState::default(),
             advertiser,

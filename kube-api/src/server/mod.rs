@@ -49,6 +49,7 @@ use crate::bootstrap::advertise::EndpointAdvertiser;
 use crate::bootstrap::identity::IdentityLease;
 use crate::extension::peer::PeerProxy;
 use crate::net::node::NodeConnector;
+use crate::net::node::reverse::NodeTunnels;
 use crate::policy::audit::Auditor;
 use crate::policy::auth::{Authenticator, Authorizer};
 use crate::policy::flow::FlowController;
@@ -69,6 +70,7 @@ struct ApiServerState {
     authenticator: Authenticator,
     authorizer: Arc<dyn Authorizer>,
     node_connector: Option<Arc<dyn NodeConnector>>,
+    node_tunnels: NodeTunnels,
     in_flight: inflight::InFlightLimiter,
     heavy_pool: heavy::CpuHeavyRequestPool,
     metrics: ApiServerMetrics,

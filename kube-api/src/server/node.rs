@@ -4,6 +4,7 @@ mod path;
 mod proxy;
 mod rewrite;
 mod target;
+pub(super) mod tunnel;
 
 use futures::{Stream, StreamExt};
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, UPGRADE};
@@ -19,6 +20,7 @@ use serde_json::Value;
 
 use super::call::{ApiRequest, ErrorEncoding, RequestBody};
 use super::{ApiServerState, respond};
+use crate::net::node::reverse::TunnelConnector;
 use crate::net::node::{
     KubeletAcceptsWebSockets, NodeAddress, NodeBody, NodeError, UnverifiedConnector, asks_for_upgrade,
     forward,
@@ -136,6 +138,8 @@ impl ApiServerState {
             parts.extensions.insert(KubeletAcceptsWebSockets);
         }
 
+        let tunnels = TunnelConnector { tunnels: &self.node_tunnels, tls: connector };
+        let connector = if tunnel::is_used_by(&node) { &tunnels } else { connector };
         let connector = if skips_verification { &UnverifiedConnector(connector) } else { connector };
         let request = Request::from_parts(parts, body);
         let kubelet = kubelet_address(&node, node_name, &self.registry.config.node_address_types)?;

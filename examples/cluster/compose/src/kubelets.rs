@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use kube::Client;
+use kube_api::node::reverse::TunnelStream;
 use kube_api::node::{Connection, NodeAddress, NodeConnector};
 use kube_api::serve::{ClientCertificate, ServeConfig, serve};
 use kube_api::{ApiServer, Body, User};
@@ -146,6 +147,10 @@ impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
         self.fallback.connect_unverified(node).await
     }
 
+    async fn connect_over(&self, stream: TunnelStream) -> Result<Box<dyn Connection>> {
+        self.fallback.connect_over(stream).await
+    }
+
     async fn dial(&self, address: SocketAddr, tls: bool) -> Result<Box<dyn Connection>> {
         self.fallback.dial(address, tls).await
     }
@@ -175,6 +180,10 @@ impl NodeConnector for RemoteKubeletConnector {
 
     async fn connect_unverified(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
         self.connector()?.connect_unverified(node).await
+    }
+
+    async fn connect_over(&self, stream: TunnelStream) -> Result<Box<dyn Connection>> {
+        self.connector()?.connect_over(stream).await
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> Result<Box<dyn Connection>> {

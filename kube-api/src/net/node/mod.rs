@@ -20,6 +20,7 @@ mod forward;
 mod insecure_tls;
 mod proxy;
 pub(crate) mod relay;
+pub mod reverse;
 mod tcp;
 mod tls;
 mod tunnel;
@@ -83,6 +84,15 @@ pub trait NodeConnector: Send + Sync + fmt::Debug {
     /// Any I/O error. Its message is shown to the API client.
     async fn connect_unverified(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         self.connect(node).await
+    }
+
+    /// Secures and authenticates a stream through a node's [tunnel](reverse), as [`connect`](Self::connect) does a
+    /// dialed connection. The default implementation always fails.
+    ///
+    /// # Errors
+    /// Any I/O error. Its message is shown to the API client.
+    async fn connect_over(&self, stream: reverse::TunnelStream) -> std::io::Result<Box<dyn Connection>> {
+        Err(std::io::Error::other(format!("this server cannot use the tunnel of node {}", stream.node)))
     }
 
     /// Connects to a target other than a kubelet: a pod, or another port of a node. If `tls` is set, the

@@ -9,6 +9,7 @@ use kube_api_pki::pki::Identity;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
+use super::reverse::TunnelStream;
 use super::{Connection, NodeAddress, NodeConnector, TcpConnector};
 use crate::net::egress::EgressType;
 use crate::net::serve::{IdentityFiles, TlsError};
@@ -66,6 +67,15 @@ impl TlsConnector {
     pub fn following(self, files: &Arc<IdentityFiles>) -> Self {
         Self { tls: files.apply_to_client_config(rustls::ClientConfig::clone(self.tls.config())).into() }
     }
+
+    fn without_verification(&self) -> Self {
+        let mut config = rustls::ClientConfig::clone(self.tls.config());
+        config.dangerous().set_certificate_verifier(Arc::new(Verifier::insecure()));
+        // A verified connection must never resume this session.
+        config.resumption = rustls::client::Resumption::disabled();
+
+        Self { tls: Arc::new(config).into() }
+    }
 }
 
 impl fmt::Debug for TlsConnector {
@@ -86,12 +96,15 @@ impl NodeConnector for TlsConnector {
     }
 
     async fn connect_unverified(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        let mut config = rustls::ClientConfig::clone(self.tls.config());
-        config.dangerous().set_certificate_verifier(Arc::new(Verifier::insecure()));
-        // A verified connection must never resume this session.
-        config.resumption = rustls::client::Resumption::disabled();
+        self.without_verification().connect(node).await
+    }
 
-        Self { tls: Arc::new(config).into() }.connect(node).await
+    async fn connect_over(&self, stream: TunnelStream) -> std::io::Result<Box<dyn Connection>> {
+        // Verifying the name keeps a node from passing the stream on to another kubelet.
+        let name = ServerName::try_from(stream.node).map_err(std::io::Error::other)?;
+        let tls = if stream.verify { self.tls.clone() } else { self.without_verification().tls };
+
+        Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, tls.connect(name, stream.io)).await??))
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, UPGRADE};
 use http::{Method, Request, Response};
 use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -31,6 +31,10 @@ use crate::net::turnstile::Turnstile;
 /// A type-erased service, so that the HTTP and TLS code is compiled once here rather than for each service type.
 pub(super) type BoxedService =
     BoxCloneSyncService<Request<Incoming>, Response<UnsyncBoxBody<Bytes, BoxError>>, Infallible>;
+
+/// An extension of upgrade requests, cancelled when the listener stops. Upgraded connections outlive it otherwise.
+#[derive(Clone, Default)]
+pub(crate) struct ListenerShutdown(pub(crate) CancellationToken);
 
 /// The state shared by all connections of a server.
 pub(super) struct ConnectionServer {
@@ -123,6 +127,9 @@ impl ConnectionServer {
                 Some(proxy) if is_proxy => _ = request.extensions_mut().insert(FrontProxyCertificate(proxy)),
                 Some(client) => _ = request.extensions_mut().insert(client),
                 None => {}
+            }
+            if request.headers().contains_key(UPGRADE) {
+                request.extensions_mut().insert(ListenerShutdown(self.shutdown.clone()));
             }
             let mut service = self.service.clone();
             let in_flight = InFlightRequest::begin(state);

@@ -53,6 +53,7 @@ pub use certificate::ClientCertificate;
 pub(crate) use certificate::{CertificateInfo, FrontProxyCertificate};
 pub(crate) use client_auth::RejectedCertificate;
 pub use config::ServeConfig;
+pub(crate) use connection::ListenerShutdown;
 pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;

@@ -31,6 +31,10 @@ impl ApiServerState {
             parts,
         };
 
+        if node::tunnel::is_requested(&call) {
+            return self.accept_tunnel(call);
+        }
+
         if node::is_for_node(&call.info) {
             return Box::pin(self.node_request(call, body)).await;
         }

@@ -18,7 +18,8 @@ use serde_json::Value;
 
 use super::rewrite::UrlRewriter;
 use super::target::{PodEndpoint, ProxyTarget, first_port, pod_endpoints, port_name};
-use super::{kubelet_address, map_node_error};
+use super::{kubelet_address, map_node_error, tunnel};
+use crate::net::node::reverse::TunnelConnector;
 use crate::net::node::{
     NodeAddress, NodeBody, NodeConnector, NodeError, forward, is_allowed_proxy_target, proxy_request,
     resolve_proxy_target,
@@ -33,6 +34,7 @@ const CORS_HEADER_SUFFIXES: [&str; 4] = ["credentials", "headers", "methods", "o
 /// The backend of a proxy request: a kubelet, or an address and whether it uses TLS.
 enum ProxyDestination {
     Kubelet(NodeAddress),
+    TunneledKubelet(NodeAddress),
     Direct(SocketAddr, bool),
 }
 
@@ -63,6 +65,11 @@ impl ApiServerState {
         let (backend, response) = match destination {
             ProxyDestination::Kubelet(node) => {
                 let result = forward(connector, &node, &path, Request::from_parts(parts, body)).await;
+                (node, result.map_err(map_node_error)?)
+            }
+            ProxyDestination::TunneledKubelet(node) => {
+                let tunnels = TunnelConnector { tunnels: &self.node_tunnels, tls: connector };
+                let result = forward(&tunnels, &node, &path, Request::from_parts(parts, body)).await;
                 (node, result.map_err(map_node_error)?)
             }
             ProxyDestination::Direct(address, tls) => {
@@ -139,8 +146,14 @@ impl ApiServerState {
         let target = ProxyTarget::parse(&info.name, "node")?;
         let node = self.get_core_object("nodes", "", target.name).await?;
         let kubelet = kubelet_address(&node, target.name, &self.registry.config.node_address_types)?;
+        let is_for_kubelet = target.port.is_empty() || target.port == kubelet.port.to_string();
+        if tunnel::is_used_by(&node) {
+            let refusal = || Error::bad_request("the node's tunnel reaches only its kubelet");
+            return is_for_kubelet.then_some(ProxyDestination::TunneledKubelet(kubelet)).ok_or_else(refusal);
+        }
+
         let ip = resolve_proxy_target(connector, &kubelet.host).await.map_err(Error::BadRequest)?;
-        if target.port.is_empty() || target.port == kubelet.port.to_string() {
+        if is_for_kubelet {
             return Ok(ProxyDestination::Kubelet(NodeAddress { host: ip.to_string(), ..kubelet }));
         }
         Ok(ProxyDestination::Direct(SocketAddr::new(ip, target.port_number(target.port)?), target.tls))
