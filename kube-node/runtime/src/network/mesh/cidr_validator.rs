@@ -72,6 +72,6 @@ impl<'a> PodCidrValidator<'a> {
     }
 }
 
-fn is_in_cluster_cidr(cluster: &[IpNet], address: IpAddr) -> bool {
+pub(super) fn is_in_cluster_cidr(cluster: &[IpNet], address: IpAddr) -> bool {
     cluster.iter().any(|range| range.contains(&address))
 }

@@ -6,8 +6,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::{IpNet, Ipv4Net};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt;
 
 use super::publish::NodeAnnotations;
+use super::{EXTERNAL_IPS_ANNOTATION, nat};
 use crate::network::family::IpFamily;
 
 /// The `containerRuntimeVersion` prefix of the simulated runtime, whose pods need no routes.
@@ -52,6 +54,8 @@ impl MeshNode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MeshPeer {
     pub(super) address: IpAddr,
+    pub(super) external_ip: Option<IpAddr>,
+    pub(super) is_behind_nat: bool,
     pub(super) ranges: Vec<IpNet>,
     pub(super) created: Option<Timestamp>,
     pub(super) uid: String,
@@ -75,6 +79,8 @@ impl MeshPeer {
             address,
             ranges,
             created: None,
+            external_ip: None,
+            is_behind_nat: false,
             uid: String::new(),
             is_ready: true,
             annotations: NodeAnnotations::default(),
@@ -99,11 +105,18 @@ impl MeshPeer {
             address,
             ranges,
             created,
+            external_ip: external_ip(node, family),
+            is_behind_nat: node.labels().get(nat::TUNNEL_LABEL).is_some_and(|value| value == "true"),
             uid: node.metadata.uid.clone().unwrap_or_default(),
             is_ready,
             annotations: NodeAnnotations::of(node),
         })
     }
+}
+
+fn external_ip(node: &Node, family: IpFamily) -> Option<IpAddr> {
+    let listed = node.annotations().get(EXTERNAL_IPS_ANNOTATION)?.split(',');
+    listed.filter_map(|ip| ip.parse().ok()).find(|ip| family.matches(*ip) && is_valid_node_ip(*ip))
 }
 
 fn is_valid_node_ip(address: IpAddr) -> bool {

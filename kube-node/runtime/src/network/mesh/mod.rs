@@ -26,6 +26,9 @@
 //! - [`Mode::WireGuard`] uses one interface with a peer per node, whose public key comes from a Node annotation.
 //!   nftables drops the packets of remote pods on every other interface, so a missing key or module never leads
 //!   to cleartext. The private key is replaced when the Node's UID changes.
+//! - If either of two nodes has the [`EXTERNAL_IPS_ANNOTATION`] or the label `cluster.local/node-tunnel=true`,
+//!   WireGuard keeps the endpoint that the kernel has learned, so only one of them has to be reachable. While
+//!   probes fail, each sync tries the peer's next address.
 //! - VXLAN negotiates nothing: a node's VXLAN endpoint uses the first address of its pod CIDR and a MAC address
 //!   derived from it. Nodes only need to agree on [`MeshConfig::vni`] and [`MeshConfig::port`], and that UDP
 //!   port must be open between them.
@@ -63,6 +66,7 @@
 //! | `entry` | routes, neighbour entries and FDB entries, and their diff (no I/O) |
 //! | `health`, `probe` | the choice of a path (no I/O), and the ICMP probes |
 //! | `publish` | the Node's annotations and condition (no I/O) |
+//! | `nat` | a peer's addresses across a NAT (no I/O) |
 //! | `wireguard` | keys, and the generic netlink client |
 //! | `message`, `kernel` | netlink messages and the netlink client |
 //! | `rules` | nftables rules that guard the tunnels, and masquerade pod traffic when another plugin provides the pod network |
@@ -76,6 +80,7 @@ mod health;
 mod kernel;
 mod machine;
 mod message;
+mod nat;
 mod plan;
 mod probe;
 mod publish;
@@ -98,6 +103,10 @@ pub type Machine = MeshNode;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `RouteSyncResult`")]
 pub type Applied = RouteSyncResult;
+
+/// The Node annotation with the comma-separated addresses at which WireGuard also tries to reach the node. An
+/// `ExternalIP` alone is not used, because a cloud provider's would move traffic off the private network.
+pub const EXTERNAL_IPS_ANNOTATION: &str = "cluster.local/external-ips";
 
 /// The type of the Node condition that is `True` while the node cannot reach the pods of another Ready node.
 /// `NetworkUnavailable` is not used because it taints the node, so one unreachable node would stop all scheduling.

@@ -5,16 +5,18 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::cidr_validator::PodCidrValidator;
+use super::cidr_validator::{PodCidrValidator, is_in_cluster_cidr};
 use super::entry::{ForwardingEntry, MacAddress, RouteDevice, TunnelDevice, VxlanDevice};
 use super::health::{HealthByNode, Path, PeerHealth};
 use super::machine::{MeshPeer, MeshPeers};
 use super::probe::{self, Probe};
-use super::wireguard::{PublicKey, WireGuardPeer, WireGuardPeers};
-use super::{MeshConfig, Mode};
+use super::wireguard::{PublicKey, Roaming, WireGuardPeer, WireGuardPeers};
+use super::{MeshConfig, Mode, nat};
 use crate::network::family::IpFamily;
 
 const DUPLICATE_KEY: &str = "another node has the same WireGuard key";
+/// Keepalives hold a NAT's mapping open while this process, and so its probes, are stopped.
+const KEEPALIVE_SECONDS: u16 = 25;
 
 /// The way the kernel's existing routes reach a node IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +82,8 @@ pub(super) fn plan(
     for (name, peer) in others {
         let ranges = validator.accept_cidrs(name, peer, &mut planner.plan.refused);
         if let Some(&first_cidr) = ranges.first() {
-            planner.add_node(&RemoteNode { name, peer, first_cidr, ranges }, reachability(peer.address));
+            let reachability = reachability(peer.address);
+            planner.add_node(&RemoteNode { name, peer, first_cidr, ranges, reachability });
         }
     }
     planner.finish()
@@ -92,6 +95,7 @@ struct RemoteNode<'a> {
     peer: &'a MeshPeer,
     first_cidr: IpNet,
     ranges: Vec<IpNet>,
+    reachability: NodeIpReachability,
 }
 
 struct Planner<'a> {
@@ -103,13 +107,18 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    fn add_node(&mut self, node: &RemoteNode<'_>, reachability: NodeIpReachability) {
+    fn add_node(&mut self, node: &RemoteNode<'_>) {
         use NodeIpReachability::{Local, OnLink, PointToPoint};
-        if reachability != Local {
-            self.plan.remote_cidrs.extend(&node.ranges);
+
+        // Across a NAT, another machine may have this one's node IP.
+        let crosses_nat = self.config.mode == Mode::WireGuard && nat::is_between(self.own, node.peer);
+        if node.reachability == Local && !crosses_nat {
+            return;
         }
-        match (self.config.mode, reachability) {
-            (Mode::None, _) | (_, Local) => {}
+
+        self.plan.remote_cidrs.extend(&node.ranges);
+        match (self.config.mode, node.reachability) {
+            (Mode::None, _) => {}
             (Mode::WireGuard, _) => self.add_wireguard(node),
             (Mode::Auto, OnLink(link)) => self.add_direct_with_fallback(node, link),
             (Mode::Direct, OnLink(link) | PointToPoint(link)) => {
@@ -176,12 +185,30 @@ impl Planner<'_> {
             // the CIDRs of both, and the kernel learns the endpoint from the node that has the private key.
             peer.allowed_ips.extend(&node.ranges);
             peer.endpoint = None;
+            peer.roaming = None;
             return self.report(node, DUPLICATE_KEY);
         }
         let endpoint = Some(SocketAddr::new(node.peer.address, self.config.tunnel_port(self.family())));
         let allowed_ips = node.ranges.iter().copied().collect();
-        self.plan.wireguard_peers.insert(key, WireGuardPeer { endpoint, allowed_ips });
+        let roaming = nat::is_between(self.own, node.peer).then(|| self.roaming(node));
+        let keepalive_seconds = if roaming.is_some() { KEEPALIVE_SECONDS } else { 0 };
+
+        self.plan
+            .wireguard_peers
+            .insert(key, WireGuardPeer { endpoint, allowed_ips, keepalive_seconds, roaming });
         self.add_probes(node, &[Path::Tunnel]);
+    }
+
+    fn roaming(&self, node: &RemoteNode<'_>) -> Roaming {
+        let port = self.config.tunnel_port(self.family());
+        let mut addresses = nat::addresses(self.own, node.peer, node.reachability);
+        addresses.retain(|address| !is_in_cluster_cidr(&self.config.cluster_cidrs, *address));
+
+        let health = self.health_of(node);
+        Roaming {
+            candidates: addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect(),
+            is_down: health.is_up(Path::Tunnel) == Some(false) && !health.is_changing(Path::Tunnel),
+        }
     }
 
     /// Probes `paths`, and reports the node if all of them are down.
@@ -203,9 +230,17 @@ impl Planner<'_> {
     }
 
     fn cause(&self, node: &RemoteNode<'_>, failed: &[Path]) -> String {
-        let allow = format!("allow UDP port {} between the nodes", self.config.tunnel_port(self.family()));
+        let port = self.config.tunnel_port(self.family());
+        let allow = match self.own.is_behind_nat && node.peer.is_behind_nat {
+            true => format!("forward UDP port {port} to one of the nodes, and set its external IP"),
+            false => format!("allow UDP port {port} between the nodes"),
+        };
+
         match (node.peer.annotations.mode, failed) {
             (Some(mode), _) if mode != self.config.mode => format!("it uses the mode {mode}"),
+            _ if self.config.mode != Mode::WireGuard && nat::is_between(self.own, node.peer) => {
+                "no answer, and only the mode wireguard crosses a NAT".to_owned()
+            }
             (_, [Path::Direct]) => "no answer by the direct route, use the mode auto or vxlan".to_owned(),
             (Some(Mode::WireGuard), _) => format!("no answer through WireGuard, {allow}"),
             (_, [Path::Tunnel]) => format!("no answer through VXLAN, {allow}"),

@@ -107,6 +107,34 @@ fn mesh_names_the_cause_for_an_unreachable_ready_node() {
 }
 
 #[test]
+fn wireguard_tries_the_addresses_of_a_node_behind_nat() {
+    let key = PublicKey([1; 32]);
+
+    for (node_ip, external_ip, expected) in [
+        ("192.168.1.2", "", "[192.168.1.2:51871]"),
+        ("192.168.1.2", "198.51.100.7", "[198.51.100.7:51871, 192.168.1.2:51871]"),
+        ("192.0.2.11", "198.51.100.7", "[192.0.2.11:51871, 198.51.100.7:51871]"),
+        // The local node has the same private address.
+        ("192.0.2.10", "198.51.100.7", "[198.51.100.7:51871]"),
+        ("192.0.2.10", "", "[]"),
+    ] {
+        let mut peers = two_nodes(Mode::WireGuard);
+        let peer = peers.get_mut("near").unwrap();
+        peer.address = node_ip.parse().unwrap();
+        peer.external_ip = external_ip.parse().ok();
+        peer.is_behind_nat = true;
+        peer.annotations.public_key = Some(key);
+
+        for (observed, is_down) in [(Observed::default(), false), (all_down(), true)] {
+            let plan = plan_with(Mode::WireGuard, &peers, observed);
+            let roaming = plan.wireguard_peers[&key].roaming.as_ref().unwrap();
+            assert_eq!(format!("{:?}", roaming.candidates), expected);
+            assert_eq!(roaming.is_down, is_down);
+        }
+    }
+}
+
+#[test]
 fn wireguard_routes_every_node_into_the_tunnel_and_a_copied_key_does_not_cut_off_its_owner() {
     let others = "a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 10.1.2.0/24\nc 198.51.100.7 10.1.3.0/24";
     let mut peers = parse_peers(&format!("{LOCAL_NODE}{others}"));

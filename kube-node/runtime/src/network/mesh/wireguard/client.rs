@@ -58,12 +58,12 @@ impl WireGuardClient {
                 .map_err(Error::io(format!("listen for WireGuard on UDP port {port}")))?;
             device = self.device(name)?;
         }
-        let removed = device.peers.keys().filter(|key| !peers.contains_key(*key));
+        let removed = device.peers.keys().filter(|key| !peers.contains_key(*key)).map(|key| (key, None));
         let changed = peers.iter().filter_map(|(key, desired)| {
-            device.peers.get(key).is_none_or(|found| !found.satisfies(desired)).then_some(key)
+            desired.update_for(device.peers.get(key)).map(|peer| (key, Some(peer)))
         });
-        for key in removed.chain(changed) {
-            self.set(name, |out| message::write_peer(out, key, peers.get(key)))
+        for (key, peer) in removed.chain(changed) {
+            self.set(name, |out| message::write_peer(out, key, peer.as_ref()))
                 .map_err(Error::io(format!("update the WireGuard peer {key}")))?;
         }
         Ok(device.public_key)

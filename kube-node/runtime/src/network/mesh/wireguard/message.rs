@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use ipnet::IpNet;
 use kube_netproxy_netlink::attribute::{AttributeWriter, find_attribute, list_items, parse_address};
 
-use super::{PrivateKey, PublicKey};
+use super::{PrivateKey, PublicKey, Roaming};
 use crate::network::family::octets;
 
 pub(super) const DEVICE_NAME: u16 = 2;
@@ -17,6 +17,7 @@ const DEVICE_PEERS: u16 = 8;
 const PEER_PUBLIC_KEY: u16 = 1;
 const PEER_FLAGS: u16 = 3;
 const PEER_ENDPOINT: u16 = 4;
+const PEER_KEEPALIVE: u16 = 5;
 const PEER_ALLOWED_IPS: u16 = 9;
 const ALLOWED_IP_FAMILY: u16 = 1;
 const ALLOWED_IP_ADDRESS: u16 = 2;
@@ -33,11 +34,25 @@ pub(in crate::network::mesh) struct WireGuardPeer {
     pub(in crate::network::mesh) endpoint: Option<SocketAddr>,
     /// The destinations that are sent to the peer, and the sources that are accepted from it.
     pub(in crate::network::mesh) allowed_ips: BTreeSet<IpNet>,
+    /// The interval of persistent keepalives, or 0 for none.
+    pub(in crate::network::mesh) keepalive_seconds: u16,
+    /// Overrides `endpoint` across a NAT.
+    pub(in crate::network::mesh) roaming: Option<Roaming>,
 }
 
 impl WireGuardPeer {
-    pub(super) fn satisfies(&self, desired: &Self) -> bool {
+    /// Returns the settings to write, unless the kernel's peer `found` is correct.
+    pub(super) fn update_for(&self, found: Option<&Self>) -> Option<Self> {
+        let current = found.and_then(|found| found.endpoint);
+        let endpoint = self.roaming.as_ref().map_or(self.endpoint, |roaming| roaming.next_endpoint(current));
+
+        let desired = Self { endpoint, ..self.clone() };
+        found.is_none_or(|found| !found.satisfies(&desired)).then_some(desired)
+    }
+
+    fn satisfies(&self, desired: &Self) -> bool {
         self.allowed_ips == desired.allowed_ips
+            && self.keepalive_seconds == desired.keepalive_seconds
             && (desired.endpoint.is_none() || self.endpoint == desired.endpoint)
     }
 }
@@ -63,6 +78,8 @@ impl Device {
             let Some(key) = array(attributes, PEER_PUBLIC_KEY) else { continue };
             let peer = self.peers.entry(PublicKey(key)).or_default();
             peer.endpoint = parse_endpoint(value(attributes, PEER_ENDPOINT)).or(peer.endpoint);
+            peer.keepalive_seconds =
+                array(attributes, PEER_KEEPALIVE).map_or(peer.keepalive_seconds, u16::from_ne_bytes);
             peer.allowed_ips
                 .extend(list_items(value(attributes, PEER_ALLOWED_IPS)).filter_map(parse_allowed_ip));
         }
@@ -84,6 +101,7 @@ pub(super) fn write_peer(out: &mut AttributeWriter<'_>, key: &PublicKey, peer: O
         if let Some(endpoint) = peer.endpoint {
             out.bytes(PEER_ENDPOINT, &sockaddr(endpoint));
         }
+        out.bytes(PEER_KEEPALIVE, &peer.keepalive_seconds.to_ne_bytes());
         out.nested(PEER_ALLOWED_IPS, |list| {
             peer.allowed_ips.iter().for_each(|range| write_allowed_ip(list, range))
         });
@@ -138,6 +156,8 @@ mod tests {
         WireGuardPeer {
             endpoint: endpoint.parse().ok(),
             allowed_ips: ranges.iter().map(|range| range.parse().unwrap()).collect(),
+            keepalive_seconds: 25,
+            roaming: None,
         }
     }
 

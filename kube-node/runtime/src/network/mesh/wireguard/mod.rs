@@ -3,7 +3,9 @@
 mod client;
 mod key;
 mod message;
+mod roaming;
 
 pub(super) use client::WireGuardClient;
 pub(super) use key::{PrivateKey, PublicKey};
 pub(super) use message::{WireGuardPeer, WireGuardPeers};
+pub(super) use roaming::Roaming;
