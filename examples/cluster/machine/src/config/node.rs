@@ -39,6 +39,9 @@ pub struct NodeConfig {
     pub images: ImageFlags,
     /// Whether to leave the host firewall unchanged. Default: rules for pod interfaces are added.
     pub no_firewall_rules: Option<bool>,
+    /// Whether API servers reach the kubelet over connections that the node opens. Only for workers. Default: false.
+    #[serde(rename = "nodeTunnel", skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<bool>,
 }
 
 impl NodeConfig {
@@ -58,6 +61,7 @@ impl NodeConfig {
             runtime_selection: self.runtime_selection,
             cgroup_driver: self.cgroup_driver.or(previous.cgroup_driver),
             images: self.images.or(previous.images),
+            tunnel: self.tunnel.or(previous.tunnel),
             no_firewall_rules: self.no_firewall_rules.or(previous.no_firewall_rules).or(Some(false)),
         }
     }

@@ -100,6 +100,11 @@ impl ApiServerFailover {
         Client::new(tower::service_fn(send), "default")
     }
 
+    /// Returns a client of one server, which must not predate the latest recovery.
+    pub(crate) fn client_of(&self, url: &Uri, config: &Config) -> kube::Result<Client> {
+        connect(config, url, self.epoch())
+    }
+
     /// Fails over if the current server is not ready and another one is. Reconnects to a server that has
     /// recovered from an outage.
     pub(crate) async fn check_and_fail_over(&self, others: &[String]) {

@@ -21,9 +21,14 @@ impl JoinRecord {
         Self::kubeconfig((&self.server, &self.ca), &json!({"client-certificate": file, "client-key": file}))
     }
 
+    /// Returns a client configuration with the node's current certificate.
+    pub(crate) async fn node_config(&self, dir: &Path) -> Result<kube::Config, Failure> {
+        client::config(self.node_kubeconfig(dir)?).await
+    }
+
     /// Returns a client that authenticates as the node and uses any API server that is ready.
     pub(crate) async fn node_client(&self, dir: &Path) -> Result<Client, Failure> {
-        let config = client::config(self.node_kubeconfig(dir)?).await?;
+        let config = self.node_config(dir).await?;
         Ok(self.servers().await?.client(config))
     }
 

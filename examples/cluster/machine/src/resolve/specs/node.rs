@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use kube_api::node::reverse;
 use kube_cluster_compose::{Failure, Node};
 use kube_cluster_programs::node_role::ImageFlags;
 use kube_cluster_programs::role_arguments::{PROXY, ProxyOptions};
@@ -53,6 +54,7 @@ impl NodeSpec {
 pub(crate) struct KubeletSpec {
     pub(crate) node: LocalNode,
     pub(crate) port: u16,
+    pub(crate) has_tunnel: bool,
     pub(crate) cluster: ClusterSettings,
     pub(crate) roles: ComponentOptions,
     pub(crate) images: ImageFlags,
@@ -60,11 +62,16 @@ pub(crate) struct KubeletSpec {
 
 impl KubeletSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        // The label is also set to `false`, because the kubelet removes no labels.
+        let mut roles = config.roles.clone();
+        roles.node_label.extend(config.node.tunnel.map(|is_on| format!("{}={is_on}", reverse::LABEL)));
+
         Self {
             node: node.clone(),
             port: config.kubelet_port(),
+            has_tunnel: config.node.tunnel == Some(true),
             cluster: config.cluster.clone(),
-            roles: config.roles.clone(),
+            roles,
             images: config.node.images.clone(),
         }
     }

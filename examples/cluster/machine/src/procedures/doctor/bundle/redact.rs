@@ -16,7 +16,7 @@ const PUBLIC_SETTINGS: &str = "addons-dir advertise-address authorization-mode b
     ingress-https-port kubeconfig kubelet-port load-balancer-on-nodes metrics-bind-address \
     load-balancer-cidr load-balancer-range log-format log-level maintenance-metrics-address no-firewall-rules node-ip \
     node-name pod-network private-registry runtime secure-port service-cidr shutdown-grace-period static-pods \
-    store-quota tls-san virtual-ip";
+    node-external-ip node-tunnel store-quota tls-san virtual-ip";
 
 /// A name that suggests a credential, with its separator, followed by the value up to a quote or the end of the line.
 const ASSIGNMENT: &str = r#"((?i-u:(?:password|passwd|passphrase|secret|token|credentials?|authorization|auth|[_-]key|apikey|signature))\\?["']?[ \t]*[:=][ \t]*(?:\\?["'])?(?:(?i-u:bearer|basic) )?)([^"'\\\s{\[][^"'\\\n]*)"#;
