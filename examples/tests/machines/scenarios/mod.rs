@@ -2,6 +2,7 @@
 
 mod containerd;
 mod etcd;
+mod nat;
 mod node_balancers;
 mod scrape_targets;
 mod status;

@@ -11,6 +11,7 @@ pub(crate) mod kubelet;
 pub(crate) mod labels;
 pub(crate) mod local_storage;
 pub(crate) mod maintenance;
+pub(crate) mod nat;
 mod node;
 pub(crate) mod node_name;
 mod roles;

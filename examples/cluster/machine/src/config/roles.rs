@@ -38,6 +38,9 @@ pub struct ComponentOptions {
     pub node_label: Vec<String>,
     /// The taints that the node is registered with, as `KEY[=VALUE]:EFFECT`.
     pub node_taint: Vec<String>,
+    /// The addresses at which other networks reach the node, at most one per IP family.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub node_external_ip: Vec<String>,
     /// Extra arguments for kube-apiserver.
     pub kube_apiserver_arg: Vec<String>,
     /// Extra arguments for kube-controller-manager.
@@ -62,6 +65,7 @@ impl ComponentOptions {
             metrics_bind_address: self.metrics_bind_address.or(previous.metrics_bind_address),
             node_label: or(&self.node_label, previous.node_label),
             node_taint: or(&self.node_taint, previous.node_taint),
+            node_external_ip: or(&self.node_external_ip, previous.node_external_ip),
             kube_apiserver_arg: or(&self.kube_apiserver_arg, previous.kube_apiserver_arg),
             kube_controller_manager_arg: or(
                 &self.kube_controller_manager_arg,
@@ -78,6 +82,7 @@ impl ComponentOptions {
         self.emulated_version.as_deref().map(kube_apiserver::emulated_version).transpose()?;
         self.node_label.iter().try_for_each(|label| labels::label(label).map(drop))?;
         self.node_taint.iter().try_for_each(|taint| labels::taint(taint).map(drop))?;
+        super::nat::normalize_external_ips(&mut self.node_external_ip)?;
 
         let path = self.local_storage_path.map(std::path::absolute).transpose();
         self.local_storage_path = path.map_err(|error| format!("--local-storage-path: {error}"))?;

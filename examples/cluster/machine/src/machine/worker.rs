@@ -1,18 +1,15 @@
 //! Starts a worker node.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::is_disk_full;
 use kube_cluster_programs::progress::Progress;
-use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 
-use crate::components::bootstrap::discover;
 use crate::components::bootstrap::failover::ApiServerFailover;
+use crate::components::bootstrap::{discover, endpoints};
 use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting};
 use crate::components::{host_setup, ingress, virtual_ips};
@@ -65,6 +62,7 @@ pub(super) async fn start(
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));
 
+    node::tunnels::start(&machine.node.kubelet, &joined, &servers, &assembly, health);
     supervisor.spawn_until_shutdown(
         "API servers",
         follow_servers(joined.clone(), dir.clone(), servers, identity.client()),
@@ -90,9 +88,7 @@ async fn follow_servers(
     servers: ApiServerFailover,
     client: kube::Client,
 ) {
-    let slices = Source::all::<EndpointSlice>(client, seed_for(&joined.node_name));
-    let mut cache =
-        WatchedMap::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls);
+    let mut cache = endpoints::watch(client, &joined.node_name);
 
     loop {
         let before = joined.clone();
@@ -112,11 +108,4 @@ async fn follow_servers(
             tracing::warn!(%error, "failed to save the API server list");
         }
     }
-}
-
-fn urls(slice: &EndpointSlice) -> Option<Vec<String>> {
-    let port = u16::try_from(slice.ports.as_ref()?.first()?.port?).ok()?;
-    let addresses =
-        slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
-    Some(addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect())
 }

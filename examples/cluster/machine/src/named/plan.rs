@@ -112,6 +112,7 @@ impl ClusterSpec {
             local_storage_path: own.local_storage_path.clone().or(shared.local_storage_path.clone()),
             node_label: both(|options| &options.node_label),
             node_taint: both(|options| &options.node_taint),
+            node_external_ip: both(|options| &options.node_external_ip),
             kubelet_arg: both(|options| &options.kubelet_arg),
             kube_proxy_arg: both(|options| &options.kube_proxy_arg),
             ..ComponentOptions::default()

@@ -95,6 +95,10 @@ impl JoinRecord {
         Ok(self.with_settings(machine))
     }
 
+    pub(crate) fn node(&self) -> &NodeConfig {
+        &self.node
+    }
+
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
         json_file::read(&dir.join(FILE))
     }

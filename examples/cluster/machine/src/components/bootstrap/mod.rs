@@ -4,6 +4,7 @@
 
 pub(crate) mod ca_rotation;
 pub(crate) mod discover;
+pub(crate) mod endpoints;
 pub(crate) mod epochs;
 pub(crate) mod failover;
 mod node_client;

@@ -117,6 +117,7 @@ async fn apply_custom_roles(client: &Client) -> Result<(), Failure> {
     ];
 
     let node_rule = |verb: &str| [json!({"verbs": [verb], "apiGroups": [""], "resources": ["nodes"]})];
+    let tunnel = [json!({"verbs": ["get"], "nonResourceURLs": [kube_api::node::reverse::PATH]})];
     let account = json!({"kind": "ServiceAccount", "name": APPROVER, "namespace": "kube-system"});
 
     for (name, rules, subject) in [
@@ -124,6 +125,7 @@ async fn apply_custom_roles(client: &Client) -> Result<(), Failure> {
         // Admission restricts this permission: a node may delete only its own Node, and only if the deletion
         // would not remove taints from the node.
         ("cluster:nodes-leave", &node_rule("delete")[..], group(NODES)),
+        ("cluster:nodes-open-tunnels", &tunnel[..], group(NODES)),
         ("cluster:kubelet-serving-approver", &approver[..], account),
     ] {
         let role = json!({"apiVersion": format!("{RBAC}/v1"), "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules});

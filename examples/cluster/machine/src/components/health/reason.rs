@@ -86,8 +86,9 @@ reasons! {
     NodeNotRegistered: "node", Error, 60, "restart `cluster` on that machine; its log says why it cannot register";
     NodeNotReady: "node", Error, 120, "run `cluster status` on that machine; if it is gone, `kubectl delete node`";
     KubeletUnreachable: "node", Error, 0,
-        "check that `cluster` runs there, and open its TCP port 10250 to the control plane nodes";
+        "check that `cluster` runs there, and open its TCP port 10250 to the control plane nodes; behind NAT, use `cluster join --node-tunnel`";
     ClockSkew: "node", Error, 0, "run `timedatectl set-ntp true` on all machines, or install chrony";
+    NodeTunnelDown: "node", Warning, 60, "let the node reach the advertised address of every API server, and upgrade those first";
     DiskPressure: "node", Error, 0, "free space on the data directory's disk, or lower --eviction-hard";
     MemoryPressure: "node", Error, 0, "give pods memory limits, move some to other nodes, or add memory";
     PIDPressure: "node", Error, 0, "find the pod that leaks processes, or raise kernel.pid_max";

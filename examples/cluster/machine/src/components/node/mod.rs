@@ -1,11 +1,13 @@
 //! Starts the machine's node. Control plane nodes and workers share this code, and differ only in their
 //! [`ControlPlaneHosting`].
 
+mod external_ip;
 pub(crate) mod mesh;
 pub(crate) mod pod_network;
 pub(crate) mod proxy;
 mod runtime;
 pub(crate) mod simulated;
+pub(crate) mod tunnels;
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -100,6 +102,7 @@ pub(crate) async fn start(
         node = node.hosts_api_server(api_ready);
     }
 
+    external_ip::publish(&spec.kubelet, assembly);
     Ok(assembly.start_node(spec.customize.apply(node))?)
 }
 
@@ -150,6 +153,7 @@ fn kubelet_config(spec: &KubeletSpec, role: &ControlPlaneHosting<'_>) -> Result<
             config.labels.extend(volumes::worker_labels());
             config.cluster_dns = cluster_dns.to_vec();
         }
+        _ if spec.has_tunnel => return Err(crate::config::nat::WORKERS_ONLY.into()),
         _ => {
             config.labels.extend([volume_label()]);
             config.cluster_dns = cluster_dns::address(&spec.node).into_iter().collect();

@@ -68,6 +68,10 @@ pub(super) struct JoinFlags {
     /// source address of the default route].
     #[arg(long, value_parser = families::parse_primary::<IpAddr>, value_name = "IP[,IP]")]
     node_ip: Option<IpAddr>,
+    /// For a worker that accepts no inbound connections, as behind NAT: carry logs, exec, metrics and volume requests over a
+    /// connection that it opens to each API server. `=false` reverts this.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    node_tunnel: Option<bool>,
     #[command(flatten)]
     network: CniFlags,
     #[command(flatten)]
@@ -127,11 +131,11 @@ impl JoinFlags {
         let Self {
             address, token, ca_hash, control_plane: _, certificate_key, store, etcd, dry_run, force,
             node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
-            no_firewall_rules, data_dir, options, maintenance, cluster, typed, log: _,
+            node_tunnel: tunnel, no_firewall_rules, data_dir, options, maintenance, cluster, typed, log: _,
         } = self;
         let second_ip = second_family.node_ip;
         let node = assign!(NodeConfig::default();
-            name, ip, second_ip, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
+            name, ip, second_ip, tunnel, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
         let roles = options.into();
         let maintenance = maintenance.into();
         let cluster = cluster.into();

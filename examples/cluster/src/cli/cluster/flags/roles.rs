@@ -39,6 +39,11 @@ pub struct RoleOptions {
     /// Taints that this node is registered with.
     #[arg(long, value_delimiter = ',', value_parser = parse::taint, value_name = "KEY[=VALUE]:EFFECT")]
     node_taint: Vec<String>,
+    /// The address at which other networks reach this node, such as that of a NAT that forwards to it; two addresses for
+    /// dual-stack. It becomes the Node's ExternalIP and a WireGuard endpoint.
+    #[arg(long, value_delimiter = ',', value_name = "IP[,IP]")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    node_external_ip: Vec<String>,
     /// Extra flag for kube-apiserver, such as oidc-issuer-url, audit-policy-file, feature-gates or
     /// enable-admission-plugins. Repeatable.
     #[arg(long, value_parser = |text: &str| API_SERVER.argument(text), value_name = "NAME=VALUE")]
@@ -65,6 +70,7 @@ impl From<RoleOptions> for ComponentOptions {
             local_storage_path,
             node_label,
             node_taint,
+            node_external_ip,
             kube_apiserver_arg,
             kube_controller_manager_arg,
             kube_scheduler_arg,
@@ -72,6 +78,6 @@ impl From<RoleOptions> for ComponentOptions {
             kube_proxy_arg,
             metrics_bind_address,
         } = flags;
-        assign!(Self::default(); emulated_version, store_quota, local_storage_path, node_label, node_taint, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg, metrics_bind_address)
+        assign!(Self::default(); emulated_version, store_quota, local_storage_path, node_label, node_taint, node_external_ip, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg, metrics_bind_address)
     }
 }

@@ -38,6 +38,7 @@ fn node_values(machine: &MachineConfig) -> Value {
         "data-dir": dir.to_string_lossy(),
         "node-name": machine.node_name(),
         "node-ip": machine.node_ips(),
+        "node-tunnel": node.tunnel == Some(true),
         "runtime": rootless::runtime_name(machine),
         "cgroup-driver": machine.cgroup_driver().to_string(),
         "kubelet-port": machine.kubelet_port(),
