@@ -138,7 +138,10 @@ pub(crate) async fn identity(
 /// Returns the subject names and the directory of the node's certificates.
 pub(crate) fn config(joined: &JoinRecord, dir: &Path) -> IdentityConfig {
     let mut config = IdentityConfig::new(&joined.node_name, dir.join("kubelet/pki"));
-    config.ips = stored::joined_node(joined, dir).ips();
+    // A tunnel needs only the name. A private IP that an older node has too would need manual approval.
+    if joined.node().tunnel != Some(true) {
+        config.ips = stored::joined_node(joined, dir).ips();
+    }
     config.seed = joined.node_name.bytes().fold(0, |seed, byte| seed * 31 % (1 << 40) + u64::from(byte));
     config
 }

@@ -65,6 +65,9 @@ pub(super) async fn observe(
     };
     let Some(joined) = joined else { return Ok((facts, None)) };
 
+    let is_worker = !is_control_plane && request.certificate_key.is_none();
+    crate::config::nat::check_tunnel(joined.node(), &joined.node_name, is_worker)?;
+
     let mut enrollment = DiscoveredJoinData { joined, control_plane: None };
     if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
         match observe_control_plane(&machine, &enrollment.joined, request, key).await {
