@@ -84,3 +84,27 @@ async fn empty_or_unfinished_addon_file_prunes_nothing() {
     drop(file);
     wait_until(|| machine.log().contains("deleted addon /api/v1/namespaces/default/secrets/mine")).await;
 }
+
+#[tokio::test]
+async fn addons_accept_exports_typed_lists_and_repeated_variables() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    machine.start("").await;
+
+    let export = "set -e
+        kubectl create deployment web --image web --replicas 0
+        kubectl create secret generic listed
+        kubectl get deployments -o yaml --show-managed-fields >export.yaml
+        kubectl get --raw /api/v1/namespaces/default/secrets >list.json
+        kubectl create deployment repeated --image web --replicas 0 --dry-run=client -o yaml |
+            sed 's/resources: {}/env: [{name: A, value: a}, {name: A, value: b}]/' >repeated.yaml
+        kubectl delete deployment/web secret/listed
+        mv export.yaml list.json repeated.yaml data/addons";
+    machine.shell(export).unwrap();
+
+    let objects = ["deployment/web", "secret/listed", "deployment/repeated"];
+    wait_until(|| objects.iter().all(|object| machine.has_object(object))).await;
+
+    machine.shell("sed -i 's/value: b/value: c/' data/addons/repeated.yaml").unwrap();
+    wait_until(|| machine.kubectl("get deployment/repeated -o jsonpath={..env[*].value}").unwrap() == "a c")
+        .await;
+}

@@ -5,7 +5,8 @@ use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
 use kube::Client;
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::Error::BuildRequest;
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::{PartialObjectMeta, Request};
 use kube_cluster_compose::Failure;
 use serde::{Deserialize, Serialize};
@@ -60,10 +61,8 @@ impl<'a> AddonApplier<'a> {
         let name = required("/metadata/name")?;
 
         let root = format!("/{}/{version}", if version.contains('/') { "apis" } else { "api" });
-        let resource = self
-            .discover_resource(version, kind)
-            .await?
-            .ok_or_else(|| format!("no such kind in {version}"))?;
+        let resource =
+            self.discover_resource(version, kind).await?.ok_or_else(|| unknown_kind_error(version))?;
         let path = match resource.namespaced {
             true => format!(
                 "{root}/namespaces/{}/{}",
@@ -73,9 +72,7 @@ impl<'a> AddonApplier<'a> {
             false => format!("{root}/{}", resource.name),
         };
 
-        let params = PatchParams::apply(FIELD_MANAGER).force().validation_strict();
-        let request = Request::new(&path).patch_metadata(name, &params, &Patch::Apply(object))?;
-        let stored: PartialObjectMeta = match self.client.request(request).await {
+        let stored = match self.write(&Request::new(&path), name, object).await {
             Err(kube::Error::Api(status)) => return Err(status.message.into()),
             stored => stored?,
         };
@@ -84,6 +81,31 @@ impl<'a> AddonApplier<'a> {
             stored.metadata.uid.unwrap_or_default(),
             AppliedObject { path, name: name.to_owned(), directory: self.directory.to_owned() },
         ))
+    }
+
+    async fn write(
+        &self,
+        collection: &Request,
+        name: &str,
+        object: &Value,
+    ) -> kube::Result<PartialObjectMeta> {
+        let params = PatchParams::apply(FIELD_MANAGER).validation_strict();
+        let apply = collection.patch_metadata(name, &params.clone().force(), &Patch::Apply(object));
+        match self.client.request(apply.map_err(BuildRequest)?).await {
+            // Server-side apply refuses a list with a repeated key, such as a variable's name. kubectl's does not.
+            Err(kube::Error::Api(status)) if status.message.contains("duplicate entries for key") => {}
+            applied => return applied,
+        }
+
+        let merge = collection.patch_metadata(name, &params, &Patch::Merge(object));
+        match self.client.request(merge.map_err(BuildRequest)?).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            merged => return merged,
+        }
+
+        let params = PostParams { field_manager: params.field_manager, dry_run: false };
+        let create = collection.create(&params, object.to_string().into_bytes());
+        self.client.request(create.map_err(BuildRequest)?).await
     }
 
     async fn discover_resource(&mut self, version: &str, kind: &str) -> Result<Option<APIResource>, Failure> {
@@ -125,4 +147,17 @@ impl<'a> AddonApplier<'a> {
             }
         }
     }
+}
+
+fn unknown_kind_error(version: &str) -> String {
+    let advice = match version.split('/').next() {
+        Some("helm.cattle.io") => {
+            ": k3s's Helm controller is not built in, so use helm, or put the output of `helm template` here"
+        }
+        Some("traefik.io" | "traefik.containo.us") => {
+            ": Traefik is not built in, so install it, or use an Ingress"
+        }
+        _ => "",
+    };
+    format!("no such kind in {version}{advice}")
 }

@@ -76,19 +76,15 @@ fn parse(text: &str) -> Result<Option<Vec<Value>>, Failure> {
         return Err("the file is empty: no addon is pruned until it is filled or deleted".into());
     }
 
-    let mut documents = kube_api_compat::yaml::documents::<Value>(text)?;
+    // JSON objects may follow each other without a separator, which is not YAML.
+    let json: Result<Vec<Value>, _> = serde_json::Deserializer::from_str(text).into_iter().collect();
+    let mut documents = json.or_else(|_| kube_api_compat::yaml::documents(text))?;
     documents.retain(|document| !document.is_null());
     if documents.is_empty() {
         return Ok(None);
     }
 
-    let unpacked = documents.into_iter().flat_map(|mut document| {
-        let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
-        let items =
-            document.get_mut("items").and_then(Value::as_array_mut).filter(|_| is_list).map(std::mem::take);
-        items.unwrap_or_else(|| vec![document])
-    });
-    Ok(Some(unpacked.collect()))
+    Ok(Some(documents.into_iter().flat_map(super::manifest::objects).collect()))
 }
 
 pub(super) fn describe(object: &Value) -> String {

@@ -7,6 +7,7 @@
 
 mod apply;
 mod directory;
+mod manifest;
 mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,49 @@
+//! Turns the documents of a manifest into objects that server-side apply accepts. Does no I/O.
+
+use serde_json::Value;
+
+/// The metadata that ties an export to the object that it was read from.
+const SERVER_METADATA: [&str; 8] = [
+    "creationTimestamp",
+    "deletionGracePeriodSeconds",
+    "deletionTimestamp",
+    "generation",
+    "managedFields",
+    "resourceVersion",
+    "selfLink",
+    "uid",
+];
+/// The counters that the cluster maintains. Every resync would reset them.
+const COUNTER_ANNOTATIONS: [&str; 2] =
+    ["deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation"];
+
+/// Returns the objects of a document, which is an object or a list.
+pub(super) fn objects(mut document: Value) -> Vec<Value> {
+    let item_kind = document["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
+    let mut items = match document.get_mut("items").filter(|_| item_kind.is_some()) {
+        Some(Value::Array(items)) => std::mem::take(items),
+        Some(Value::Null) => Vec::new(),
+        _ => return vec![without_server_fields(document)],
+    };
+
+    // The API omits the type from the items of a list such as `ConfigMapList`.
+    if let Some(kind) = item_kind.filter(|kind| !kind.is_empty()) {
+        for item in items.iter_mut().filter_map(Value::as_object_mut) {
+            item.entry("kind").or_insert_with(|| kind.clone().into());
+            item.entry("apiVersion").or_insert_with(|| document["apiVersion"].clone());
+        }
+    }
+
+    items.into_iter().flat_map(objects).collect()
+}
+
+fn without_server_fields(mut object: Value) -> Value {
+    for (pointer, keys) in
+        [("/metadata", &SERVER_METADATA[..]), ("/metadata/annotations", &COUNTER_ANNOTATIONS)]
+    {
+        if let Some(map) = object.pointer_mut(pointer).and_then(Value::as_object_mut) {
+            map.retain(|key, _| !keys.contains(&key.as_str()));
+        }
+    }
+    object
+}
