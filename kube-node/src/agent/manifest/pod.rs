@@ -44,10 +44,14 @@ fn decode(document: &Document) -> Result<Vec<Pod>, String> {
 }
 
 fn check_pod_kind(object: &Value) -> Result<(), String> {
-    for (field, expected) in [("apiVersion", "v1"), ("kind", "Pod")] {
+    let other_kinds = ": apply other kinds with kubectl, or move the file to the cluster's addons directory";
+
+    for (field, expected, advice) in [("kind", "Pod", other_kinds), ("apiVersion", "v1", "")] {
         let found = object.get(field).and_then(Value::as_str).unwrap_or_default();
         if !found.is_empty() && found != expected {
-            return Err(format!("{field}: {found:?} is invalid for a static pod, expected {expected:?}"));
+            return Err(format!(
+                "{field}: {found:?} is invalid for a static pod, expected {expected:?}{advice}"
+            ));
         }
     }
     Ok(())

@@ -22,6 +22,8 @@ const DOCKER_HUB_HOSTS: [&str; 3] = ["docker.io", "registry-1.docker.io", "index
 struct RegistriesYaml {
     mirrors: Option<BTreeMap<String, Option<MirrorEntry>>>,
     configs: Option<BTreeMap<String, Option<RegistryHostEntry>>>,
+    /// An older place for credentials, which generated files often have empty.
+    auths: Option<BTreeMap<String, serde::de::IgnoredAny>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -85,7 +87,11 @@ impl RegistriesConfig {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let document: Option<RegistriesYaml> =
             yaml::from_str(text).map_err(|error| redact_values(&error.to_string()))?;
-        let RegistriesYaml { mirrors, configs } = document.unwrap_or_default();
+        let RegistriesYaml { mirrors, configs, auths } = document.unwrap_or_default();
+        if auths.is_some_and(|auths| !auths.is_empty()) {
+            return Err("auths is not read: move each entry to `configs: {HOST: {auth: ENTRY}}`".to_owned());
+        }
+
         let mut registries = Self::default();
         for (name, entry) in mirrors.into_iter().flatten() {
             let mirror =

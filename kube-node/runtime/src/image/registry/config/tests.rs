@@ -85,3 +85,11 @@ fn registries_yaml_errors_name_cause_without_leaking_secrets() {
         assert!(error.contains(expected) && !error.contains("secret"), "{text}: {error}");
     }
 }
+
+#[test]
+fn auths_are_refused_with_their_replacement_unless_empty() {
+    RegistriesConfig::parse("auths: {}").unwrap();
+
+    let error = RegistriesConfig::parse("auths: {a.test: {username: me, password: hunter2}}").unwrap_err();
+    assert!(error.contains("configs: {HOST: {auth:") && !error.contains("hunter2"), "{error}");
+}
