@@ -18,7 +18,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    addresses,
+    addresses, cloud,
     drift::{NodeDigest, REQUIRED_LABELS},
     features::set_runtime_features,
     lease::timeout_error,
@@ -215,6 +215,7 @@ impl NodeStatusUpdater {
         let begun = measured.volumes_in_use.as_ref().map_or(0, |_| begun);
         let mut status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
         HostMemory::read(&self.config).apply_to_status(&mut status);
+        cloud::keep_addresses(&self.config, &old, &mut status);
         if let Some(info) = status.node_info.as_mut().filter(|_| self.config.reports_server_version) {
             info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
                 Some(previous) => previous.kubelet_version.clone(),
@@ -247,6 +248,7 @@ impl NodeStatusUpdater {
                 self.with_timeout(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
             patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
         }
+        cloud::adjust_patch(&self.config, &old, &status, &mut patch);
         let nodes = self.nodes();
         let params = PatchParams::default();
         let patch = Patch::Strategic(&patch);

@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::Taint;
 use kube_api_schema::names::{label_key, label_value};
+use kube_cluster_programs::binaries::kubelet;
 
 use super::ComponentOptions;
 
@@ -66,5 +67,16 @@ impl ComponentOptions {
                 }
             },
         ));
+
+        let is_new = |taint: &Taint| config.taints.iter().all(|other| other.key != taint.key);
+        let uninitialized = self.cloud_provider_taint().filter(is_new);
+        config.taints.extend(uninitialized);
+    }
+
+    pub(super) fn cloud_provider_taint(&self) -> Option<Taint> {
+        let mut arguments = self.kubelet_arg.iter().rev();
+        kubelet::cloud_provider_taint(
+            arguments.find_map(|argument| argument.strip_prefix("--cloud-provider="))?,
+        )
     }
 }

@@ -123,7 +123,7 @@ impl KubeletFlags {
             self.node_labels.iter().map(|label| label.split_once('=').unwrap_or((label.as_str(), "")));
         kubelet.labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         kubelet.labels.extend(self.local_volumes.iter().flat_map(|_| volumes::worker_labels()));
-        kubelet.taints.extend(self.cloud_provider_taint());
+        kubelet.taints.extend(self.cloud_provider.as_deref().and_then(cloud_provider_taint));
         kubelet.root_dir.clone_from(&self.root_dir);
         if document["podLogsDir"].as_str().unwrap_or_default().is_empty() {
             kubelet.log_dir = self.root_dir.join("logs");
@@ -144,17 +144,18 @@ impl KubeletFlags {
             .filter(|file_error| file_error.ends_with(cause))
             .unwrap_or_else(|| format!("{before}{cause}"))
     }
+}
 
-    /// Returns the `uninitialized` taint, which the cloud-controller-manager removes after initializing the node.
-    fn cloud_provider_taint(&self) -> Option<Taint> {
-        let is_external = self.cloud_provider.as_deref() == Some("external");
-        is_external.then(|| Taint {
-            key: "node.cloudprovider.kubernetes.io/uninitialized".into(),
-            value: Some("true".into()),
-            effect: "NoSchedule".into(),
-            time_added: None,
-        })
-    }
+/// Returns the taint for a value of `--cloud-provider`. The cloud-controller-manager removes it after initializing
+/// the node.
+#[doc(hidden)]
+pub fn cloud_provider_taint(provider: &str) -> Option<Taint> {
+    (provider == "external").then(|| Taint {
+        key: "node.cloudprovider.kubernetes.io/uninitialized".into(),
+        value: Some("true".into()),
+        effect: "NoSchedule".into(),
+        time_added: None,
+    })
 }
 
 /// Removes a field of `logging` if it is valid. Any other stays, to be reported as having no effect.

@@ -21,6 +21,7 @@ use crate::state_dir::StateDir;
 use crate::{demo, pod_validation, roles};
 use flags::KubeletFlags;
 
+pub use flags::cloud_provider_taint;
 pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
 pub use options::KubeletOptions;

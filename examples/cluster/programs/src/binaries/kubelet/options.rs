@@ -15,6 +15,9 @@ pub struct KubeletOptions {
     /// A KubeletConfiguration, YAML or JSON. Flags take precedence.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// `external` taints the node until a cloud-controller-manager has initialized it.
+    #[arg(long, value_parser = ["external", ""], value_name = "PROVIDER")]
+    cloud_provider: Option<String>,
     #[command(flatten)]
     fields: KubeletConfigOverrides,
 }
