@@ -1,4 +1,5 @@
 use std::ffi::OsString;
+use std::time::Duration;
 
 use kube_node::identity::{BootstrapToken, KeyHash};
 
@@ -16,6 +17,9 @@ pub struct JoinRequest {
     pub ca_hash: Option<KeyHash>,
     /// The key that decrypts the cluster's shared keys. If set, the machine joins as a control plane node.
     pub certificate_key: Option<CertificateKey>,
+    /// How long to keep trying while the cluster cannot be reached or verified, or does not know the token yet.
+    /// Default: zero, for one attempt.
+    pub wait: Duration,
     /// The arguments with which the process re-executes itself after joining. Set this if the original
     /// command line exposes the token to every user of the host.
     pub restart_arguments: Option<Vec<OsString>>,

@@ -8,4 +8,6 @@ pub(crate) mod endpoints;
 pub(crate) mod epochs;
 pub(crate) mod failover;
 mod node_client;
+pub(crate) mod prepared_tokens;
 pub(crate) mod rbac;
+pub(crate) mod token_secret;

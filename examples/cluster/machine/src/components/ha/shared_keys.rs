@@ -24,16 +24,15 @@ impl SharedKeys {
         &self,
         admin: &Client,
         membership: &ControlPlaneMembership,
+        key: &CertificateKey,
         token: &str,
-    ) -> Result<CertificateKey, Failure> {
-        let key = CertificateKey::generate()?;
+    ) -> Result<(), Failure> {
         let secrets = objects::namespaced::<Secret>(admin, "kube-system");
         let sealed = STANDARD.encode(key.seal(serde_json::to_vec(&(self, membership))?)?);
         let uid = secrets.get(token).await?.metadata.uid;
         let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": token, "uid": uid});
         let metadata = json!({"name": Self::SECRET, "ownerReferences": [owner]});
-        objects::put(&secrets, json!({"metadata": metadata, "data": {"sealed": sealed}})).await?;
-        Ok(key)
+        objects::put(&secrets, json!({"metadata": metadata, "data": {"sealed": sealed}})).await
     }
 
     /// Downloads and decrypts the keys, and returns them with the joining node's membership. Writes nothing.

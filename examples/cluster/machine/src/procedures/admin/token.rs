@@ -13,17 +13,16 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::client;
 use kube_cluster_programs::progress::Progress;
 use kube_node::identity::{BootstrapToken, ClusterInfo, KeyHash};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::components::bootstrap::rbac::{self, BOOTSTRAPPERS};
+use crate::components::bootstrap::rbac;
+use crate::components::bootstrap::token_secret::{self, SECRET_TYPE};
 use crate::components::ha;
 use crate::config::{CertificateKey, JoinRequest};
 use crate::procedures::error::Error;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
 
-const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
-const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 /// The maximum number of polls for a new token's `cluster-info` signature. Signing takes milliseconds, or as
 /// long as a controller manager failover.
 const MAX_POLLS: usize = 2400;
@@ -185,7 +184,7 @@ impl ClusterAdminAccess {
     async fn delete_secret<'a>(&self, token: &'a str) -> Result<&'a str, Failure> {
         let id = token.split('.').next().unwrap_or_default();
         let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
-        tokens.delete(&format!("{SECRET_NAME_PREFIX}{id}"), &DeleteParams::default()).await?;
+        tokens.delete(&token_secret::name(id), &DeleteParams::default()).await?;
         Ok(id)
     }
 
@@ -232,7 +231,7 @@ fn token_info(secret: &DynamicObject) -> Option<TokenInfo> {
     Some(TokenInfo { token: token.parse().ok()?, expires, description: field(secret, "description") })
 }
 
-fn format_token(token: &BootstrapToken) -> String {
+pub(super) fn format_token(token: &BootstrapToken) -> String {
     format!("{}.{}", token.id(), token.secret())
 }
 
@@ -242,17 +241,10 @@ fn token_secret(
     description: Option<String>,
     now: Timestamp,
 ) -> Value {
-    let mut data = json!({"token-id": token.id(), "token-secret": token.secret(), "auth-extra-groups": BOOTSTRAPPERS,
-        "usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true"});
-
-    if let Some(expiration) = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero()) {
-        data["expiration"] = expiration.round(jiff::Unit::Second).unwrap_or(expiration).to_string().into();
-    }
-    if let Some(description) = description {
-        data["description"] = description.into();
-    }
-
-    json!({"metadata": {"name": format!("{SECRET_NAME_PREFIX}{}", token.id())}, "type": SECRET_TYPE, "stringData": data})
+    let expires = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero());
+    let mut secret = token_secret::disabled(token, expires, description);
+    token_secret::enable(&mut secret);
+    secret
 }
 
 /// Waits while `cluster-info` has the address of a leader that has just stopped, since a join would go there.
@@ -333,8 +325,8 @@ async fn create_control_plane_token(
     }
 
     let signed = create_signed_token(&client, ttl, description).await?;
-    let key =
-        keys.upload(&client, &membership, &format!("{SECRET_NAME_PREFIX}{}", signed.token.id())).await?;
+    let key = CertificateKey::generate()?;
+    keys.upload(&client, &membership, &key, &token_secret::name(signed.token.id())).await?;
     Ok(SignedToken { key: Some(key), ..signed })
 }
 

@@ -14,6 +14,7 @@ use crate::components::bootstrap::discover;
 use crate::components::control_plane::version;
 use crate::components::ha::{EtcdMembershipClient, shared_store};
 use crate::config::{JoinRequest, MachineConfig};
+use crate::procedures::error::Error;
 use crate::procedures::report::Reporter;
 use crate::resolve::AwaitingSettings;
 use crate::state::fence::{self, RecoveryEpoch};
@@ -56,7 +57,8 @@ impl JoinExecutor<'_> {
             JoinStep::RemoveLeftovers => remove_leftovers(dir),
             JoinStep::RequestCertificate => {
                 let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
-                discover::request_certificate(&self.enrollment.joined, dir, token).await
+                let requested = discover::request_certificate(&self.enrollment.joined, dir, token).await;
+                Ok(requested.map_err(Error::Failed)?)
             }
             JoinStep::RemoveMember { id, name } => self.remove_member(&id, &name, reporter).await,
             JoinStep::VerifyStore => self.verify_store().await,

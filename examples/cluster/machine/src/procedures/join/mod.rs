@@ -6,16 +6,23 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
+use tokio::time::{Instant, sleep};
 
+use crate::components::bootstrap::discover;
 use crate::config::{JoinRequest, MachineConfig};
+use crate::procedures::error::Error;
 use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
 use executor::JoinExecutor;
 use plan::JoinStep;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The action that the caller takes after the join procedure.
 pub(crate) enum JoinOutcome {
@@ -28,7 +35,37 @@ pub(crate) enum JoinOutcome {
     },
 }
 
+/// Joins the cluster, and waits for it as long as the request allows.
 pub(crate) async fn run(
+    machine: &MachineConfig,
+    request: &JoinRequest,
+    progress: &Progress,
+) -> Result<JoinOutcome, Failure> {
+    let has_valid_address = request.address.as_deref().is_some_and(|address| discover::url(address).is_ok());
+    let wait = if has_valid_address && !request.dry_run { request.wait } else { Duration::ZERO };
+    let started = Instant::now();
+    let mut last_cause = String::new();
+
+    loop {
+        let cause = match attempt(machine, request, progress).await {
+            Err(error) if is_retryable(&error) && started.elapsed() < wait => error.to_string(),
+            outcome => return outcome,
+        };
+
+        if cause != last_cause {
+            progress.say(&format!("waiting for the cluster: {cause}"));
+            last_cause = cause;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns whether an exchange with the cluster failed. Refusals and errors in the configuration are final.
+fn is_retryable(error: &Failure) -> bool {
+    matches!(error.downcast_ref(), Some(Error::Failed(_)))
+}
+
+async fn attempt(
     machine: &MachineConfig,
     request: &JoinRequest,
     progress: &Progress,

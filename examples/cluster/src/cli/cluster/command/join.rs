@@ -50,6 +50,9 @@ pub(super) struct JoinFlags {
     store: Option<Store>,
     #[command(flatten)]
     etcd: EtcdFlags,
+    /// How long to keep trying while the cluster cannot be reached or verified, or does not know the token yet.
+    #[arg(long, default_value = "0s", value_parser = kube_api_compat::duration::parse_unsigned, value_name = "DURATION")]
+    wait: std::time::Duration,
     /// Run the preflight checks and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
@@ -129,7 +132,7 @@ impl JoinFlags {
     #[rustfmt::skip]
     pub(crate) fn into_config(self) -> (MachineConfig, JoinRequest) {
         let Self {
-            address, token, ca_hash, control_plane: _, certificate_key, store, etcd, dry_run, force,
+            address, token, ca_hash, control_plane: _, certificate_key, store, etcd, wait, dry_run, force,
             node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
             node_tunnel: tunnel, no_firewall_rules, data_dir, options, maintenance, cluster, typed, log: _,
         } = self;
@@ -143,7 +146,7 @@ impl JoinFlags {
         let store = store.unwrap_or(Store::Embedded);
         let control_plane = assign!(ControlPlaneConfig::default(); store, etcd);
         let config = assign!(MachineConfig::new(data_dir); node, control_plane, roles, maintenance, cluster, explicit);
-        (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, dry_run, force))
+        (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, wait, dry_run, force))
     }
 }
 

@@ -1,0 +1,130 @@
+//! Imports the bootstrap tokens that `cluster prepare` has made, each at most once.
+//!
+//! Removing their file is not enough, because configuration management may put it back. So a token is created
+//! disabled, then recorded in the cluster, and then enabled. After a crash between any two steps, it is neither lost
+//! nor created again once it has been valid.
+
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::{Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use kube_cluster_compose::{ComponentAssembler, Failure, objects};
+use kube_cluster_programs::json_file;
+use kube_node::identity::{BootstrapToken, KeyHash};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{rbac, token_secret};
+use crate::components::ha;
+use crate::config::CertificateKey;
+use crate::state::pki;
+use crate::state::shared_keys::SharedKeys;
+
+/// The path of the [`PreparedTokens`] in the first machine's data directory.
+pub(crate) const FILE: &str = "pki/prepared-tokens.json";
+/// The ConfigMap in `kube-system` whose keys are the IDs of the imported tokens.
+const IMPORTED: &str = "cluster-prepared-tokens";
+/// The annotation of a token's Secret until the token is enabled.
+const PENDING: &str = "cluster.local/import-pending";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PreparedTokens {
+    pub(crate) ca_hash: String,
+    pub(crate) expires: Timestamp,
+    pub(crate) worker: PreparedToken,
+    pub(crate) control_plane: Option<PreparedToken>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PreparedToken {
+    pub(crate) token: String,
+    pub(crate) certificate_key: Option<String>,
+}
+
+/// Imports the data directory's prepared tokens in the background, if it has any.
+pub(super) async fn start(dir: &Path, assembly: &ComponentAssembler) {
+    if dir.join(FILE).exists() {
+        let dir = dir.to_owned();
+        assembly.reconcile_once(FILE, move |admin| import_file(dir.clone(), admin)).await;
+    }
+}
+
+async fn import_file(dir: PathBuf, admin: Client) -> Result<(), Failure> {
+    let path = dir.join(FILE);
+    let prepared: PreparedTokens = serde_json::from_str(&kube_api_compat::text::read(&path)?)?;
+    let expires = prepared.expires;
+
+    if expires <= Timestamp::now() {
+        tracing::warn!("the tokens in {} expired at {expires}: use `cluster token create`", path.display());
+        return Ok(());
+    }
+    if KeyHash::of_certificate(pki::open(&dir)?.ca_pem())?.to_string() != prepared.ca_hash {
+        return Err("the tokens were prepared for another CA than pki/ca.crt".into());
+    }
+
+    // The workers' token comes last, because the other one restarts the control plane.
+    let importer = TokenImporter { dir, admin, expires };
+    let mut outcome = Ok(());
+    if let Some(token) = &prepared.control_plane {
+        outcome = importer.import(token, "prepared for control plane nodes").await;
+    }
+    importer.import(&prepared.worker, "prepared for workers").await?;
+
+    outcome.and_then(|()| json_file::remove(&path))
+}
+
+struct TokenImporter {
+    dir: PathBuf,
+    admin: Client,
+    expires: Timestamp,
+}
+
+impl TokenImporter {
+    async fn import(&self, prepared: &PreparedToken, description: &str) -> Result<(), Failure> {
+        let token: BootstrapToken = prepared.token.parse()?;
+        self.create_once(&token, description).await?;
+
+        let name = token_secret::name(token.id());
+        let secrets = objects::namespaced::<Secret>(&self.admin, "kube-system");
+        if !secrets.get_opt(&name).await?.is_some_and(|secret| secret.annotations().contains_key(PENDING)) {
+            return Ok(());
+        }
+
+        if let Some(key) = &prepared.certificate_key {
+            self.share_keys(&key.parse()?, &name).await?;
+        }
+
+        let mut enable = json!({"metadata": {"annotations": {PENDING: null}}});
+        token_secret::enable(&mut enable);
+        secrets.patch(&name, &PatchParams::default(), &Patch::Merge(&enable)).await?;
+        tracing::info!("imported the token {}, {description}", token.id());
+        Ok(())
+    }
+
+    async fn create_once(&self, token: &BootstrapToken, description: &str) -> Result<(), Failure> {
+        let maps = objects::namespaced::<ConfigMap>(&self.admin, "kube-system");
+        if maps.get_opt(IMPORTED).await?.is_some_and(|map| map.data["data"][token.id()].is_string()) {
+            return Ok(());
+        }
+
+        let mut secret = token_secret::disabled(token, Some(self.expires), Some(description.to_owned()));
+        secret["metadata"]["annotations"] = json!({PENDING: "true"});
+        objects::create(&objects::namespaced::<Secret>(&self.admin, "kube-system"), secret).await?;
+
+        objects::put(&maps, json!({"metadata": {"name": IMPORTED}, "data": {token.id(): self.expires}})).await
+    }
+
+    /// The promotion restarts the machine and so ends this task. The next start goes on from here.
+    async fn share_keys(&self, key: &CertificateKey, owner: &str) -> Result<(), Failure> {
+        let membership = ha::request_promotion(&self.dir, &self.admin).await?;
+        if membership.shared_store.is_some() {
+            rbac::allow_store_check(&self.admin).await?;
+        }
+
+        SharedKeys::read(&self.dir)?.upload(&self.admin, &membership, key, owner).await
+    }
+}
