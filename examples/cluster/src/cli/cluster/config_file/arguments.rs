@@ -6,7 +6,7 @@ use kube_api_compat::yaml;
 use kube_cluster_programs::stock_flags::cause;
 
 use super::document::{ConfigEntry, YamlValue};
-use super::{REDACTED, SECRET_FLAGS};
+use super::{REDACTED, SECRET_FLAGS, k3s};
 use crate::cli::cluster::flags::paths::has_value_type;
 
 /// Converts `entry` to command-line arguments, and validates them against `command`.
@@ -16,15 +16,25 @@ pub(super) fn validated_arguments(
     entry: &ConfigEntry,
 ) -> Result<Vec<String>, String> {
     let args = entry_arguments(arg, entry).map_err(|reason| format!("{}: {reason}", entry.key))?;
-    let error = command.clone().no_binary_name(true).try_get_matches_from(&args).err();
-    let Some(error) = error.filter(|error| error.kind() != ErrorKind::MissingRequiredArgument) else {
+
+    // clap stops at the first error, so each value of a repeatable flag is parsed alone.
+    let chunk_size = if matches!(arg.get_action(), ArgAction::Append) { 1 } else { usize::MAX };
+    let causes = Vec::from_iter(args.chunks(chunk_size).filter_map(|args| parse_error(command, args)));
+    if causes.is_empty() {
         return Ok(args);
-    };
-    Err(match SECRET_FLAGS.contains(&entry.key.as_str()) {
-        true => cause(&error)
-            .replace(&format!("'{}'", flatten_value(&entry.value, &str::to_owned).join(",")), REDACTED),
-        false => cause(&error),
-    })
+    }
+
+    let mut error = causes.join("; ");
+    if SECRET_FLAGS.contains(&entry.key.as_str()) {
+        error =
+            error.replace(&format!("'{}'", flatten_value(&entry.value, &str::to_owned).join(",")), REDACTED);
+    }
+    Err(k3s::with_advice(entry, error))
+}
+
+fn parse_error(command: &Command, args: &[String]) -> Option<String> {
+    let error = command.clone().no_binary_name(true).try_get_matches_from(args).err()?;
+    (error.kind() != ErrorKind::MissingRequiredArgument).then(|| cause(&error))
 }
 
 fn entry_arguments(
@@ -47,7 +57,7 @@ fn entry_arguments(
 }
 
 /// Flattens a YAML value to flag values: one per list element, and one `key=value` per map entry.
-fn flatten_value(value: &YamlValue, normalize: &dyn Fn(&str) -> String) -> Vec<String> {
+pub(super) fn flatten_value(value: &YamlValue, normalize: &dyn Fn(&str) -> String) -> Vec<String> {
     match value {
         YamlValue::Plain(text) if text.is_empty() => Vec::new(),
         YamlValue::Plain(text) => vec![normalize(text)],

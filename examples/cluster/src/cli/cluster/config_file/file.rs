@@ -10,7 +10,7 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::stock_flags::nearest;
 
 use super::document::{self, ConfigEntry, YamlValue};
-use super::{COMMAND_LINE_ONLY_FLAGS, CONFIG, DATA_DIR, arguments, find_arg, misnamed};
+use super::{COMMAND_LINE_ONLY_FLAGS, CONFIG, DATA_DIR, arguments, find_arg, k3s, misnamed};
 use crate::cli::cluster::flags::paths::has_value_type;
 
 /// The name of the config file in the data directory. `--config` overrides it.
@@ -67,21 +67,31 @@ pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<C
     if invocation.scope() == ConfigScope::All || is_doctor {
         additions.warnings = file.check_misnamed_files(&invocation)?;
     }
+
+    let mut errors = Vec::new();
     for entry in &file.entries {
         let location = format!("{}:{}", file.path.display(), entry.line);
         let with_location = |text| format!("{location}: {text}");
         let checked = if is_doctor { invocation.check_for_start(entry) } else { Ok(()) };
         let outcome = checked.and_then(|()| file.entry_effect(entry, &invocation)).map_err(with_location);
-        match outcome.or_else(|error| deferred(error).map(ConfigEntryOutcome::Args))? {
-            ConfigEntryOutcome::Ignored => {}
-            ConfigEntryOutcome::Warning(warning) => additions.warnings.push(with_location(warning)),
-            ConfigEntryOutcome::Args(args) => {
+        match outcome.or_else(|error| deferred(error).map(ConfigEntryOutcome::Args)) {
+            Err(error) => errors.push(error),
+            Ok(ConfigEntryOutcome::Ignored) => {}
+            Ok(ConfigEntryOutcome::Warning(warning)) => additions.warnings.push(with_location(warning)),
+            Ok(ConfigEntryOutcome::Args(args)) => {
                 additions.args.extend(args);
                 additions.locations.insert(entry.key.clone(), location);
             }
         }
     }
-    Ok(additions)
+
+    // The indent aligns the lines after `error: `.
+    if errors.is_empty() { Ok(additions) } else { Err(errors.join("\n       ")) }
+}
+
+fn unknown_key_error(entry: &ConfigEntry, command: &Command) -> String {
+    let key = &entry.key;
+    k3s::explain_key(entry).unwrap_or_else(|| format!("unknown key {key:?}{}", nearest(command, key)))
 }
 
 enum ConfigEntryOutcome {
@@ -109,7 +119,7 @@ impl<'a> SubcommandInvocation<'a> {
         let key = entry.key.as_str();
         let mut commands = [self.root].into_iter().chain(self.root.find_subcommand("join"));
         match commands.find_map(|command| Some((command, find_arg(command, key)?))) {
-            None => Err(format!("unknown key {key:?}{}", nearest(self.root, key))),
+            None => Err(unknown_key_error(entry, self.root)),
             Some(_) if COMMAND_LINE_ONLY_FLAGS.contains(&key) => {
                 Err(format!("{key} is only for the command line"))
             }
@@ -160,6 +170,11 @@ impl ConfigFile {
         Ok(file)
     }
 
+    /// Returns whether the file names a cluster to join, and the machine has none yet.
+    pub(crate) fn requests_join(&self) -> bool {
+        self.text("address").is_some() && !has_started(&self.data_dir)
+    }
+
     /// The value of a key, if it is a scalar.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         self.entries.iter().find(|entry| entry.key == key && !entry.value.is_null())?.value.text()
@@ -195,7 +210,7 @@ impl ConfigFile {
         }
         let Some(arg) = arg else {
             return if scope == ConfigScope::All {
-                self.check_unknown_key(key, invocation).map(ConfigEntryOutcome::Warning)
+                self.check_unknown_key(entry, invocation).map(ConfigEntryOutcome::Warning)
             } else {
                 Ok(ConfigEntryOutcome::Ignored)
             };
@@ -227,22 +242,28 @@ impl ConfigFile {
     /// Fails for any other unknown key, and for a `cluster join` key before the first start. A machine may
     /// switch commands and keep its file: the machine that created the cluster may rejoin it, and a joined
     /// machine may restore a backup.
-    fn check_unknown_key(&self, key: &str, invocation: &SubcommandInvocation<'_>) -> Result<String, String> {
+    fn check_unknown_key(
+        &self,
+        entry: &ConfigEntry,
+        invocation: &SubcommandInvocation<'_>,
+    ) -> Result<String, String> {
+        let key = entry.key.as_str();
         let is_join_flag =
             invocation.root.find_subcommand("join").is_some_and(|join| find_arg(join, key).is_some());
         if find_arg(invocation.root, key).is_some() {
             Ok(format!("{key} has no effect on `cluster join`"))
         } else if !is_join_flag {
-            Err(format!("unknown key {key:?}{}", nearest(invocation.command, key)))
+            Err(unknown_key_error(entry, invocation.command))
         } else if has_started(&self.data_dir) {
             Ok(format!("{key} has no effect without `cluster join`"))
         } else {
             // Continuing would create a new cluster when the user meant to join an existing one.
-            Err(format!("{key} is a flag of `cluster join`"))
+            let error = format!("{key} is a flag of `cluster join`");
+            Err(if self.text("ca-hash").is_some() { error } else { k3s::with_advice(entry, error) })
         }
     }
 }
 
 fn has_started(data_dir: &Path) -> bool {
-    data_dir.join("pki/ca.key").exists() || has_joined(data_dir)
+    (data_dir.join("pki/ca.key").exists() && !admin::is_only_prepared(data_dir)) || has_joined(data_dir)
 }

@@ -6,6 +6,7 @@
 mod arguments;
 mod document;
 mod file;
+mod k3s;
 mod misnamed;
 #[cfg(test)]
 mod tests;
@@ -67,6 +68,14 @@ pub(super) fn resolve(mut command: Command, mut args: Vec<OsString>) -> Result<R
         locations = additions.locations;
     }
     Ok(ResolvedArgs { matches: command.try_get_matches_from_mut(args)?, locations })
+}
+
+/// Returns the cause of an error of [`resolve`]. The config file's errors have no context, and keep their lines.
+pub(super) fn cause(error: &clap::Error) -> String {
+    match error.context().next() {
+        None => error.to_string().trim_start_matches("error: ").trim_end().to_owned(),
+        Some(_) => kube_cluster_programs::stock_flags::cause(error),
+    }
 }
 
 /// Returns the clap command for the flags of `cluster`, including `--config`.

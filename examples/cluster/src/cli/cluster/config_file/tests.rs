@@ -7,7 +7,10 @@ use super::*;
 use crate::cli::cluster::{Command as Typed, Flags};
 
 /// Parses `args` with `text` as the config file of a temporary data directory.
-fn parse_with_config<C: CommandFactory + FromArgMatches>(text: &str, args: &str) -> Result<C, String> {
+pub(super) fn parse_with_config<C: CommandFactory + FromArgMatches>(
+    text: &str,
+    args: &str,
+) -> Result<C, String> {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(CONFIG_FILE_NAME), text).unwrap();
     parse_in_dir(dir.path(), args)
@@ -184,4 +187,12 @@ fn join_only_and_first_node_config_keys_do_not_fail_startup() {
     let joined = "address: 192.0.2.1\ntoken: a\nca-hash: b\ncontrol-plane: true\ncertificate-key: c";
     parse_in_dir::<Typed>(data_dir_with_files(&[(CONFIG_FILE_NAME, joined), ("pki/ca.key", "")]).path(), "")
         .unwrap();
+}
+
+#[test]
+fn join_config_never_founds_cluster_with_prepared_ca() {
+    let files =
+        [(CONFIG_FILE_NAME, "address: 192.0.2.1"), ("pki/ca.key", ""), ("pki/prepared-tokens.json", "")];
+    let error = parse_in_dir::<Typed>(data_dir_with_files(&files).path(), "").unwrap_err();
+    assert!(error.contains("address is a flag of `cluster join`"), "{error}");
 }
