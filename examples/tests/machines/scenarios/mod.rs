@@ -8,3 +8,5 @@ mod scrape_targets;
 mod status;
 mod store;
 mod volumes;
+
+mod unattended;

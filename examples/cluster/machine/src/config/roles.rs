@@ -130,7 +130,7 @@ impl ComponentOptions {
     }
 
     pub(crate) fn has_taints(&self) -> bool {
-        self.node_taint.iter().any(|taint| !taint.is_empty())
+        self.node_taint.iter().any(|taint| !taint.is_empty()) || self.cloud_provider_taint().is_some()
     }
 
     /// Returns whether the user supplied their own EncryptionConfiguration.

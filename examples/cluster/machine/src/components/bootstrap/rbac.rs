@@ -41,7 +41,7 @@ const BINDINGS: [(&str, &str, &str); 6] = [
     ("cluster:nodes-serve-dns", "system:coredns", NODES),
 ];
 
-/// Applies the RBAC objects and `cluster-info` in the background.
+/// Applies the RBAC objects, `cluster-info` and any prepared tokens in the background.
 pub(crate) async fn allow_joining(
     spec: &ControlPlaneSpec,
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
@@ -56,6 +56,7 @@ pub(crate) async fn allow_joining(
     };
 
     assembly.reconcile_once("the objects that machines need to join", write).await;
+    super::prepared_tokens::start(&spec.node.data_dir, assembly).await;
     Ok(())
 }
 

@@ -95,7 +95,10 @@ pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure>
             &spec.authorization_modes,
         );
         membership.shared_store.clone_from(&spec.shared_store);
-        return membership.write(&spec.node.data_dir);
+        membership.write(&spec.node.data_dir)?;
+
+        // A requester in this process does not outlive the restart.
+        return json_file::remove(&request);
     }
 }
 

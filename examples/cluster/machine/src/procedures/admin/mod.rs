@@ -5,6 +5,7 @@ mod backup;
 mod certificate;
 mod config;
 mod encryption;
+mod prepare;
 pub(crate) mod status;
 mod token;
 mod user;
@@ -17,6 +18,7 @@ pub use backup::{
 pub use certificate::{check_certificates, rotate_certificates};
 pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
+pub use prepare::{PreparedInstall, UnattendedInstall, is_only_prepared};
 pub use status::{
     BackupStatus, CertificateStatus, KubeletState, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
     StatusFormat, StatusReport, StoreFilesStatus, status, status_as,

@@ -12,7 +12,6 @@ use kube_cluster_machine::admin::{EffectiveSetting, SettingSource};
 use kube_cluster_machine::{CustomBackends, JoinRequest, MachineConfig, admin, has_joined};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
-use kube_cluster_programs::stock_flags::cause;
 
 use super::join::JoinFlags;
 use crate::cli::cluster::config_file::{
@@ -86,7 +85,7 @@ impl StartArguments {
         {
             return Ok(args);
         }
-        let joins = has_joined(dir) || (file.text("address").is_some() && !dir.join("pki/ca.key").exists());
+        let joins = has_joined(dir) || file.requests_join();
         Ok(with_argv0(&[Vec::from_iter(joins.then(|| JOIN.into())), self.flags.clone()].concat()))
     }
 }
@@ -133,7 +132,7 @@ struct SettingRow {
 impl<'c> StartCommandLine<'c> {
     fn parse(root: &'c clap::Command, args: Vec<OsString>) -> Result<Self, Failure> {
         let ResolvedArgs { mut matches, locations } =
-            config_file::resolve(root.clone(), args).map_err(|error| cause(&error))?;
+            config_file::resolve(root.clone(), args).map_err(|error| config_file::cause(&error))?;
         match (matches.remove_subcommand(), root.find_subcommand(JOIN)) {
             (None, _) => Ok(Self { command: root, matches, locations }),
             (Some((name, matches)), Some(command)) if name == JOIN => {

@@ -16,6 +16,7 @@ mod kubeconfig;
 mod leave;
 mod named;
 mod plan;
+mod prepare;
 mod raise_version;
 mod recover;
 mod restore;
@@ -72,6 +73,8 @@ enum ClusterSubcommand {
     /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Write the CA, the tokens and the config files for an unattended install. Needs no cluster and no network.
+    Prepare(prepare::PrepareCommand),
     /// Show this machine's certificates and last backup, the store, and each machine with its build and its faults.
     /// Fails if there is a fault, and prints its cause and remedy.
     Status(status::StatusCommand),
@@ -208,6 +211,7 @@ impl Command {
                 interruptible(&shutdown, RETRY_HINT, command.run()).await
             }
             ClusterSubcommand::Completion(command) => command.run(),
+            ClusterSubcommand::Prepare(command) => command.run(),
             ClusterSubcommand::Token(command) => command.run().await,
             ClusterSubcommand::Status(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             ClusterSubcommand::Backup(command) => {

@@ -28,7 +28,8 @@ const BINARY_PATH: &str = "/usr/local/bin/cluster";
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceCommand {
     /// Copy this binary to /usr/local/bin, and enable and start it as a systemd service. On a machine that
-    /// has joined a cluster, the unit runs `cluster join`. Run it again to upgrade or to change flags;
+    /// has joined a cluster, or whose config file names one, the unit runs `cluster join`.
+    /// Run it again to upgrade or to change flags;
     /// omitted flags keep their values.
     Install {
         /// Drop the flags and environment variables of the installed unit.
@@ -174,6 +175,8 @@ fn unit_arguments(args: Vec<String>) -> Result<(Vec<String>, MachineConfig), Fai
         let data_dir = ["--data-dir".to_owned(), data_dir.display().to_string()];
         arguments =
             [&["join".to_owned()], &data_dir[..], &merge::merge(&command, &args, &data_dir).kept].concat();
+    } else if config_file_joins(&command, &args) {
+        arguments.insert(0, "join".to_owned());
     }
     if args.iter().any(|word| word.starts_with("--token") || word.starts_with("--certificate-key")) {
         return Err(
@@ -188,6 +191,16 @@ fn unit_arguments(args: Vec<String>) -> Result<(Vec<String>, MachineConfig), Fai
     let config = parsed.into_config()?.ok_or("--clean, --certificates-only and subcommands start nothing")?;
     config.validate()?;
     Ok((arguments, config))
+}
+
+/// Returns whether the config file is that of a joining or joined machine. Its errors are reported later.
+fn config_file_joins(command: &clap::Command, args: &[String]) -> bool {
+    let has_subcommand = args.first().is_some_and(|word| !word.starts_with('-'));
+    let flags = merge::select_flags(command, args, |name| ["config", "data-dir"].contains(&name));
+    let matches = command.clone().no_binary_name(true).try_get_matches_from(flags).ok();
+    let file = matches.and_then(|matches| config_file::ConfigFile::read(&matches).ok());
+
+    !has_subcommand && file.is_some_and(|file| file.requests_join() || has_joined(&file.data_dir))
 }
 
 async fn check_data_dir_not_in_use(dir: &Path) -> Result<(), Failure> {
