@@ -1,14 +1,21 @@
 //! Builds the demo image from this executable and its shared libraries, installed under the command names in
 //! [`crate::demo`].
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
 use kube_cluster_compose::Failure;
 use kube_node::image::{ImageConfig, ImageFile, ImageStore, Source, program_files};
+use parking_lot::Mutex;
 
 /// The name of the demo image.
 pub const NAME: &str = "localhost/demo";
 
 /// The name of the image for the control plane components, which are also this executable.
 pub const ROLES: &str = "localhost/cluster";
+
+/// The path that the executable had when this process built an image, by the image's ID.
+static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
 
 /// Builds the demo image, unless an identical one exists. Takes a few milliseconds, because the files are
 /// shared with the host instead of copied.
@@ -33,7 +40,7 @@ pub(crate) fn role_files() -> std::io::Result<Vec<ImageFile>> {
 
 /// Returns an image's files: this executable as `/bin/<command>`, its libraries, and symlinks to it for `names`.
 fn files(command: &str, names: impl Iterator<Item = &'static str>) -> std::io::Result<Vec<ImageFile>> {
-    let program = std::env::current_exe()?;
+    let program = executable();
     let path = format!("/bin/{command}");
     let mut files = vec![ImageFile { path: path.into(), source: Source::Host(program.clone()), mode: 0o755 }];
     for (path, real) in program_files(&program)? {
@@ -52,12 +59,23 @@ fn files(command: &str, names: impl Iterator<Item = &'static str>) -> std::io::R
     Ok(files)
 }
 
+/// Returns a path to the running binary, which an installer may have replaced.
+fn executable() -> PathBuf {
+    std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into())
+}
+
 async fn build_image(
     images: &ImageStore,
     image: &str,
     command: &str,
     files: Vec<ImageFile>,
 ) -> Result<(), Failure> {
+    // The same binary from another path would get another ID, which replaces the static pods.
+    let built_from = images.get(image).and_then(|image| BUILT.lock().get(&image.id).cloned());
+    if built_from.is_some_and(|path| path != executable()) {
+        return Ok(());
+    }
+
     let config = ImageConfig {
         entrypoint: Vec::new(),
         cmd: vec![format!("/bin/{command}")],
@@ -65,6 +83,7 @@ async fn build_image(
         working_dir: "/".into(),
         ..ImageConfig::default()
     };
-    images.build(image, files, config).await?;
+    let id = images.build(image, files, config).await?;
+    BUILT.lock().insert(id, executable());
     Ok(())
 }

@@ -176,7 +176,8 @@ fn write_file(source: &Source, target: &Path, mode: u32) -> io::Result<u64> {
             Ok(bytes.len() as u64)
         }
         Source::Host(path) => {
-            let real = fs::canonicalize(path)?;
+            // `/proc/self/exe` stays readable after its file has been replaced, but has no real path then.
+            let real = fs::canonicalize(path).unwrap_or_else(|_| path.clone());
             let meta = fs::metadata(&real)?;
             let same_mode = meta.mode() & 0o7777 == mode && meta.uid() == 0;
             if !same_mode || fs::hard_link(&real, target).is_err() {
