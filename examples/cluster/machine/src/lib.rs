@@ -70,6 +70,8 @@ pub use config::{
 };
 pub use entry::{main, main_with, run_helper};
 #[doc(hidden)]
+pub use host::executable::allow_upgrades;
+#[doc(hidden)]
 pub use host::neighbors::refuse_copy_of_running;
 pub use host::severity::Severity;
 pub use machine::handle::Machine;
@@ -82,6 +84,8 @@ pub use procedures::clean::{clean, force_clean};
 pub use procedures::doctor::{DoctorOptions, doctor, doctor_with};
 pub use procedures::error::Error;
 pub use state::joined::{has_joined, saved_log_flags};
+#[doc(hidden)]
+pub use state::rollout::rejected_settings;
 
 /// Procedures that change a machine's cluster membership or replace its data.
 ///
@@ -92,7 +96,7 @@ pub mod procedure {
     pub use crate::procedures::report::Report;
     pub use crate::procedures::{
         CaRotationPhase, CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore,
-        UninstallProcedure, VersionUpgradeProcedure,
+        RolloutAction, RolloutProcedure, UninstallProcedure, UpgradeProcedure, VersionUpgradeProcedure,
     };
 }
 

@@ -20,6 +20,7 @@ pub(crate) mod maintenance;
 pub(crate) mod node;
 mod readiness;
 pub(crate) mod restart;
+pub(crate) mod rollout;
 pub(crate) mod settings;
 pub(crate) mod static_pods;
 pub(crate) mod storage;

@@ -12,15 +12,21 @@ pub(crate) struct RestartRequest {
     pub(crate) reason: Option<String>,
     /// The new arguments of the process, if they must change.
     pub(crate) arguments: Option<Vec<OsString>>,
+    /// Whether to execute the installed binary. Any other restart keeps the running one.
+    pub(crate) is_upgrade: bool,
 }
 
 impl RestartRequest {
     pub(crate) fn because(reason: impl Into<String>) -> Failure {
-        Box::new(Self { reason: Some(reason.into()), arguments: None })
+        Box::new(Self { reason: Some(reason.into()), arguments: None, is_upgrade: false })
+    }
+
+    pub(crate) fn upgrade(build: &str) -> Failure {
+        Box::new(Self { reason: Some(format!("upgrading to {build}")), arguments: None, is_upgrade: true })
     }
 
     pub(crate) fn with_arguments(arguments: Vec<OsString>) -> Failure {
-        Box::new(Self { reason: None, arguments: Some(arguments) })
+        Box::new(Self { reason: None, arguments: Some(arguments), is_upgrade: false })
     }
 }
 

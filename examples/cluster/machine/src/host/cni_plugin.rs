@@ -98,7 +98,7 @@ fn install(data_dir: &Path, files: &CniPluginFiles) -> Result<(), Failure> {
     // veth pairs at its next start.
     list["plugins"][0]["delWithoutServer"] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
-    let executable = std::env::current_exe()?;
+    let executable = super::executable::path().to_owned();
     let text = format!("{list:#}\n");
 
     let with_path = |file: &Path, error: io::Error| format!("{}: {error}", file.display());

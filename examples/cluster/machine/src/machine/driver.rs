@@ -79,8 +79,9 @@ impl Driver {
         let _run = RunGuard::begin();
         let runtime = Builder::new_multi_thread().enable_all().build()?;
         let cleanup_runtime = Builder::new_current_thread().enable_time().build()?;
+        let dir = self.config.data_dir.clone();
         let lifecycle =
-            Lifecycle::new(self.owner, self.client.clone(), self.shutdown.clone(), self.board.clone());
+            Lifecycle::new(self.owner, dir, self.client.clone(), self.shutdown.clone(), self.board.clone());
 
         let run = AssertUnwindSafe(|| runtime.block_on(self.run_components(&lifecycle)));
         let outcome = match catch_unwind(run) {

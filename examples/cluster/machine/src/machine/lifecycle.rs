@@ -1,5 +1,6 @@
 //! One run of a machine's components, from their start until a shutdown, a failure or a restart.
 
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use tokio_util::sync::CancellationToken;
 use crate::components::control_plane::version;
 use crate::components::health::{HealthBoard, Reason};
 use crate::components::restart::RestartRequest;
+use crate::components::rollout::{RolloutAgent, revert};
 use crate::components::store::StoreRelease;
-use crate::components::{ha, health, host_setup, maintenance, settings, static_pods};
+use crate::components::{ha, health, host_setup, maintenance, static_pods};
 use crate::config::MachineConfig;
 use crate::resolve::ResolvedMachine;
 
@@ -45,6 +47,7 @@ impl Owner {
 
 pub(super) struct Lifecycle {
     owner: Owner,
+    data_dir: PathBuf,
     /// Holds a client while the components are ready.
     client: watch::Sender<Option<Client>>,
     pub(super) shutdown: CancellationToken,
@@ -63,11 +66,12 @@ pub(crate) struct RunningMachine {
 impl Lifecycle {
     pub(super) fn new(
         owner: Owner,
+        data_dir: PathBuf,
         client: watch::Sender<Option<Client>>,
         shutdown: CancellationToken,
         health: HealthBoard,
     ) -> Self {
-        Self { owner, client, shutdown, health, store: OnceLock::new(), lock: OnceLock::new() }
+        Self { owner, data_dir, client, shutdown, health, store: OnceLock::new(), lock: OnceLock::new() }
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -132,8 +136,13 @@ impl Lifecycle {
         let mut progress = self.progress();
         let mut stop_message = None;
 
+        revert::count_start(&self.data_dir);
         let components = async {
-            let running = match Box::pin(start(&supervisor, &mut progress)).await {
+            let started = tokio::select! {
+                started = Box::pin(start(&supervisor, &mut progress)) => started,
+                restart = revert::when_start_hangs(&self.data_dir) => Err(restart),
+            };
+            let running = match started {
                 Ok(running) => running,
                 Err(error) => return error,
             };
@@ -153,10 +162,11 @@ impl Lifecycle {
         }
 
         let has_failed = supervisor.shutdown().is_cancelled();
-        match (supervisor.stop().await, ended) {
-            (Err(failure), _) if has_failed => Err(failure.into()),
-            (_, ended) => Err(ended.unwrap_or_else(|| "a component has stopped the cluster".into())),
-        }
+        let error = match (supervisor.stop().await, ended) {
+            (Err(failure), _) if has_failed => failure.into(),
+            (_, ended) => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
+        };
+        Err(revert::after_failure(&self.data_dir, error))
     }
 
     fn report_ready(&self, RunningMachine { machine, assembly, .. }: &RunningMachine) {
@@ -181,12 +191,15 @@ async fn wait_for_restart(
     health: &HealthBoard,
 ) -> Failure {
     let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
+    let rollouts =
+        RolloutAgent::new(&machine.settings, &machine.health, &machine.node.kubelet.roles, assembly);
+
     let reason = tokio::select! {
         result = ha::await_promotion(&machine.promotion) => result.map(promoted),
         change = host_setup::wait_for_address_change(&machine.host.address) => Ok(change),
         change = maintenance::run(&machine.maintenance, health) => change,
         never = health::monitor(&machine.health, health, assembly.admin_without_retries()) => match never {},
-        restart = settings::wait_for_change(&machine.settings, assembly) => Err(restart),
+        restart = Box::pin(rollouts.run(health)) => Err(restart),
         restart = version::follow(&machine.version, assembly) => Err(restart),
     };
 

@@ -1,7 +1,7 @@
 //! A machine that is the whole program: it prints its progress, notifies systemd, and may re-execute the process.
 
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::Path;
 
 use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
@@ -12,6 +12,7 @@ use super::handle::{Machine, enter_rootless};
 use super::lifecycle::Owner;
 use crate::components::restart::RestartRequest;
 use crate::config::{JoinRequest, MachineConfig};
+use crate::host::executable;
 
 const PROGRAM: Owner = Owner::Program { needs_exec };
 
@@ -19,7 +20,8 @@ const PROGRAM: Owner = Owner::Program { needs_exec };
 /// Containers keep running after shutdown.
 ///
 /// The machine restarts in process, as a [`Machine`] does. It re-executes the process instead if it is rootless or has
-/// custom backends, if the executable has been replaced, or if a component does not stop.
+/// custom backends, or if a component does not stop. Only an [upgrade](crate::procedure::UpgradeProcedure) changes
+/// the binary.
 ///
 /// # Errors
 /// Fails if the configuration is invalid, or if a component fails to start or fails later.
@@ -48,6 +50,7 @@ pub async fn join(
 }
 
 async fn supervise(machine: Machine) -> Result<(), Failure> {
+    let installed = executable::path();
     if machine.ready().await.is_ok() {
         systemd::notify("READY=1");
     }
@@ -56,34 +59,27 @@ async fn supervise(machine: Machine) -> Result<(), Failure> {
     let restart = error.downcast::<RestartRequest>()?;
 
     // A rootless process could not return to the host's network namespace from any other thread.
-    let error = host_network::run(async move { Ok(exec(*restart)) }).await?;
+    let error = host_network::run(async move { Ok(exec(*restart, installed)) }).await?;
     Err(format!("{error}: start it again by hand").into())
 }
 
 /// Whether a restart needs a new process.
 fn needs_exec(config: &MachineConfig, restart: &RestartRequest) -> bool {
     let hides_token = restart.arguments.is_some();
-    let is_upgraded = current_executable().is_none();
     // A rootless node reads the host's networks only before it enters its namespaces.
     let is_rootless = host_network::is_separate();
 
     // An existing program's backends may work only once per process.
     let has_custom_backends = !config.backends.is_empty();
 
-    hides_token || is_upgraded || is_rootless || has_custom_backends
+    hides_token || restart.is_upgrade || is_rootless || has_custom_backends
 }
 
 /// Re-executes the process. Returns only on failure.
-fn exec(restart: RestartRequest) -> std::io::Error {
-    let mut words = std::env::args_os();
-    let name = words.next().unwrap_or_default();
-    let arguments = restart.arguments.unwrap_or_else(|| words.collect());
+fn exec(restart: RestartRequest, installed: &Path) -> std::io::Error {
+    let arguments = restart.arguments.unwrap_or_else(|| std::env::args_os().skip(1).collect());
+    let uses_installed = restart.is_upgrade || executable::is_running(installed);
 
-    let program = current_executable().unwrap_or_else(|| (&name).into());
-    std::process::Command::new(program).arg0(name).args(arguments).exec()
-}
-
-/// Returns `None` if the executable has been replaced since the process started.
-fn current_executable() -> Option<PathBuf> {
-    std::env::current_exe().ok().filter(|program| program.exists())
+    let program = if uses_installed { installed } else { Path::new(executable::RUNNING) };
+    std::process::Command::new(program).arg0(installed).args(arguments).exec()
 }

@@ -17,8 +17,8 @@ use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting, mesh, simulated};
 use crate::components::store::{self, OpenedStore};
 use crate::components::{
-    addons, certificates, disabled, encryption, host_setup, ingress, maintenance, settings, static_pods,
-    virtual_ips,
+    addons, certificates, disabled, encryption, host_setup, ingress, maintenance, rollout, settings,
+    static_pods, virtual_ips,
 };
 use crate::config::MachineConfig;
 use crate::config::store_spec::StoreSpec;
@@ -205,7 +205,8 @@ async fn start_cluster_services(
     let assembly = &handle.assembly;
     let control_plane = &machine.control_plane;
 
-    settings::restart_if_changed(&machine.settings, assembly).await?;
+    Box::pin(rollout::propose_at_start(&machine.settings, assembly.admin_without_retries())).await;
+    settings::SettingsFollower::new(&machine.settings, assembly).restart_if_changed().await?;
     settings::publish(&machine.settings, assembly).await;
     rbac::allow_joining(control_plane, handle).await?;
 

@@ -102,8 +102,13 @@ async fn follow_servers(
 
         servers.check_and_fail_over(&joined.others).await;
         joined.recovery = servers.epoch();
+
+        let save = |saved: &mut JoinRecord| {
+            saved.others.clone_from(&joined.others);
+            saved.recovery.clone_from(&joined.recovery);
+        };
         if joined != before
-            && let Err(error) = joined.write(&dir)
+            && let Err(error) = JoinRecord::update(&dir, save)
         {
             tracing::warn!(%error, "failed to save the API server list");
         }

@@ -85,7 +85,7 @@ impl Reporter {
         std::mem::take(&mut self.report())
     }
 
-    fn record(&self, steps: &[impl Display]) {
+    pub(super) fn record(&self, steps: &[impl Display]) {
         self.report().steps = steps.iter().map(ToString::to_string).collect();
     }
 
@@ -138,6 +138,8 @@ mod tests {
         require_send(UninstallProcedure::default().execute());
         require_send(CaRotationProcedure::default().execute(CaRotationPhase::Abort));
         require_send(VersionUpgradeProcedure::new(dir.into(), Default::default()).execute());
+        require_send(UpgradeProcedure::new(dir.into()).execute());
+        require_send(RolloutProcedure::new(MachineConfig::new(dir), RolloutAction::Retry).execute());
         require_send(access.issue_token(JoinRole::Worker, Default::default(), None));
         require_send(admin::take_backup(dir, Default::default(), None));
         require_send(join::run(&MachineConfig::new(dir), &Default::default(), &Progress::logged()));

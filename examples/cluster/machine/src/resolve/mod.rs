@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `stages`, `stored`, `ranges`, `custom_runtime` | the drivers, which get records from `state` and facts from `host` |
 //! | `settings`, `setting_owners`, `membership`, `cluster_dns` | decisions, without I/O |
+//! | `rollout` | the changed settings that a machine tries or rejects |
 //! | `resolved_machine`, `specs` | the result, and each component's part of it |
 
 pub(crate) mod cluster_dns;
@@ -14,6 +15,7 @@ pub(crate) mod custom_runtime;
 pub(crate) mod membership;
 pub(crate) mod ranges;
 mod resolved_machine;
+pub(crate) mod rollout;
 pub(crate) mod setting_owners;
 pub(crate) mod settings;
 pub(crate) mod specs;

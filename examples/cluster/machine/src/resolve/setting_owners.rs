@@ -26,6 +26,14 @@ pub(crate) enum SettingChangeNotice {
     Overridden { setting: String, by: String, value: Value },
 }
 
+impl SettingChangeNotice {
+    pub(super) fn setting(&self) -> &str {
+        let (Self::Set { setting, .. } | Self::Reset { setting, .. } | Self::Overridden { setting, .. }) =
+            self;
+        setting
+    }
+}
+
 impl fmt::Display for SettingChangeNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

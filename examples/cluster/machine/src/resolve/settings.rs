@@ -155,9 +155,7 @@ pub(crate) fn desired(
 
     if spec.sources.inherited.is_some() {
         spec.node.ranges = stored.as_ref().map_or(spec.node.ranges, PublishedSettings::ranges);
-    } else if let Some(own) =
-        owners.remove(&format!("{LEGACY_OWNER_PREFIX}{}", spec.endpoint.url().trim_start_matches("https://")))
-    {
+    } else if let Some(own) = owners.remove(&legacy_owner(&spec)) {
         owners.entry(node.clone()).or_insert(own);
     }
 
@@ -168,6 +166,34 @@ pub(crate) fn desired(
     merged.settings.cluster_domain =
         stored.map_or(spec.cluster.cluster_domain.clone(), |stored| stored.domain);
     (PublishedSettings::new(&spec, merged.settings, merged.owners), merged.notes)
+}
+
+/// Like [`desired`], but makes only the changes that are `accepted`. The others keep their stored values and owners,
+/// so that they still count as new.
+pub(crate) fn committed(
+    spec: &SettingsSpec,
+    stored: PublishedSettings,
+    accepted: &DeclaredSettings,
+) -> (PublishedSettings, Vec<SettingChangeNotice>) {
+    let (desired, mut notes) = desired(spec, Some(stored.clone()));
+    let mut kept = stored.settings().changes_from(&desired.settings());
+    kept.retain(|name, _| !accepted.contains_key(name));
+
+    let earlier = stored.owners.get(&spec.node.name).or_else(|| stored.owners.get(&legacy_owner(spec)));
+    let earlier = earlier.cloned().unwrap_or_default();
+    let mut owners = desired.owners.clone();
+    let own = owners.entry(spec.node.name.clone()).or_default();
+    own.retain(|name, _| !kept.contains_key(name));
+    own.extend(earlier.into_iter().filter(|(name, _)| kept.contains_key(name)));
+
+    let mut spec = spec.clone();
+    spec.node.ranges = desired.ranges();
+    notes.retain(|note| !kept.contains_key(note.setting()));
+    (PublishedSettings::new(&spec, desired.settings().with_values(&kept), owners), notes)
+}
+
+fn legacy_owner(spec: &SettingsSpec) -> String {
+    format!("{LEGACY_OWNER_PREFIX}{}", spec.endpoint.url().trim_start_matches("https://"))
 }
 
 #[cfg(test)]

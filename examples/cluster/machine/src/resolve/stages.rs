@@ -7,10 +7,10 @@ use kube_cluster_programs::progress::Progress;
 use kube_store::Store;
 
 use super::resolved_machine::ResolvedMachine;
-use super::settings::SettingSources;
+use super::settings::{SettingSources, SettingsSpec};
 use super::specs::{DataDirSpec, EncryptionSpec};
 use super::stored::{as_member, with_join_record, with_membership};
-use super::{custom_runtime, ranges, settings};
+use super::{custom_runtime, ranges, rollout, settings};
 use crate::config::store_spec::StoreSpec;
 use crate::config::{MachineConfig, Runtime};
 use crate::host::addresses;
@@ -18,6 +18,7 @@ use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::state::joined::JoinRecord;
 use crate::state::membership::ControlPlaneMembership;
+use crate::state::rollout::LocalRollout;
 use crate::state::settings::{PublishedSettings, read_latest};
 
 /// The results of the checks that follow the locking of the data directory.
@@ -122,7 +123,10 @@ impl AwaitingSettings {
         let node = LocalNode::detect(&config);
 
         let sources = SettingSources::new(&config, inherited);
-        let merged = settings::merge_stored(config, &node, &sources, stored)?;
+        let mut merged = settings::merge_stored(config, &node, &sources, stored.clone())?;
+        if let Some(stored) = stored.as_ref().or(sources.inherited.as_ref()) {
+            merged.cluster = rollout::stage(&SettingsSpec::new(&merged, &node, sources.clone()), stored);
+        }
         Ok(pin_ip_and_resolve(&merged, sources))
     }
 }
@@ -130,7 +134,9 @@ impl AwaitingSettings {
 /// Resolves a worker, whose record has all CIDRs and cluster-wide settings, and pins the node IP.
 pub(crate) fn worker(requested: MachineConfig, joined: &JoinRecord) -> Arc<ResolvedMachine> {
     let sources = SettingSources::new(&requested, Some(joined.settings.clone()));
-    pin_ip_and_resolve(&joined.apply(requested), sources)
+    let mut config = joined.apply(requested);
+    config.cluster = rollout::with_trial(config.cluster, &LocalRollout::read(&config.data_dir));
+    pin_ip_and_resolve(&config, sources)
 }
 
 /// Pins the node IP last, because its IP family is that of the final Service CIDR.

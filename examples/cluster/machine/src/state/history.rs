@@ -47,9 +47,11 @@ pub(crate) struct DataDirState {
 
 /// Identifies this binary by its size and modification time, because hashing it would take longer than startup.
 pub(crate) fn binary_fingerprint() -> String {
-    std::fs::metadata("/proc/self/exe")
-        .map(|file| format!("{}-{}", file.len(), file.mtime()))
-        .unwrap_or_default()
+    fingerprint(Path::new("/proc/self/exe"))
+}
+
+pub(crate) fn fingerprint(binary: &Path) -> String {
+    binary.metadata().map(|file| format!("{}-{}", file.len(), file.mtime())).unwrap_or_default()
 }
 
 impl DataDirState {

@@ -107,6 +107,17 @@ impl JoinRecord {
         json_file::write(&dir.join(FILE), self)
     }
 
+    /// Edits the record on disk, whose fields belong to several tasks.
+    pub(crate) fn update(dir: &Path, edit: impl FnOnce(&mut Self)) -> Result<(), Failure> {
+        static UPDATING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _guard = UPDATING.lock();
+        let Some(before) = Self::read(dir)? else { return Ok(()) };
+
+        let mut joined = before.clone();
+        edit(&mut joined);
+        if joined == before { Ok(()) } else { joined.write(dir) }
+    }
+
     pub(crate) fn forget(dir: &Path) -> Result<(), Failure> {
         json_file::remove(&dir.join(FILE))
     }

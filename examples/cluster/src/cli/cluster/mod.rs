@@ -71,6 +71,7 @@ impl CliRunner {
     /// Runs the CLI like [`main`], but with this runner's backends.
     pub fn main(self) -> ExitCode {
         self.version.into_iter().for_each(machine::set_build);
+        machine::allow_upgrades();
         machine::main_with(|| {
             let definition = Command::command().version(self.version.unwrap_or(env!("CARGO_PKG_VERSION")));
             let command = config_file::parse_with::<Command>(definition, std::env::args_os())

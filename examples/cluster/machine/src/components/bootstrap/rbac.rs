@@ -12,6 +12,7 @@ use crate::components::control_plane::{ControlPlaneHandle, api_server_names};
 use crate::components::ha;
 use crate::resolve::specs::ControlPlaneSpec;
 use crate::state::membership::ControlPlaneMembership;
+use crate::state::rollout;
 use crate::state::shared_keys::SharedKeys;
 
 const RBAC: &str = "rbac.authorization.k8s.io";
@@ -82,6 +83,7 @@ async fn apply_join_objects(client: &Client, cluster_info: Option<&ClusterInfo>)
         .await?;
     grant_get(client, "kube-system", "kubeadm:nodes-kubeadm-config", map("kubeadm-config"), &nodes).await?;
     grant_get(client, "kube-system", "kubeadm:kubelet-config", map("kubelet-config"), &nodes).await?;
+    grant_get(client, "kube-system", "cluster:rollout", map(rollout::CONFIG_MAP), &nodes[1..]).await?;
     grant_get(client, "kube-system", "kube-proxy", map("kube-proxy"), &nodes[..1]).await?;
     grant_get(
         client,

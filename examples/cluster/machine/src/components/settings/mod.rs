@@ -1,36 +1,33 @@
 //! Writes this machine's cluster-wide settings to their ConfigMaps, and polls those for changes.
 
+mod follower;
 mod kubeadm;
-
-use std::path::Path;
-use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
-use kube_ctrl_informer::outage::{self, Outage};
-use tokio::time::{sleep, timeout};
 
-use super::restart::RestartRequest;
-use crate::config::Store;
+use crate::config::settings::DeclaredSettings;
 use crate::resolve::setting_owners::SettingChangeNotice;
-use crate::resolve::settings::{SettingsSpec, desired};
-use crate::state::disk_space;
+use crate::resolve::settings::{SettingsSpec, committed};
 use crate::state::settings::{CLUSTER, KUBELET, LEGACY_OWNER_PREFIX, PublishedSettings, cached, save};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay between the restarts of two control plane nodes, because a change may replace their API servers.
-const RESTART_STAGGER: Duration = Duration::from_secs(15);
+pub(crate) use follower::{SettingsFollower, restart_delay};
 
-/// Continuously writes the cluster-wide settings that this control plane node's flags set to the
-/// `kubeadm-config` and `kubelet-config` ConfigMaps.
+/// Keeps the `kubeadm-config` and `kubelet-config` ConfigMaps up to date. Only a rollout changes a setting in them.
 pub(crate) async fn publish(spec: &SettingsSpec, assembly: &ComponentAssembler) {
     let spec = spec.clone();
-    assembly.reconcile("the cluster's settings", move |admin| write(spec.clone(), admin)).await;
+    assembly
+        .reconcile("the cluster's settings", move |admin| write(spec.clone(), admin, DeclaredSettings::new()))
+        .await;
 }
 
-async fn write(spec: SettingsSpec, admin: Client) -> Result<(), Failure> {
+/// Writes the ConfigMaps, with those of this machine's changes that are `accepted`.
+pub(crate) async fn write(
+    spec: SettingsSpec,
+    admin: Client,
+    accepted: DeclaredSettings,
+) -> Result<(), Failure> {
     let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
     let cluster = maps.get_opt(CLUSTER.0).await?;
     let kubelet = maps.get_opt(KUBELET.0).await?;
@@ -43,7 +40,7 @@ async fn write(spec: SettingsSpec, admin: Client) -> Result<(), Failure> {
         Some(stored) => without_deleted_owners(stored, &spec.node.name, &admin).await?,
         None => fallback(&spec)?,
     };
-    let (desired, notes) = desired(&spec, Some(base));
+    let (desired, notes) = committed(&spec, base, &accepted);
 
     let version = admin.apiserver_version().await?.git_version;
     let has_version =
@@ -104,80 +101,6 @@ fn log(note: &SettingChangeNotice) {
     match note {
         SettingChangeNotice::Reset { .. } => tracing::warn!("{note}"),
         SettingChangeNotice::Set { .. } | SettingChangeNotice::Overridden { .. } => tracing::info!("{note}"),
-    }
-}
-
-/// Returns the effective settings if they differ from those that the machine started with.
-async fn fetch_changed(spec: &SettingsSpec, assembly: &ComponentAssembler) -> Option<PublishedSettings> {
-    let stored = timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&assembly.admin_without_retries()))
-        .await
-        .ok()?
-        .ok()?;
-
-    let current = if assembly.is_control_plane() { desired(spec, Some(stored)).0 } else { stored };
-    let is_same = current.settings() == spec.cluster && current.ranges() == spec.node.ranges;
-    (!is_same && spec.store.kind != Store::Memory).then_some(current)
-}
-
-/// Returns the [`RestartRequest`] that applies the `current` settings, or `None` while they cannot be written to
-/// disk: the machine would stop and not start again.
-fn restart(
-    spec: &SettingsSpec,
-    assembly: &ComponentAssembler,
-    current: &PublishedSettings,
-    outage: &mut Outage,
-) -> Option<Failure> {
-    let before = spec.cluster.values();
-    let after = current.settings().values();
-    let names =
-        after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
-    let names =
-        Vec::from_iter(names.chain((current.ranges() != spec.node.ranges).then_some("ranges"))).join(", ");
-
-    let saved = disk_space::check_room_for_restart(&spec.node.data_dir)
-        .and_then(|()| if assembly.is_control_plane() { save(&spec.node.data_dir, current) } else { Ok(()) });
-    if let Err(error) = saved {
-        outage::record_failure(outage, "apply the cluster's changed settings", &*error);
-        return None;
-    }
-    Some(RestartRequest::because(format!("the cluster's settings have changed: {names}")))
-}
-
-/// Requests a restart if the settings have changed. A control plane node that started from its cache calls
-/// this before acting on the cached settings.
-pub(crate) async fn restart_if_changed(
-    spec: &SettingsSpec,
-    assembly: &ComponentAssembler,
-) -> Result<(), Failure> {
-    let Some(current) = fetch_changed(spec, assembly).await else { return Ok(()) };
-    restart(spec, assembly, &current, &mut Outage::default()).map_or(Ok(()), Err)
-}
-
-/// Returns how long this machine delays a restart that all control plane nodes perform, so that they restart
-/// one at a time.
-pub(crate) fn restart_delay(data_dir: &Path, node_name: &str) -> Duration {
-    cached(data_dir).ok().flatten().map_or(Duration::ZERO, |settings| delay(node_name, &settings))
-}
-
-fn delay(node_name: &str, settings: &PublishedSettings) -> Duration {
-    let position = settings.owners.keys().position(|owner| owner == node_name);
-    RESTART_STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
-}
-
-/// Waits for the settings to change, then returns a [`RestartRequest`].
-pub(crate) async fn wait_for_change(spec: &SettingsSpec, assembly: &ComponentAssembler) -> Failure {
-    let mut outage = Outage::default();
-    loop {
-        sleep(POLL_INTERVAL).await;
-        let Some(current) = fetch_changed(spec, assembly).await else { continue };
-
-        // Always wait at least a second, because the two ConfigMaps are not written atomically.
-        sleep(delay(&spec.node.name, &current) + Duration::from_secs(1)).await;
-        if let Some(current) = fetch_changed(spec, assembly).await
-            && let Some(request) = restart(spec, assembly, &current, &mut outage)
-        {
-            return request;
-        }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::role::{LeaveMarker, PersistedJoinState};
-use crate::state::{former_join, history, settings, store};
+use crate::state::{former_join, history, rollout, settings, store};
 
 const DATA_DIRS: [&str; 2] = ["store", "pki"];
 /// The files to remove from a control plane node. `node.json` is kept, so that the machine that created the
@@ -139,6 +139,7 @@ pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
     }
 
     json_file::remove(&dir.join(history::FILE))?;
+    json_file::remove(&dir.join(rollout::FILE))?;
     JoinRecord::forget(dir)?;
     ControlPlaneMembership::forget(dir)
 }

@@ -18,12 +18,12 @@ use crate::config::store_spec::StoreSpec;
 use crate::procedures::recover::stop_static_pods;
 use crate::procedures::report::Reporter;
 use crate::state::history::{self, DataDirState};
-use crate::state::{fence, former_join, node_name, settings, store_kind};
+use crate::state::{fence, former_join, node_name, rollout, settings, store_kind};
 
 /// The files that tie the machine to its former cluster. `joined.json` is moved first, because without the HA
 /// membership record it would mark the machine as a worker.
-const MEMBERSHIP_FILES: [&str; 5] =
-    ["joined.json", "control-plane.json", "kubelet/pki", settings::CACHE_FILE, version::FILE];
+const MEMBERSHIP_FILES: [&str; 6] =
+    ["joined.json", "control-plane.json", "kubelet/pki", settings::CACHE_FILE, rollout::FILE, version::FILE];
 
 pub(super) struct RestoreExecutor {
     machine: MachineConfig,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
@@ -59,6 +59,18 @@ impl ConfigCommand {
 }
 
 impl StartArguments {
+    /// Adds `--data-dir` to the flags, unless they have it.
+    pub(super) fn in_data_dir(flags: Vec<String>, data_dir: PathBuf) -> Self {
+        let has_data_dir = flags.iter().any(|flag| flag.starts_with("--data-dir"));
+        let added = ["--data-dir".into(), data_dir.into()].into_iter().filter(|_| !has_data_dir);
+        Self { flags: flags.into_iter().map(OsString::from).chain(added).collect() }
+    }
+
+    pub(super) fn config(&self) -> Result<MachineConfig, Failure> {
+        let root = config_file::with_config(super::Command::command());
+        Ok(StartCommandLine::parse(&root, self.command_line(&root)?)?.config()?.0)
+    }
+
     /// Returns the command line that would start the machine. It uses `join` if the machine has joined a
     /// cluster, or if the config file names a cluster to join.
     fn command_line(&self, root: &clap::Command) -> Result<Vec<OsString>, Failure> {

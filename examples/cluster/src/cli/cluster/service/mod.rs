@@ -24,6 +24,8 @@ const UNIT_NAME: &str = "cluster.service";
 const UNIT_PATH: &str = "/etc/systemd/system/cluster.service";
 /// The install path of the binary, so that the unit does not run it from a build directory.
 const BINARY_PATH: &str = "/usr/local/bin/cluster";
+/// The binary of the Debian package. It is linked and not copied, so that a newer package reaches the unit.
+const PACKAGED_PATH: &str = "/usr/bin/kube-cluster";
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceCommand {
@@ -123,6 +125,10 @@ async fn install(args: Vec<String>, installed: Option<String>) -> Result<(), Fai
         let cause = last_error().await.unwrap_or_else(|| error.to_string());
         return Err(format!("{UNIT_NAME} is installed, but does not start: {cause}").into());
     }
+    if let Some(rejection) = kube_cluster_machine::rejected_settings(&config.data_dir) {
+        return Err(format!("{UNIT_NAME} is running with the cluster's settings, because {rejection}").into());
+    }
+
     let kubeconfig = Some(config.kubeconfig()).filter(|file| file.exists());
     let export = kubeconfig.map(|file| format!("\n\n{}", export_hint(&file))).unwrap_or_default();
     Progress::new().say(&format!(
@@ -219,6 +225,14 @@ async fn check_data_dir_not_in_use(dir: &Path) -> Result<(), Failure> {
 
 /// Installs the current binary atomically, by renaming a copy, so that a running instance is not affected.
 fn install_binary() -> Result<(), Failure> {
+    if std::env::current_exe().is_ok_and(|path| path == Path::new(PACKAGED_PATH)) {
+        let link = format!("{BINARY_PATH}.link");
+        json_file::remove(Path::new(&link))?;
+        let linked =
+            std::os::unix::fs::symlink(PACKAGED_PATH, &link).and_then(|()| fs::rename(&link, BINARY_PATH));
+        return Ok(linked.map_err(|error| format!("{BINARY_PATH}: {error}"))?);
+    }
+
     let copy = |file: &mut fs::File| {
         std::io::copy(&mut fs::File::open("/proc/self/exe")?, file)?;
         // Every user may run it, whatever root's umask is.

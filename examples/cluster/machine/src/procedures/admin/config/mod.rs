@@ -100,7 +100,11 @@ pub async fn validate_config(machine: MachineConfig, request: Option<&JoinReques
     let sets_lan_addresses = machine.cluster.has_virtual_ips();
     mesh::check(&PodNetworkSpec::detect(&machine))?;
 
-    let machine = ConfigPreview::resolve(machine).await?.machine;
+    let ConfigPreview { machine, mut rejected, .. } = ConfigPreview::resolve(machine).await?;
+    if let Some(rejection) = rejected.pop() {
+        return Err(rejection.into());
+    }
+
     if role == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
         ranges::choose_initial(&machine, drop)?;
     }

@@ -10,9 +10,10 @@ use super::{EffectiveSetting, SettingSource, cluster_exists};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
 use crate::resolve::settings::{SettingSources, merge_stored};
-use crate::resolve::{ranges, stored};
+use crate::resolve::{ranges, rollout, stored};
 use crate::state::joined::JoinRecord;
 use crate::state::membership::ControlPlaneMembership;
+use crate::state::rollout::Rejection;
 use crate::state::settings::{self, PublishedSettings};
 use crate::state::{former_join, last_runtime, node_name};
 
@@ -22,6 +23,7 @@ const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-ci
 pub(super) struct ConfigPreview {
     pub(super) machine: MachineConfig,
     pub(super) settings: BTreeMap<String, EffectiveSetting>,
+    pub(super) rejected: Vec<Rejection>,
 }
 
 impl ConfigPreview {
@@ -33,7 +35,7 @@ impl ConfigPreview {
             overrides: false,
         };
         let settings = configured_values.iter().map(|(key, value)| (key.clone(), setting(value))).collect();
-        let mut resolution = Self { machine: configured, settings };
+        let mut resolution = Self { machine: configured, settings, rejected: Vec::new() };
 
         let joined = JoinRecord::read(&resolution.machine.data_dir)?;
         let inherited = joined.as_ref().map(|joined| joined.settings.clone());
@@ -117,7 +119,12 @@ impl ConfigPreview {
         let machine = if machine.data_dir.join("pki/ca.key").exists() {
             let node = LocalNode::detect(&machine);
             let sources = SettingSources::new(&machine, inherited);
-            merge_stored(machine, &node, &sources, Some(stored.clone()))?
+            self.rejected = rollout::rejections(&machine)?;
+            let merged = merge_stored(machine, &node, &sources, Some(stored.clone()))?;
+
+            let mut kept = stored.settings().values();
+            kept.retain(|name, _| self.rejected.iter().any(|rejection| rejection.values.contains_key(name)));
+            MachineConfig { cluster: merged.cluster.with_values(&kept), ..merged }
         } else {
             MachineConfig { cluster: stored.settings(), ..machine }
         };

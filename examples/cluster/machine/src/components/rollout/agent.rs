@@ -1,0 +1,233 @@
+//! The loop in which a machine follows the cluster's settings and takes its turn in a rollout.
+
+use std::path::Path;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube_cluster_compose::{ComponentAssembler, Failure};
+use kube_ctrl_informer::outage::{self, Outage};
+use tokio::time::{Instant, sleep};
+
+use super::api::{RolloutApi, StoredRollout};
+use super::coordinator::RolloutCoordinator;
+use super::verdict::{self, TrialClock};
+use super::{plan, revert};
+use crate::components::health::{self, Condition, HealthBoard, Reason, checks, observe};
+use crate::components::restart::RestartRequest;
+use crate::components::settings::SettingsFollower;
+use crate::config::{ComponentOptions, Store, kubelet};
+use crate::host::executable;
+use crate::resolve::rollout::{check, headroom};
+use crate::resolve::settings::SettingsSpec;
+use crate::resolve::specs::HealthSpec;
+use crate::state::rollout::{
+    BinaryCheck, Change, LocalRollout, NodeFacts, NodeReport, Rollout, Trial, TrialState,
+};
+use crate::state::{disk_space, history};
+
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) struct RolloutAgent<'s> {
+    spec: &'s SettingsSpec,
+    health: &'s HealthSpec,
+    dir: &'s Path,
+    api: RolloutApi,
+    /// `None` on a worker.
+    coordinator: Option<RolloutCoordinator<'s>>,
+    follower: SettingsFollower<'s>,
+    report: NodeReport,
+    clock: Option<TrialClock>,
+    interval: Duration,
+}
+
+impl<'s> RolloutAgent<'s> {
+    pub(crate) fn new(
+        spec: &'s SettingsSpec,
+        health: &'s HealthSpec,
+        options: &ComponentOptions,
+        assembly: &ComponentAssembler,
+    ) -> Self {
+        let api = RolloutApi(assembly.admin_without_retries());
+        let document = options.kubelet().ok().and_then(|kubelet| kubelet.document().ok()).unwrap_or_default();
+        let overrides = kubelet::FIELDS.into_iter().filter(|field| document.get(field).is_some());
+        let overrides = overrides.map(str::to_owned).collect();
+
+        Self {
+            spec,
+            health,
+            dir: &spec.node.data_dir,
+            coordinator: assembly.is_control_plane().then(|| RolloutCoordinator::new(spec, api.clone())),
+            follower: SettingsFollower::new(spec, assembly),
+            api,
+            report: NodeReport { build: health::build().to_owned(), overrides, ..NodeReport::default() },
+            clock: None,
+            interval: IDLE_INTERVAL,
+        }
+    }
+
+    /// Runs until the machine must restart, and returns the [`RestartRequest`].
+    pub(crate) async fn run(mut self, board: &HealthBoard) -> Failure {
+        if self.spec.store.kind == Store::Memory {
+            return std::future::pending().await;
+        }
+
+        let mut outage = Outage::default();
+        loop {
+            let local = LocalRollout::read(self.dir);
+            board.report(Reason::SettingsRejected, local.rejected.iter().map(ToString::to_string));
+
+            match self.poll(&local).await {
+                Ok(()) => outage = Outage::default(),
+                Err(restart) if restart.is::<RestartRequest>() => return restart,
+                Err(error) if local.trial.is_some() => {
+                    outage::record_failure(&mut outage, "follow the rollout", &*error)
+                }
+                Err(error) => tracing::debug!(%error, "failed to poll for a rollout"),
+            }
+
+            if let Err(restart) = self.follower.restart_if_due().await {
+                return restart;
+            }
+            sleep(self.interval).await;
+        }
+    }
+
+    async fn poll(&mut self, local: &LocalRollout) -> Result<(), Failure> {
+        // This comes first, because it must work without the API server.
+        self.judge(local).await?;
+
+        // A complete rollout has committed its settings, so in this order they are never older than it.
+        let stored = self.api.read().await?;
+        self.interval = if stored.running().is_some() { ACTIVE_INTERVAL } else { IDLE_INTERVAL };
+        LocalRollout::update(self.dir, |local| verdict::follow_end(local, stored.rollout.as_ref()))?;
+
+        let mut coordinated = Ok(());
+        if let Some(coordinator) = &mut self.coordinator {
+            let settings = self.api.settings().await?;
+            let proposed = coordinator.propose(&stored, &settings).await;
+            coordinated = coordinator.advance(&stored).await.and(proposed);
+        }
+        self.take_part(&stored).await.and(coordinated)
+    }
+
+    /// Updates the state of the trial. The error may be the [`RestartRequest`] that reverts it.
+    async fn judge(&mut self, local: &LocalRollout) -> Result<(), Failure> {
+        let running = &self.spec.cluster;
+        let is_applied = local.trial_values().is_none_or(|values| running.with_values(values) == *running);
+        let Some(trial) = local.active_trial().filter(|_| is_applied) else {
+            self.clock = None;
+            return Ok(());
+        };
+
+        let conditions = self.conditions().await;
+        let clock = self.clock.get_or_insert_with(|| TrialClock::new(Instant::now()));
+        let state = match &trial.binary {
+            Some(binary) if *binary != history::binary_fingerprint() => {
+                TrialState::Failed(format!("it has returned with another binary, {}", health::build()))
+            }
+            _ => clock.judge(&trial.change, verdict::new_fault(&conditions, local), Instant::now()),
+        };
+
+        if let TrialState::Failed(cause) = &state
+            && let Some(restart) = revert::revert(self.dir, cause)
+        {
+            return Err(restart);
+        }
+
+        let starts = if state == TrialState::Healthy { 0 } else { trial.starts };
+        LocalRollout::update(self.dir, |local| local.trial = Some(Trial { state, starts, ..trial.clone() }))
+            .map(drop)
+    }
+
+    async fn take_part(&mut self, stored: &StoredRollout) -> Result<(), Failure> {
+        let node = self.api.node(&self.spec.node.name).await?;
+        self.answer_binary_check(stored, &node).await;
+
+        let trial = LocalRollout::read(self.dir).trial;
+        let turn = stored.running().filter(|rollout| trial.is_none() && is_turn_of(rollout, &node.name));
+        self.report.trial = match turn {
+            Some(rollout) => Some((rollout.id.clone(), self.begin(rollout, &node).await)),
+            None => trial.clone().and_then(|trial| Some((trial.id?, trial.state))),
+        };
+
+        let is_reported = node.report.as_ref() == Some(&self.report);
+        let reported = if is_reported { Ok(()) } else { self.api.report(&node.name, &self.report).await };
+
+        match (turn.map(|rollout| &rollout.change), &self.report.trial) {
+            (Some(Change::Binary { build, .. }), Some((_, TrialState::Trying))) => {
+                Err(RestartRequest::upgrade(build))
+            }
+            // A control plane node begins its own trial at a start, when it can no longer observe these.
+            (None, _) if trial.is_none() && self.coordinator.is_some() => {
+                LocalRollout::update(self.dir, |local| local.earlier_faults = node.faults).and(reported)
+            }
+            _ => reported,
+        }
+    }
+
+    async fn answer_binary_check(&mut self, stored: &StoredRollout, node: &NodeFacts) {
+        self.report.binary = match &stored.binary_check {
+            Some(id) => {
+                let result = match node.binary(id) {
+                    Some(result) => result.clone(),
+                    None => executable::check_installed().await,
+                };
+                Some(BinaryCheck { id: id.clone(), result })
+            }
+            None => None,
+        };
+    }
+
+    /// Saves the trial, unless the machine cannot or must not try the change.
+    async fn begin(&mut self, rollout: &Rollout, node: &NodeFacts) -> TrialState {
+        if let Err(cause) = self.check(&rollout.change, node).await {
+            return TrialState::Failed(cause);
+        }
+
+        // An upgrade restarts this machine's etcd member. Only `--force` skips machines, and accepts that risk.
+        let conditions = self.conditions().await;
+        let is_upgrade = rollout.change.settings().is_none();
+        let guards_quorum = is_upgrade && rollout.skipped.is_empty();
+        if let Some(fault) = conditions.iter().find(|it| guards_quorum && it.is(Reason::MemberUnreachable)) {
+            return TrialState::Blocked(fault.cause.clone());
+        }
+
+        let id = Some(rollout.id.clone());
+        let binary = is_upgrade.then(|| history::fingerprint(executable::path()));
+        let trial = Trial { id, binary, is_own: false, ..Trial::own(rollout.change.clone()) };
+        self.clock = None;
+
+        let saved = disk_space::check_room_for_restart(self.dir).and_then(|()| {
+            LocalRollout::update(self.dir, |local| {
+                local.earlier_faults = conditions.into_iter().map(|condition| condition.reason).collect();
+                local.trial = Some(trial);
+            })
+        });
+        saved.map_or_else(|error| TrialState::Blocked(error.to_string()), |_| TrialState::Trying)
+    }
+
+    async fn check(&self, change: &Change, node: &NodeFacts) -> Result<(), String> {
+        match change {
+            Change::Settings(values) => {
+                let old = &self.spec.cluster;
+                let headroom = headroom(&self.spec.node);
+                check(old, &old.with_values(values), std::slice::from_ref(node), (&node.name, &headroom))
+            }
+            Change::Binary { build, .. } => match executable::check_installed().await? {
+                installed if installed.build == *build => Ok(()),
+                installed => Err(format!("{} is now {}", installed.path, installed.build)),
+            },
+        }
+    }
+
+    async fn conditions(&self) -> Vec<Condition> {
+        checks::machine(&observe::machine(self.health, Some(&self.api.0)).await)
+    }
+}
+
+fn is_turn_of(rollout: &Rollout, node: &String) -> bool {
+    // An origin without its trial has withdrawn the settings.
+    let is_own = rollout.origin == *node && rollout.change.settings().is_some();
+    rollout.current().contains(node) && !is_own && !plan::has_expired(rollout, Timestamp::now())
+}

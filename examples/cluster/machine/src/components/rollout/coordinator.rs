@@ -1,0 +1,157 @@
+//! A control plane node's part: it stores its own changes as rollouts, advances any rollout, and commits its own.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::Client;
+use kube_cluster_compose::Failure;
+use tokio::time::Instant;
+
+use super::api::{RolloutApi, StoredRollout, bounded};
+use super::{plan, verdict};
+use crate::components::settings;
+use crate::config::Store;
+use crate::resolve::rollout::{Proposal, headroom};
+use crate::resolve::settings::SettingsSpec;
+use crate::state::rollout::{LocalRollout, Phase, Rollout, Trial, TrialState, new_id};
+use crate::state::settings::PublishedSettings;
+
+const NODE_CACHE_PERIOD: Duration = Duration::from_secs(60);
+
+pub(super) struct RolloutCoordinator<'s> {
+    spec: &'s SettingsSpec,
+    api: RolloutApi,
+    /// The running rollout, and since when this machine has seen it unchanged. The clocks of machines may differ.
+    seen: Option<(Rollout, Instant)>,
+    nodes_cached_at: Option<Instant>,
+}
+
+/// Checks a starting machine's change against the current Nodes, before it announces addresses or deletes objects.
+pub(crate) async fn propose_at_start(spec: &SettingsSpec, admin: Client) {
+    let dir = &spec.node.data_dir;
+    if spec.store.kind == Store::Memory || LocalRollout::read(dir).trial.is_none() {
+        return;
+    }
+
+    let mut coordinator = RolloutCoordinator::new(spec, RolloutApi(admin));
+    let proposed = async {
+        let stored = coordinator.api.read().await?;
+        let settings = coordinator.api.settings().await?;
+        LocalRollout::update(dir, |local| verdict::follow_end(local, stored.rollout.as_ref()))?;
+        coordinator.propose(&stored, &settings).await
+    };
+    if let Err(error) = proposed.await {
+        tracing::warn!(%error, "failed to begin the rollout of the changed settings, retrying");
+    }
+}
+
+impl<'s> RolloutCoordinator<'s> {
+    pub(super) fn new(spec: &'s SettingsSpec, api: RolloutApi) -> Self {
+        Self { spec, api, seen: None, nodes_cached_at: None }
+    }
+
+    /// Begins a rollout of the settings that this machine requests, unless they are rejected or another one runs.
+    pub(super) async fn propose(
+        &mut self,
+        stored: &StoredRollout,
+        settings: &PublishedSettings,
+    ) -> Result<(), Failure> {
+        let dir = &self.spec.node.data_dir;
+        let proposal = Proposal::new(self.spec, settings);
+        let is_due = self.nodes_cached_at.is_none_or(|time| time.elapsed() > NODE_CACHE_PERIOD);
+        let may_begin = stored.running().is_none() && !proposal.rollouts(&LocalRollout::read(dir)).is_empty();
+
+        let nodes = if is_due || may_begin { Some(self.api.nodes().await?) } else { None };
+        self.nodes_cached_at = if is_due { Some(Instant::now()) } else { self.nodes_cached_at };
+
+        let local = LocalRollout::update(dir, |local| {
+            if let Some(nodes) = nodes {
+                local.nodes = nodes;
+            }
+            // After a crash or a lost response, the trial lacks the ID of its stored rollout.
+            let own = stored.running().filter(|rollout| rollout.origin == proposal.node);
+            if let Some((trial, own)) =
+                local.trial.as_mut().zip(own).filter(|(it, own)| it.change == own.change)
+            {
+                trial.id.get_or_insert(own.id.clone());
+            }
+
+            proposal.review(local, &headroom(&self.spec.node));
+            if may_begin {
+                proposal.stage(local);
+            }
+        })?;
+
+        match local.active_trial().filter(|trial| trial.id.is_none()) {
+            Some(trial) => self.begin(stored, trial, &local).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn begin(
+        &self,
+        stored: &StoredRollout,
+        trial: &Trial,
+        local: &LocalRollout,
+    ) -> Result<(), Failure> {
+        let dir = &self.spec.node.data_dir;
+        let name = &self.spec.node.name;
+        if local.is_only_machine(name) {
+            self.commit(trial).await?;
+            return LocalRollout::update(dir, |local| local.trial = None).map(drop);
+        }
+
+        let id = new_id();
+        let rollout = match plan::settings(id.clone(), trial.change.clone(), name, &local.nodes) {
+            Ok(rollout) => rollout,
+            Err(cause) => return LocalRollout::update(dir, |local| local.fail(&cause)).map(drop),
+        };
+
+        if self.store(stored, rollout).await? {
+            LocalRollout::update(dir, |local| local.trial = Some(Trial { id: Some(id), ..trial.clone() }))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn advance(&mut self, stored: &StoredRollout) -> Result<(), Failure> {
+        let Some(rollout) = stored.running() else { return Ok(()) };
+        let Some(next) = self.next_state(rollout).await? else { return Ok(()) };
+        self.store(stored, next).await.map(drop)
+    }
+
+    async fn next_state(&mut self, rollout: &Rollout) -> Result<Option<Rollout>, Failure> {
+        if plan::has_expired(rollout, Timestamp::now()) {
+            return Ok(Some(rollout.stopped("it has made no progress for an hour")));
+        }
+
+        let trial = LocalRollout::read(&self.spec.node.data_dir).trial;
+        let is_own = rollout.origin == self.spec.node.name && rollout.change.settings().is_some();
+        if is_own && trial.is_none() {
+            return Ok(Some(rollout.stopped(format!("node {} has withdrawn it", rollout.origin))));
+        }
+
+        self.seen.take_if(|(seen, _)| seen != rollout);
+        let waited = self.seen.get_or_insert_with(|| (rollout.clone(), Instant::now())).1.elapsed();
+        let next = plan::advance(rollout, &self.api.nodes().await?, waited);
+
+        let awaits_commit = is_own && next.is_none() && rollout.current().is_empty();
+        let Some(trial) = trial.filter(|it| awaits_commit && it.state == TrialState::Healthy) else {
+            return Ok(next);
+        };
+        self.commit(&trial).await?;
+        Ok(Some(Rollout { phase: Phase::Complete, ..rollout.clone() }))
+    }
+
+    async fn commit(&self, trial: &Trial) -> Result<(), Failure> {
+        let accepted = trial.change.settings().cloned().unwrap_or_default();
+        bounded(settings::write(self.spec.clone(), self.api.0.clone(), accepted)).await
+    }
+
+    async fn store(&self, stored: &StoredRollout, rollout: Rollout) -> Result<bool, Failure> {
+        let is_stored = self.api.replace(stored, rollout.clone()).await?;
+        if is_stored {
+            tracing::info!("rollout of {rollout}");
+        }
+        Ok(is_stored)
+    }
+}

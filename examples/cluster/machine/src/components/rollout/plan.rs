@@ -1,0 +1,104 @@
+//! Plans a rollout of settings, and advances any rollout. Does no I/O.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::components::health::printable;
+use crate::resolve::rollout::SWITCH_TOGETHER;
+use crate::state::rollout::{Change, NodeFacts, Phase, Rollout, TrialState};
+
+/// The time beyond a machine's own timeout, in which it can report the cause.
+pub(crate) const REPORT_DELAY: Duration = Duration::from_secs(30);
+/// A rollout that has stalled for this long, as in a restored backup, does not resume.
+const MAX_STALL: Duration = Duration::from_secs(3600);
+/// The settings with which one machine can cut off another.
+const ADDRESS_SETTINGS: [&str; 2] = ["virtual-ip", "load-balancer-range"];
+
+/// Orders the machines: the origin, the other control plane nodes, and the workers.
+pub(crate) fn settings(
+    id: String,
+    change: Change,
+    origin: &str,
+    nodes: &[NodeFacts],
+) -> Result<Rollout, String> {
+    let others = nodes.iter().filter(|node| node.is_machine && node.name != origin);
+    let (mut included, skipped): (Vec<_>, Vec<_>) =
+        others.partition(|node| node.is_ready && node.report.is_some());
+    included.sort_by_key(|node| (!node.is_control_plane, &node.name));
+
+    let is_together = change.sets_any(&SWITCH_TOGETHER);
+    if let Some(older) = skipped.iter().find(|node| is_together && node.is_ready) {
+        return Err(format!(
+            "all machines must switch together, and node {} needs an upgrade for that",
+            older.name
+        ));
+    }
+
+    let names = [origin.to_owned()].into_iter().chain(included.iter().map(|node| node.name.clone()));
+    Ok(Rollout {
+        id,
+        change,
+        origin: origin.to_owned(),
+        batches: if is_together { vec![names.collect()] } else { names.map(|name| vec![name]).collect() },
+        step: 0,
+        skipped: skipped.iter().map(|node| node.name.clone()).collect(),
+        phase: Phase::Running,
+        updated: Timestamp::UNIX_EPOCH,
+    })
+}
+
+pub(super) fn has_expired(rollout: &Rollout, now: Timestamp) -> bool {
+    let age = Duration::try_from(now.duration_since(rollout.updated));
+    age.is_ok_and(|age| age > rollout.change.timeout() + MAX_STALL)
+}
+
+/// Returns the next state of a running rollout, whose current step has taken `waited`, or `None` to wait.
+pub(super) fn advance(rollout: &Rollout, nodes: &[NodeFacts], waited: Duration) -> Option<Rollout> {
+    // Machines that are done count too, since one may fail after its turn. A deleted Node does not.
+    let names = rollout.done().chain(rollout.current()).filter(|name| !rollout.skipped.contains(*name));
+    let reached = Vec::from_iter(names.filter_map(|name| nodes.iter().find(|node| node.name == *name)));
+
+    for node in &reached {
+        if let Some(TrialState::Failed(cause)) = node.state_in(&rollout.id) {
+            return Some(rollout.stopped(format!("node {}: {}", node.name, printable(cause))));
+        }
+    }
+
+    let mut next = rollout.clone();
+    if let Some(node) = reached.iter().find(|node| is_excused(rollout, node)) {
+        next.skipped.insert(node.name.clone());
+        return Some(next);
+    }
+
+    let obstacle = reached.iter().find_map(|node| obstacle(rollout, node));
+    let uncommitted =
+        rollout.current().is_empty().then(|| format!("node {} did not commit it", rollout.origin));
+    if let Some(cause) = obstacle.or(uncommitted) {
+        return (waited > rollout.change.timeout() + REPORT_DELAY).then(|| rollout.stopped(cause));
+    }
+
+    next.step += 1;
+    if next.current().is_empty() && next.change.settings().is_none() {
+        next.phase = Phase::Complete;
+    }
+    Some(next)
+}
+
+/// Whether a node cannot try a setting because of a fault that the setting has not caused.
+fn is_excused(rollout: &Rollout, node: &NodeFacts) -> bool {
+    match node.state_in(&rollout.id) {
+        _ if rollout.change.settings().is_none() || node.name == rollout.origin => false,
+        Some(state) => matches!(state, TrialState::Blocked(_)),
+        None => !node.is_ready && !rollout.change.sets_any(&ADDRESS_SETTINGS),
+    }
+}
+
+fn obstacle(rollout: &Rollout, node: &NodeFacts) -> Option<String> {
+    match node.state_in(&rollout.id) {
+        Some(TrialState::Healthy) if !node.is_silent => None,
+        Some(TrialState::Blocked(cause)) => Some(format!("node {}: {}", node.name, printable(cause))),
+        Some(_) => Some(format!("node {} did not return", node.name)),
+        None => Some(format!("node {} does not respond", node.name)),
+    }
+}

@@ -1,0 +1,66 @@
+//! Reverts a setting with which the machine does not start, using only its own disk.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::reach;
+
+use crate::components::restart::RestartRequest;
+use crate::state::rollout::{FILE, LocalRollout, describe};
+
+const MAX_STARTS: u32 = 3;
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Counts a start, and fails a trial during which the process keeps dying.
+pub(crate) fn count_start(dir: &Path) {
+    let counted = LocalRollout::update(dir, |local| {
+        let Some(trial) = local.trial.as_mut().filter(|trial| trial.id.is_some()) else { return };
+        trial.starts = trial.starts.saturating_add(1);
+        if trial.starts > MAX_STARTS {
+            local.fail("the machine keeps restarting");
+        }
+    });
+
+    if let Err(error) = counted {
+        tracing::warn!(%error, "failed to record this start for the rollout");
+    }
+}
+
+/// Returns a [`RestartRequest`] once a start with a trial has taken too long.
+pub(crate) async fn when_start_hangs(dir: &Path) -> Failure {
+    loop {
+        tokio::time::sleep(START_TIMEOUT).await;
+        let has_peers = LocalRollout::read(dir).nodes.iter().filter(|node| node.is_machine).count() > 1;
+        if (has_peers || is_in_rollout(dir))
+            && let Some(restart) = revert(dir, "the machine did not finish starting")
+        {
+            return restart;
+        }
+    }
+}
+
+/// Turns a failure during a rollout into a [`RestartRequest`]. Before the rollout is stored, the operator has just
+/// started this machine, and gets the error.
+pub(crate) fn after_failure(dir: &Path, error: Failure) -> Failure {
+    if error.is::<RestartRequest>() || !is_in_rollout(dir) {
+        return error;
+    }
+    revert(dir, &reach::explained(&*error)).unwrap_or(error)
+}
+
+/// Fails a trial of settings, and returns the [`RestartRequest`] that reverts them.
+pub(super) fn revert(dir: &Path, cause: &str) -> Option<Failure> {
+    let values = LocalRollout::read(dir).trial_values().map(describe)?;
+    let saved = LocalRollout::update(dir, |local| local.fail(cause));
+
+    // A full disk still allows a removal, after which the machine starts with the committed settings.
+    if saved.is_err() {
+        std::fs::remove_file(dir.join(FILE)).ok()?;
+    }
+    Some(RestartRequest::because(format!("reverting {values}: {cause}")))
+}
+
+fn is_in_rollout(dir: &Path) -> bool {
+    LocalRollout::read(dir).active_trial().is_some_and(|trial| trial.id.is_some())
+}

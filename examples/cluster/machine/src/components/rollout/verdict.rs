@@ -1,0 +1,83 @@
+//! Judges a machine's health during its trial. Does no I/O.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::components::health::{Condition, Reason};
+use crate::resolve::rollout::SWITCH_TOGETHER;
+use crate::state::rollout::{Change, LocalRollout, Phase, Rollout, TrialState};
+
+/// How long a machine must stay healthy. It exceeds the kubelet's status period.
+const SETTLE_TIME: Duration = Duration::from_secs(12);
+/// The same after a switch of all machines, which must have restarted and probed each other.
+const JOINT_SETTLE_TIME: Duration = Duration::from_secs(30);
+
+/// The faults under which the kubelet evicts pods, so that a trial does not wait for its timeout.
+const PRESSURE: [Reason; 3] = [Reason::DiskPressure, Reason::MemoryPressure, Reason::PIDPressure];
+/// The other faults that a change can cause.
+const FAULTS: [Reason; 13] = [
+    Reason::StoreUnavailable,
+    Reason::StoreWritesFailing,
+    Reason::StoreCorrupt,
+    Reason::QuorumLost,
+    Reason::ApiServerUnreachable,
+    Reason::ApiServerNotReady,
+    Reason::CredentialsRejected,
+    Reason::ComponentCrashing,
+    Reason::ComponentNotReady,
+    Reason::LeaderMissing,
+    Reason::NodeNotRegistered,
+    Reason::NodeNotReady,
+    Reason::PodNetworkDegraded,
+];
+
+pub(super) struct TrialClock {
+    /// The beginning of the trial, or the last time that it was judged healthy.
+    last_good: Instant,
+    last_fault: Instant,
+}
+
+impl TrialClock {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { last_good: now, last_fault: now }
+    }
+
+    pub(super) fn judge(&mut self, change: &Change, fault: Option<&Condition>, now: Instant) -> TrialState {
+        if let Some(fault) = fault {
+            self.last_fault = now;
+            let evicts = change.sets_any(&["eviction-hard", "system-reserved"]) && is_any(fault, &PRESSURE);
+            let has_failed = now - self.last_good >= if evicts { SETTLE_TIME } else { change.timeout() };
+            return if has_failed { TrialState::Failed(fault.cause.clone()) } else { TrialState::Trying };
+        }
+
+        let settle_time = if change.sets_any(&SWITCH_TOGETHER) { JOINT_SETTLE_TIME } else { SETTLE_TIME };
+        if now - self.last_fault < settle_time {
+            return TrialState::Trying;
+        }
+        self.last_good = now;
+        TrialState::Healthy
+    }
+}
+
+/// Returns the first fault that the trial may have caused. A machine that is cut off always has one.
+pub(super) fn new_fault<'c>(conditions: &'c [Condition], local: &LocalRollout) -> Option<&'c Condition> {
+    let is_new =
+        |it: &&Condition| it.is(Reason::ApiServerUnreachable) || !local.earlier_faults.contains(&it.reason);
+    conditions.iter().filter(is_new).find(|it| is_any(it, &PRESSURE) || is_any(it, &FAULTS))
+}
+
+/// Drops the trial once its rollout has ended or is gone.
+pub(super) fn follow_end(local: &mut LocalRollout, stored: Option<&Rollout>) {
+    let Some(id) = local.trial.as_ref().and_then(|trial| trial.id.as_ref()) else { return };
+    match stored.filter(|rollout| rollout.id == *id).map(|rollout| &rollout.phase) {
+        Some(Phase::Running) => return,
+        Some(Phase::Stopped(cause)) => local.fail(cause),
+        Some(Phase::Complete) | None => {}
+    }
+    local.trial = None;
+}
+
+fn is_any(condition: &Condition, reasons: &[Reason]) -> bool {
+    reasons.iter().any(|reason| condition.is(*reason))
+}

@@ -1,0 +1,11 @@
+//! The commands that begin, preview, follow and stop a [rollout](crate::components::rollout).
+
+mod progress;
+mod settings;
+mod status;
+mod upgrade;
+mod upgrade_plan;
+
+pub use settings::{RolloutAction, RolloutProcedure};
+pub use status::{RolloutState, RolloutStatus};
+pub use upgrade::UpgradeProcedure;

@@ -1,0 +1,103 @@
+//! Shows a rollout's steps and its progress.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kube_cluster_compose::Failure;
+use tokio::time::{Instant, sleep};
+
+use crate::components::admin_client::admin_client;
+use crate::components::health::observe::is_control_plane;
+use crate::components::rollout::api::RolloutApi;
+use crate::components::rollout::plan::REPORT_DELAY;
+use crate::host::refusal::Refusal;
+use crate::procedures::report::Reporter;
+use crate::state::rollout::{Change, Phase, Rollout};
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a command waits for this machine's API server, which a rollout may be restarting.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn connect(dir: &Path) -> Result<RolloutApi, Failure> {
+    if !is_control_plane(dir) {
+        let advice = "this machine has no control plane: run this on a control plane node";
+        return Err(Refusal::Final(advice.into()).into());
+    }
+    Ok(RolloutApi(admin_client(dir).await?))
+}
+
+pub(super) fn steps(rollout: &Rollout) -> Vec<String> {
+    let target = match &rollout.change {
+        Change::Binary { build, .. } => build.clone(),
+        settings @ Change::Settings(_) => settings.to_string(),
+    };
+
+    let skips = rollout.skipped.iter().map(|node| format!("skip {node}"));
+    let restart =
+        |nodes: &Vec<String>| format!("restart {} with {target}, and wait for good health", nodes.join(", "));
+    skips.chain(rollout.batches.iter().map(restart)).collect()
+}
+
+/// Shows each step until the rollout ends. If it stops, the error describes the way back.
+pub(super) async fn follow(
+    api: &RolloutApi,
+    mut rollout: Rollout,
+    reporter: &Reporter,
+) -> Result<(), Failure> {
+    loop {
+        if let Phase::Stopped(_) = rollout.phase {
+            return Err(format!("{rollout}\n{}", way_back(&rollout)).into());
+        }
+
+        reporter.say(&rollout.to_string());
+        if !rollout.is_running() {
+            return Ok(());
+        }
+
+        let _activity = reporter.activity(format!("waiting for {}", rollout.current().join(", ")));
+        rollout = next_state(api, &rollout).await?;
+    }
+}
+
+async fn next_state(api: &RolloutApi, last: &Rollout) -> Result<Rollout, Failure> {
+    // The control plane stops the rollout sooner, unless its only machine is the one that failed.
+    let deadline = Instant::now() + last.change.timeout() + 2 * REPORT_DELAY;
+    let stopped = last.stopped(format!("node {} did not return", last.current().join(", ")));
+
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let is_late = Instant::now() > deadline;
+        let Ok(stored) = api.read().await else {
+            if is_late {
+                return Ok(stopped);
+            }
+            continue;
+        };
+
+        let rollout = stored.rollout.clone().ok_or("the record of the rollout has been deleted")?;
+        if rollout.to_string() != last.to_string() {
+            return Ok(rollout);
+        }
+        if is_late && api.replace(&stored, stopped.clone()).await.unwrap_or(true) {
+            return Ok(stopped);
+        }
+    }
+}
+
+fn way_back(rollout: &Rollout) -> String {
+    let origin = &rollout.origin;
+    let Change::Binary { backup, .. } = &rollout.change else {
+        return format!(
+            "All machines return to the previous settings. On {origin}, correct the value and restart, or remove the \
+             cause and run `cluster rollout --retry`."
+        );
+    };
+
+    let reached = Vec::from_iter(rollout.done().chain(rollout.current()).cloned()).join(", ");
+    format!(
+        "No data was rolled back. See `journalctl -u cluster` on that machine.\n\
+         To go on: remove the cause, start `cluster` there, and run `cluster upgrade` again.\n\
+         To go back: install the previous binary on every machine, and restart `cluster` on {reached}.\n\
+         Only if it refuses the data: run `cluster restore {backup}` with it on {origin}, which loses later writes."
+    )
+}

@@ -1,0 +1,147 @@
+//! Previews a change of cluster-wide settings, and follows, retries or stops a rollout.
+
+use kube_cluster_compose::Failure;
+
+use super::progress::{self, CONNECT_TIMEOUT};
+use crate::components::ha::retry_for;
+use crate::components::rollout::api::RolloutApi;
+use crate::components::rollout::plan;
+use crate::config::MachineConfig;
+use crate::host::refusal::Refusal;
+use crate::procedures::error::Error;
+use crate::procedures::report::{Report, Reporter};
+use crate::resolve::rollout::preview;
+use crate::state::rollout::{Change, LocalRollout};
+
+/// Inspects or controls a rollout. One of settings begins when a control plane node starts with changed values.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RolloutProcedure {
+    /// The configuration of a control plane node's next start. Only a dry run uses more than its data directory.
+    pub config: MachineConfig,
+    /// The action to perform.
+    pub action: RolloutAction,
+}
+
+/// The action of a [`RolloutProcedure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RolloutAction {
+    /// Waits for the end of the current rollout.
+    Follow,
+    /// Checks the configuration against all Nodes, and shows the steps that would follow a start with it.
+    DryRun,
+    /// Tries this machine's rejected settings again.
+    Retry,
+    /// Stops the current rollout. Settings are reverted, and binaries stay.
+    Abort,
+}
+
+impl RolloutProcedure {
+    /// Creates the procedure.
+    pub fn new(config: MachineConfig, action: RolloutAction) -> Self {
+        Self { config, action }
+    }
+
+    /// Performs the action, and prints the progress.
+    ///
+    /// # Errors
+    /// Fails if the settings are rejected, or if the rollout that it follows stops.
+    pub async fn run(self) -> Result<(), Failure> {
+        self.perform(&Reporter::printing()).await
+    }
+
+    /// Like [`run`](Self::run), but returns a report and prints nothing.
+    ///
+    /// # Errors
+    /// Returns [`Error::Refused`] for rejected settings.
+    pub async fn execute(self) -> Result<Report, Error> {
+        let reporter = Reporter::logged();
+        Box::pin(self.perform(&reporter)).await?;
+        Ok(reporter.finish())
+    }
+
+    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
+        let api = progress::connect(&self.config.data_dir).await?;
+        match self.action {
+            RolloutAction::Follow => self.follow(&api, reporter).await,
+            RolloutAction::DryRun => self.dry_run(&api, reporter).await,
+            RolloutAction::Retry => self.retry(&api, reporter).await,
+            RolloutAction::Abort => abort(&api, reporter).await,
+        }
+    }
+
+    async fn follow(&self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
+        let stored = retry_for(CONNECT_TIMEOUT, || api.read()).await?;
+        if stored.running().is_none() {
+            refuse_rejected(&LocalRollout::read(&self.config.data_dir))?;
+        }
+
+        let Some(rollout) = stored.rollout else {
+            reporter.say("no rollout is running");
+            return Ok(());
+        };
+        progress::follow(api, rollout, reporter).await
+    }
+
+    async fn dry_run(self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
+        let config = self.config.normalized()?;
+        let nodes = api.nodes().await?;
+        let mut local = LocalRollout { nodes, trial: None, ..LocalRollout::read(&config.data_dir) };
+
+        let mut steps = Vec::new();
+        if let Some((proposal, headroom)) = preview(&config)? {
+            proposal.review(&mut local, &headroom);
+            refuse_rejected(&local)?;
+
+            for change in proposal.rollouts(&local).into_iter().map(Change::Settings) {
+                let rollout = plan::settings(String::new(), change, &proposal.node, &local.nodes);
+                steps.extend(progress::steps(&rollout.map_err(Refusal::Final)?));
+                steps.push("commit the settings".to_owned());
+            }
+        }
+        reporter.show_dry_run(&steps);
+        Ok(())
+    }
+
+    async fn retry(&self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
+        let dir = &self.config.data_dir;
+        let before = api.read().await?.rollout;
+        let Some(rejection) = LocalRollout::read(dir).rejected.pop() else {
+            return Err(Refusal::Final("this machine has no rejected settings".into()).into());
+        };
+        LocalRollout::update(dir, |local| local.rejected.clear())?;
+
+        // The running machine begins a rollout, rejects the values again, or commits them if it is the only one.
+        retry_for(CONNECT_TIMEOUT, || async {
+            let has_begun = api.read().await?.rollout != before;
+            let committed = MachineConfig::stored(dir)?.cluster;
+            let is_committed = committed.with_values(&rejection.values) == committed;
+
+            let is_decided = has_begun || is_committed || !LocalRollout::read(dir).rejected.is_empty();
+            if is_decided { Ok(()) } else { Err("the rollout has not begun: see `cluster status`".into()) }
+        })
+        .await?;
+        self.follow(api, reporter).await
+    }
+}
+
+fn refuse_rejected(local: &LocalRollout) -> Result<(), Refusal> {
+    local.rejected.first().map_or(Ok(()), |rejection| Err(Refusal::Final(rejection.to_string())))
+}
+
+async fn abort(api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
+    let outcome = retry_for(CONNECT_TIMEOUT, || async {
+        let stored = api.read().await?;
+        let Some(running) = stored.running() else { return Ok("no rollout is running".to_owned()) };
+        if running.current().is_empty() {
+            return Err("the settings are already being committed".into());
+        }
+
+        let stopped = running.stopped("it was aborted");
+        let is_stored = api.replace(&stored, stopped.clone()).await?;
+        if is_stored { Ok(stopped.to_string()) } else { Err("the rollout keeps changing".into()) }
+    });
+    reporter.say(&outcome.await?);
+    Ok(())
+}

@@ -1,0 +1,50 @@
+//! The rollout as `cluster status` shows it.
+
+use jiff::Timestamp;
+use kube::Client;
+use serde::Serialize;
+
+use crate::components::health::printable;
+use crate::components::rollout::api::RolloutApi;
+use crate::state::rollout::Phase;
+
+/// The cluster's current or last rollout of settings or binaries.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct RolloutStatus {
+    /// Whether it still runs.
+    pub state: RolloutState,
+    /// The change, its progress, and the cause of a stop.
+    pub summary: String,
+    /// The time of its last step.
+    pub updated: Timestamp,
+}
+
+/// The state of a rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum RolloutState {
+    /// Machines are changing.
+    Running,
+    /// All machines that took part have changed.
+    Complete,
+    /// A machine has failed, or the operator has aborted it.
+    Stopped,
+}
+
+impl RolloutStatus {
+    pub(crate) async fn read(client: &Client) -> Option<Self> {
+        let rollout = RolloutApi(client.clone()).read().await.ok()?.rollout?;
+        let state = match rollout.phase {
+            Phase::Running => RolloutState::Running,
+            Phase::Complete => RolloutState::Complete,
+            Phase::Stopped(_) => RolloutState::Stopped,
+        };
+        Some(Self { state, summary: printable(&rollout.to_string()), updated: rollout.updated })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        format!("{}, {}", self.updated.strftime("%F %T UTC"), self.summary)
+    }
+}

@@ -1,0 +1,57 @@
+//! Applies the rollout record of the data directory at a start.
+
+use kube_cluster_compose::Failure;
+
+use super::Proposal;
+use crate::config::{ClusterSettings, MachineConfig, Store};
+use crate::host::headroom::{self, Headroom};
+use crate::host::local_node::LocalNode;
+use crate::resolve::settings::{SettingSources, SettingsSpec};
+use crate::state::joined::JoinRecord;
+use crate::state::rollout::{LocalRollout, Rejection};
+use crate::state::settings::{PublishedSettings, cached};
+
+/// Returns the settings that a control plane node starts with. It is the first machine to try its own change, and
+/// does not wait for the API server, which the change may be meant to repair.
+pub(crate) fn stage(spec: &SettingsSpec, stored: &PublishedSettings) -> ClusterSettings {
+    let dir = &spec.node.data_dir;
+    let proposal = Proposal::new(spec, stored);
+
+    let staged = LocalRollout::update(dir, |local| {
+        proposal.review(local, &headroom(&spec.node));
+        proposal.stage(local);
+    });
+    if let Err(error) = staged {
+        tracing::warn!(%error, "failed to save the changed settings; they are postponed");
+    }
+    with_trial(proposal.committed, &LocalRollout::read(dir))
+}
+
+pub(crate) fn with_trial(committed: ClusterSettings, local: &LocalRollout) -> ClusterSettings {
+    local.trial_values().map(|values| committed.with_values(values)).unwrap_or(committed)
+}
+
+/// Measures the host, unless its pods are simulated.
+pub(crate) fn headroom(node: &LocalNode) -> Vec<Headroom> {
+    if node.runs_pods() { headroom::measure(&node.data_dir) } else { Vec::new() }
+}
+
+/// Returns the changes that the next start would reject, given the Nodes that the machine saw last.
+pub(crate) fn rejections(requested: &MachineConfig) -> Result<Vec<Rejection>, Failure> {
+    let Some((proposal, headroom)) = preview(requested)? else { return Ok(Vec::new()) };
+    let mut local = LocalRollout { trial: None, ..LocalRollout::read(&requested.data_dir) };
+    proposal.review(&mut local, &headroom);
+    Ok(local.rejected)
+}
+
+/// Returns the proposal of the next start, with this host's headroom. A worker and a new cluster have none.
+pub(crate) fn preview(requested: &MachineConfig) -> Result<Option<(Proposal, Vec<Headroom>)>, Failure> {
+    let dir = &requested.data_dir;
+    let is_persistent = requested.control_plane.store != Store::Memory;
+    let Some(stored) = cached(dir)?.filter(|_| is_persistent) else { return Ok(None) };
+
+    let machine = MachineConfig::stored(dir)?;
+    let sources = SettingSources::new(requested, JoinRecord::read(dir)?.map(|joined| joined.settings));
+    let spec = SettingsSpec::new(&machine, &LocalNode::detect(&machine), sources);
+    Ok(Some((Proposal::new(&spec, &stored), headroom(&spec.node))))
+}

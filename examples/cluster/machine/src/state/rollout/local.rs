@@ -1,0 +1,104 @@
+//! A machine's part in a rollout, with which it reverts while it is cut off.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::json_file;
+use serde::{Deserialize, Serialize};
+
+use super::{Change, NodeFacts, TrialState, describe};
+use crate::config::settings::DeclaredSettings;
+
+pub(crate) const FILE: &str = "rollout.json";
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct LocalRollout {
+    /// The reasons of the machine's conditions before the trial. They do not fail it.
+    pub(crate) earlier_faults: BTreeSet<String>,
+    pub(crate) trial: Option<Trial>,
+    /// The changes that this machine's configuration still requests, and that are not tried again.
+    pub(crate) rejected: Vec<Rejection>,
+    /// The Nodes that a control plane node saw last.
+    pub(crate) nodes: Vec<NodeFacts>,
+}
+
+/// A change that the machine runs with before the cluster has accepted it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Trial {
+    /// The rollout's ID. `None` until the origin has stored its rollout.
+    pub(crate) id: Option<String>,
+    pub(crate) change: Change,
+    /// Whether this machine's configuration requests the change.
+    pub(crate) is_own: bool,
+    pub(crate) state: TrialState,
+    /// The number of starts that have not ended in good health.
+    pub(crate) starts: u32,
+    /// The fingerprint of the binary that an upgrade starts. Two builds may have the same version.
+    pub(crate) binary: Option<String>,
+}
+
+impl Trial {
+    /// Creates the trial of a change that this machine requests.
+    pub(crate) fn own(change: Change) -> Self {
+        Self { id: None, change, is_own: true, state: TrialState::Trying, starts: 0, binary: None }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
+#[error("{} is rejected: {cause}", describe(values))]
+pub(crate) struct Rejection {
+    pub(crate) values: DeclaredSettings,
+    pub(crate) cause: String,
+}
+
+/// Describes a change of settings that this machine requests in vain.
+#[doc(hidden)]
+pub fn rejected_settings(data_dir: &Path) -> Option<String> {
+    LocalRollout::read(data_dir).rejected.first().map(Rejection::to_string)
+}
+
+impl LocalRollout {
+    /// Reads the record. Without a readable one, the machine runs with the cluster's committed settings.
+    pub(crate) fn read(dir: &Path) -> Self {
+        json_file::read(&dir.join(FILE)).ok().flatten().unwrap_or_default()
+    }
+
+    /// Edits the record, and writes it if it has changed.
+    pub(crate) fn update(dir: &Path, edit: impl FnOnce(&mut Self)) -> Result<Self, Failure> {
+        let before = Self::read(dir);
+        let mut local = before.clone();
+        edit(&mut local);
+
+        if serde_json::to_vec(&local)? != serde_json::to_vec(&before)? {
+            json_file::write(&dir.join(FILE), &local)?;
+        }
+        Ok(local)
+    }
+
+    /// Returns the trial, unless it has failed.
+    pub(crate) fn active_trial(&self) -> Option<&Trial> {
+        self.trial.as_ref().filter(|trial| !matches!(trial.state, TrialState::Failed(_)))
+    }
+
+    /// Returns the values that take the place of the committed ones.
+    pub(crate) fn trial_values(&self) -> Option<&DeclaredSettings> {
+        self.active_trial()?.change.settings()
+    }
+
+    /// Ends the trial. Its values are rejected if they are this machine's.
+    pub(crate) fn fail(&mut self, cause: &str) {
+        let Some(trial) = self.active_trial().cloned() else { return };
+        if let Some(values) = trial.change.settings().filter(|_| trial.is_own) {
+            self.rejected.push(Rejection { values: values.clone(), cause: cause.to_owned() });
+        }
+        self.trial = Some(Trial { state: TrialState::Failed(cause.to_owned()), ..trial });
+    }
+
+    /// Whether `node` is the only machine, which commits its settings without a rollout.
+    pub(crate) fn is_only_machine(&self, node: &str) -> bool {
+        self.nodes.iter().all(|other| other.name == node || !other.is_machine)
+    }
+}
