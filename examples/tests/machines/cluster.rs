@@ -210,7 +210,7 @@ impl Cluster {
         });
     }
 
-    fn assert_no_write_lost(&self, servers: &[&str]) {
+    pub(crate) fn assert_no_write_lost(&self, servers: &[&str]) {
         let acknowledged: Vec<_> = self.writers.values().flat_map(Writer::acknowledged).collect();
 
         for server in servers {

@@ -4,6 +4,7 @@ mod containerd;
 mod etcd;
 mod nat;
 mod node_balancers;
+mod rollout;
 mod scrape_targets;
 mod status;
 mod store;

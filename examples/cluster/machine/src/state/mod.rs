@@ -14,6 +14,7 @@ pub(crate) mod membership;
 pub(crate) mod node_name;
 pub(crate) mod pki;
 pub(crate) mod role;
+pub(crate) mod rollout;
 pub(crate) mod settings;
 pub(crate) mod shared_keys;
 pub(crate) mod shared_store;

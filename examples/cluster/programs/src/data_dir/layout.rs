@@ -79,6 +79,7 @@ const FILES: &[(&str, &str)] = &[
     ("node.json", r#"\{\s*"name":\s*"[^"]*"\s*\}"#),
     ("pod-cidrs", r"[0-9a-f.:/,\s]*"),
     ("ranges.json", r#".*"loadBalancers".*"#),
+    ("rollout.json", r#".*"earlierFaults".*"#),
     ("scheduler.kubeconfig", KUBECONFIG),
     ("settings.json", r#".*"clusterCidr".*"#),
     ("state.json", r#".*"format".*"hasStore".*"#),

@@ -81,7 +81,9 @@ reasons! {
         "`cluster leave --force` there and join again; if it is gone, `kubectl delete node`; if it is a worker, remove its control-plane label";
     VersionSkew: "control-plane", Error, 90,
         "run the same build on all control plane nodes, and restart `cluster` on those with the older version";
-    BuildSkew: "control-plane", Warning, 3600, "finish the upgrade: `cluster service install` with the new binary on each";
+    BuildSkew: "control-plane", Warning, 3600, "install the new binary on each machine, and run `cluster upgrade`";
+    SettingsRejected: "settings", Error, 0,
+        "correct the value on this machine and restart it, or remove the cause and run `cluster rollout --retry` there";
     AddonFailed: "addons", Error, 10, "correct or remove the manifest; nothing is pruned until then";
     NodeNotRegistered: "node", Error, 60, "restart `cluster` on that machine; its log says why it cannot register";
     NodeNotReady: "node", Error, 120, "run `cluster status` on that machine; if it is gone, `kubectl delete node`";

@@ -12,6 +12,7 @@ mod user;
 pub(super) mod volume;
 
 pub use crate::components::health::facts::{MemberFacts, MemberState, StoreFacts};
+pub use crate::procedures::rollout::{RolloutState, RolloutStatus};
 pub use backup::{
     BackupFiles, TakenBackup, backup, backup_files, backup_with, list_backups, take_backup, take_backup_with,
 };

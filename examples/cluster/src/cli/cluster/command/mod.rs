@@ -20,10 +20,12 @@ mod prepare;
 mod raise_version;
 mod recover;
 mod restore;
+mod rollout;
 mod runtime;
 mod status;
 mod token;
 mod uninstall;
+mod upgrade;
 mod volume;
 mod why;
 
@@ -38,6 +40,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Flags;
 use super::service::ServiceCommand;
+
+const ROLLOUT_HINT: &str = "a rollout that has begun continues; see `cluster rollout`";
 
 /// Run a complete Kubernetes cluster in one process. Other machines can join it as nodes.
 ///
@@ -92,6 +96,11 @@ enum ClusterSubcommand {
     /// Upgrade the emulated Kubernetes version of the running cluster on all control plane nodes. This cannot
     /// be undone.
     RaiseVersion(raise_version::RaiseVersionCommand),
+    /// Restart each machine into the binary that you have installed on it, after a check and a backup: control plane
+    /// nodes one at a time, then workers. Stops at the first machine that does not return.
+    Upgrade(upgrade::UpgradeCommand),
+    /// Follow, preview, retry or abort the rollout of changed cluster-wide settings, or follow or abort an upgrade.
+    Rollout(rollout::RolloutCommand),
     /// Check the configuration, or show each setting with its source.
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -210,6 +219,8 @@ impl Command {
             ClusterSubcommand::Kubeconfig(command) => {
                 interruptible(&shutdown, RETRY_HINT, command.run()).await
             }
+            ClusterSubcommand::Upgrade(it) => interruptible(&shutdown, ROLLOUT_HINT, it.run()).await,
+            ClusterSubcommand::Rollout(it) => interruptible(&shutdown, ROLLOUT_HINT, it.run(backends)).await,
             ClusterSubcommand::Completion(command) => command.run(),
             ClusterSubcommand::Prepare(command) => command.run(),
             ClusterSubcommand::Token(command) => command.run().await,

@@ -14,6 +14,7 @@ use super::clocks::{self, ClockOffset};
 use super::kubelets::{self, KubeletProbe, KubeletState};
 use crate::components::admin_client::admin_client_without_retries;
 use crate::components::health::{Condition, MachineHealth, Reason, checks, observe, printable};
+use crate::procedures::rollout::RolloutStatus;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -42,6 +43,7 @@ impl StatusReport {
     pub(super) async fn add_cluster(&mut self, dir: &Path, client: &Client) -> Result<(), Failure> {
         let mut nodes = observe::within(LIST_TIMEOUT, self.list_nodes(dir, client)).await?;
         nodes.sort_by_key(|node| !is_control_plane(node));
+        self.rollout = RolloutStatus::read(client).await;
 
         let probes = match observe::is_control_plane(dir) {
             true => kubelets::probe_all(&admin_client_without_retries(dir).await?, &nodes).await,

@@ -17,6 +17,7 @@ use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
 use crate::host::severity::Severity;
 use crate::procedures::error::Error;
+use crate::procedures::rollout::RolloutStatus;
 use crate::resolve::specs::HealthSpec;
 use crate::state::history::DataDirState;
 use crate::state::joined::JoinRecord;
@@ -50,6 +51,8 @@ pub struct StatusReport {
     pub api_server_version: Option<String>,
     /// All machines on a control plane node, and only this one on a worker.
     pub machines: Vec<MachineStatus>,
+    /// The current or last rollout, if there has been one.
+    pub rollout: Option<RolloutStatus>,
     /// The faults of those machines.
     pub conditions: Vec<NodeCondition>,
 }
@@ -155,6 +158,7 @@ impl StatusReport {
             failure_tolerance: None,
             api_server_version: None,
             machines: Vec::new(),
+            rollout: None,
             conditions: Vec::new(),
             process,
         };

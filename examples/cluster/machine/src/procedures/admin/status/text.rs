@@ -23,6 +23,7 @@ pub(super) fn render(report: &StatusReport) -> String {
         ("kubelets", kubelets(&report.machines)),
         ("clocks", clocks(&report.machines)),
         ("tolerance", tolerance(report)),
+        ("rollout", report.rollout.as_ref().map(|rollout| rollout.text())),
     ];
 
     let sections = sections.into_iter().filter_map(|(subject, text)| {
