@@ -12,34 +12,21 @@ use crate::state::history::DataDirState;
 
 /// Returns an admin client for this machine's API server.
 pub(crate) async fn admin_client(dir: &Path) -> Result<Client, Failure> {
-    admin_client_at(dir, &own_server(dir)?).await
-}
-
-/// Like [`admin_client`], but returns a 503 at once, with its cause.
-pub(crate) async fn admin_client_without_retries(dir: &Path) -> Result<Client, Failure> {
-    let mut config = admin_config(dir, &own_server(dir)?).await?;
-    config.default_retry = false;
-    Ok(reach::client(config)?)
+    let server = Some(DataDirState::read(dir)?.server).filter(|server| !server.is_empty());
+    let server =
+        server.map_or_else(|| MachineConfig::stored(dir).map(|machine| machine.kubeconfigs_server()), Ok)?;
+    admin_client_at(dir, &server).await
 }
 
 /// Returns an admin client for the API server at `server`, without writing any file.
 pub(crate) async fn admin_client_at(dir: &Path, server: &str) -> Result<Client, Failure> {
-    Ok(reach::client(admin_config(dir, server).await?)?)
-}
-
-fn own_server(dir: &Path) -> Result<String, Failure> {
-    let server = Some(DataDirState::read(dir)?.server).filter(|server| !server.is_empty());
-    server.map_or_else(|| MachineConfig::stored(dir).map(|machine| machine.kubeconfigs_server()), Ok)
-}
-
-async fn admin_config(dir: &Path, server: &str) -> Result<kube::Config, Failure> {
     let read = |name| {
         let file = dir.join("pki").join(name);
         std::fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))
     };
     let identity = Identity { cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
     let kubeconfig = kube_api::pki::kubeconfig(server, &read("ca.crt")?, &identity, "admin");
-    client::config(kube::config::Kubeconfig::from_yaml(&kubeconfig)?).await
+    Ok(reach::client(client::config(kube::config::Kubeconfig::from_yaml(&kubeconfig)?).await?)?)
 }
 
 pub(crate) fn readyz_request() -> http::Result<http::Request<Vec<u8>>> {

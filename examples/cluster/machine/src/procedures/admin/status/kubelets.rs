@@ -32,7 +32,7 @@ pub enum KubeletState {
     Reachable,
     /// The request has failed.
     Unreachable,
-    /// No request was sent: the node is simulated, this machine is a worker, or the time ran out.
+    /// No request was sent: the node serves no kubelet API, this machine is a worker, or the time ran out.
     #[default]
     Unchecked,
 }
@@ -94,16 +94,16 @@ async fn probe(client: &Client, node: &DynamicObject, slots: &Semaphore) -> Kube
     }
 }
 
-/// Returns `None` for a simulated node, which has no server at its address.
+/// Returns `None` for a node without a server: a simulated one, or one with the kubelet port 0.
 fn health_page(node: &DynamicObject) -> Option<&'static str> {
+    let status = &node.data["status"];
+    status["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64().filter(|port| *port > 0)?;
     if node.annotations().contains_key(MachineHealth::ANNOTATION) {
         return Some("healthz/machine");
     }
 
-    let status = &node.data["status"];
     let runtime = status["nodeInfo"]["containerRuntimeVersion"].as_str()?;
-    let port = status["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64()?;
-    (port > 0 && !runtime.starts_with("fake:")).then_some("healthz")
+    (!runtime.starts_with("fake:")).then_some("healthz")
 }
 
 #[cfg(test)]

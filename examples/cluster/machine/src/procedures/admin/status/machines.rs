@@ -12,7 +12,6 @@ use serde::Serialize;
 use super::StatusReport;
 use super::clocks::{self, ClockOffset};
 use super::kubelets::{self, KubeletProbe, KubeletState};
-use crate::components::admin_client::admin_client_without_retries;
 use crate::components::health::{Condition, MachineHealth, Reason, checks, observe, printable};
 use crate::procedures::rollout::RolloutStatus;
 
@@ -46,7 +45,7 @@ impl StatusReport {
         self.rollout = RolloutStatus::read(client).await;
 
         let probes = match observe::is_control_plane(dir) {
-            true => kubelets::probe_all(&admin_client_without_retries(dir).await?, &nodes).await,
+            true => kubelets::probe_all(client, &nodes).await,
             // A worker may not call kubelets.
             false => vec![KubeletProbe::default()],
         };
