@@ -1,11 +1,13 @@
 //! Rollouts of settings and binaries. Each machine runs the binary that is installed in its own directory.
 
+use std::time::Duration;
+
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
 use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
 use crate::network::{CONTROL_PLANES, MACHINES, address, except};
-use crate::shell::{Output, assert_refused, ensure, eventually, progress};
+use crate::shell::{Output, assert_refused, ensure, eventually, progress, sleep};
 
 const THRESHOLD: &str = "nodefs.available<20Mi";
 /// Passes the checks, and puts any node under pressure.
@@ -187,11 +189,17 @@ fn dry_run(cluster: &Cluster, flags: &str) -> Output {
 fn kill_upgrade_at(cluster: &Cluster, step: &str) {
     progress(&format!("killing the command at: {step}"));
     let script = format!(
-        ": >upgrade.log; ./cluster upgrade --data-dir $PWD/data >>upgrade.log 2>&1 &
-        until grep -q '{step}' upgrade.log || ! kill -0 $!; do sleep 0.05; done
-        kill -KILL $! || wait $!"
+        "coproc {{ exec ./cluster upgrade --data-dir $PWD/data; }}
+        if grep -m 1 '{step}' <&$COPROC; then kill -KILL $!; else wait $!; fi"
     );
-    cluster.machine("one").run(&script).unwrap();
+    let machine = cluster.machine("one");
+    machine.spawn("upgrade", &script);
+
+    // The command has its own timeout, which is longer than that of `eventually`.
+    while machine.exit_code("upgrade").is_none() {
+        sleep(Duration::from_millis(500));
+    }
+    assert_eq!(machine.wait("upgrade"), 0);
 }
 
 fn start_workload(cluster: &Cluster, machines: &[&str]) -> Vec<String> {

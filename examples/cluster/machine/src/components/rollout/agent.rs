@@ -38,6 +38,7 @@ pub(crate) struct RolloutAgent<'s> {
     follower: SettingsFollower<'s>,
     report: NodeReport,
     clock: Option<TrialClock>,
+    logged_fault: Option<String>,
     interval: Duration,
 }
 
@@ -62,6 +63,7 @@ impl<'s> RolloutAgent<'s> {
             api,
             report: NodeReport { build: health::build().to_owned(), overrides, ..NodeReport::default() },
             clock: None,
+            logged_fault: None,
             interval: IDLE_INTERVAL,
         }
     }
@@ -120,13 +122,20 @@ impl<'s> RolloutAgent<'s> {
             return Ok(());
         };
 
+        if self.clock.as_ref().is_some_and(|clock| clock.is_fresh(Instant::now())) {
+            return Ok(());
+        }
+
         let conditions = self.conditions().await;
+        let fault = verdict::new_fault(&conditions, local);
+        self.log_fault(fault);
+
         let clock = self.clock.get_or_insert_with(|| TrialClock::new(Instant::now()));
         let state = match &trial.binary {
             Some(binary) if *binary != history::binary_fingerprint() => {
                 TrialState::Failed(format!("it has returned with another binary, {}", health::build()))
             }
-            _ => clock.judge(&trial.change, verdict::new_fault(&conditions, local), Instant::now()),
+            _ => clock.judge(&trial.change, fault, Instant::now()),
         };
 
         if let TrialState::Failed(cause) = &state
@@ -138,6 +147,13 @@ impl<'s> RolloutAgent<'s> {
         let starts = if state == TrialState::Healthy { 0 } else { trial.starts };
         LocalRollout::update(self.dir, |local| local.trial = Some(Trial { state, starts, ..trial.clone() }))
             .map(drop)
+    }
+
+    fn log_fault(&mut self, fault: Option<&Condition>) {
+        let logged = std::mem::replace(&mut self.logged_fault, fault.map(|fault| fault.reason.clone()));
+        if let Some(fault) = fault.filter(|_| logged != self.logged_fault) {
+            tracing::info!("the rollout waits for this machine: {}", fault.cause);
+        }
     }
 
     async fn take_part(&mut self, stored: &StoredRollout) -> Result<(), Failure> {

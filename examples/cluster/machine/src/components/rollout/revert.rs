@@ -10,7 +10,7 @@ use crate::components::restart::RestartRequest;
 use crate::state::rollout::{FILE, LocalRollout, describe};
 
 const MAX_STARTS: u32 = 3;
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Counts a start, and fails a trial during which the process keeps dying.
 pub(crate) fn count_start(dir: &Path) {

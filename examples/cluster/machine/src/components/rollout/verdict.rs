@@ -12,6 +12,8 @@ use crate::state::rollout::{Change, LocalRollout, Phase, Rollout, TrialState};
 const SETTLE_TIME: Duration = Duration::from_secs(12);
 /// The same after a switch of all machines, which must have restarted and probed each other.
 const JOINT_SETTLE_TIME: Duration = Duration::from_secs(30);
+/// How long a started machine may have a fault before it reverts a setting.
+const REVERT_TIME: Duration = Duration::from_secs(120);
 
 /// The faults under which the kubelet evicts pods, so that a trial does not wait for its timeout.
 const PRESSURE: [Reason; 3] = [Reason::DiskPressure, Reason::MemoryPressure, Reason::PIDPressure];
@@ -43,11 +45,22 @@ impl TrialClock {
         Self { last_good: now, last_fault: now }
     }
 
+    /// Whether a healthy verdict is recent enough to stand without another observation.
+    pub(super) fn is_fresh(&self, now: Instant) -> bool {
+        self.last_good > self.last_fault && now - self.last_good < SETTLE_TIME
+    }
+
     pub(super) fn judge(&mut self, change: &Change, fault: Option<&Condition>, now: Instant) -> TrialState {
         if let Some(fault) = fault {
             self.last_fault = now;
             let evicts = change.sets_any(&["eviction-hard", "system-reserved"]) && is_any(fault, &PRESSURE);
-            let has_failed = now - self.last_good >= if evicts { SETTLE_TIME } else { change.timeout() };
+            let limit = match change {
+                Change::Settings(_) if evicts => SETTLE_TIME,
+                Change::Settings(_) => REVERT_TIME,
+                Change::Binary { .. } => change.timeout(),
+            };
+
+            let has_failed = now - self.last_good >= limit;
             return if has_failed { TrialState::Failed(fault.cause.clone()) } else { TrialState::Trying };
         }
 

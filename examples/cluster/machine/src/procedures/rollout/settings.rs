@@ -122,7 +122,13 @@ impl RolloutProcedure {
             if is_decided { Ok(()) } else { Err("the rollout has not begun: see `cluster status`".into()) }
         })
         .await?;
-        self.follow(api, reporter).await
+
+        if api.read().await?.rollout != before {
+            return self.follow(api, reporter).await;
+        }
+        refuse_rejected(&LocalRollout::read(dir))?;
+        reporter.say("the settings are committed");
+        Ok(())
     }
 }
 

@@ -11,7 +11,7 @@ use crate::config::settings::DeclaredSettings;
 
 /// Candidates stay out of kubeadm's ConfigMaps, which earlier releases follow at once.
 pub(crate) const CONFIG_MAP: &str = "cluster-rollout";
-const SETTINGS_TIMEOUT: Duration = Duration::from_secs(120);
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -97,7 +97,7 @@ impl Change {
         self.settings().is_some_and(|values| names.iter().any(|name| values.contains_key(*name)))
     }
 
-    /// Returns the time that a machine has to become healthy.
+    /// Returns the time that a machine has to restart and become healthy.
     pub(crate) fn timeout(&self) -> Duration {
         match self {
             Self::Settings(_) => SETTINGS_TIMEOUT,
