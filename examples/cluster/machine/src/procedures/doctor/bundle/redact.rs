@@ -13,7 +13,7 @@ const KNOWN_LENGTHS: std::ops::RangeInclusive<usize> = 6..=512;
 const PUBLIC_SETTINGS: &str = "addons-dir advertise-address authorization-mode backup-dir backup-interval \
     backup-retention cgroup-driver cluster-cidr cluster-domain cni config data-dir disable emulated-version eviction-hard \
     feature-gates gateway-api image-gc-high-threshold image-gc-low-threshold ingress-class ingress-http-port \
-    ingress-https-port kubeconfig kubelet-port load-balancer-on-nodes metrics-bind-address \
+    ingress-https-port kubeconfig kubelet-port local-storage-path load-balancer-on-nodes metrics-bind-address \
     load-balancer-cidr load-balancer-range log-format log-level maintenance-metrics-address no-firewall-rules node-ip \
     node-name pod-network private-registry runtime secure-port service-cidr shutdown-grace-period static-pods \
     node-external-ip node-tunnel store-quota tls-san virtual-ip";
