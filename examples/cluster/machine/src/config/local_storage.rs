@@ -4,6 +4,9 @@ use std::path::{Component, Path, PathBuf};
 
 use super::MachineConfig;
 
+/// The paths at which parts of the data directory may be mounted.
+const KUBELET_DIRS: [&str; 2] = ["/var/lib/kubelet", "/var/log/pods"];
+
 impl MachineConfig {
     pub(crate) fn local_storage_path(&self) -> PathBuf {
         self.roles.local_storage_path.clone().unwrap_or_else(|| default_path(&self.data_dir))
@@ -22,6 +25,8 @@ pub(crate) fn check(path: &Path, data_dir: &Path) -> Result<(), String> {
         "expected a path in UTF-8 and without `..`"
     } else if path.starts_with(data_dir) {
         "expected DATA_DIR/volumes, or a directory outside the data directory"
+    } else if KUBELET_DIRS.iter().any(|dir| path.starts_with(dir)) {
+        "expected a directory outside the kubelet's"
     } else {
         return Ok(());
     };
@@ -38,5 +43,6 @@ mod tests {
 
         assert!(["/data/volumes/", "/data2", "/mnt/disk"].into_iter().all(is_valid));
         assert!(!["/data", "/data/kubelet/a", "/data/volumes/a", "/mnt/../a"].into_iter().any(is_valid));
+        assert!(!is_valid("/var/lib/kubelet/volumes"));
     }
 }
