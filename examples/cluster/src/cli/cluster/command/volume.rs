@@ -29,7 +29,7 @@ pub(super) struct MoveFlags {
     /// Run the checks and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Move a volume even if its copy is an empty directory.
+    /// Move a volume even if its copy is an empty directory, or a disk image that is too small.
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -9,7 +9,9 @@ use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use serde_json::{Value, json};
 
-use super::plan::{ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, node_and_path, plan};
+use super::plan::{
+    ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, config_map_name, node_and_path, plan,
+};
 use super::{VolumeInfo, VolumeMove, stored};
 use crate::procedures::admin::ClusterAdminAccess;
 use crate::procedures::error::Error;
@@ -40,7 +42,7 @@ impl ClusterAdminAccess {
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if a pod uses a volume or the node lacks its data, and [`Error::NeedsForce`] if the
-    /// copy is empty.
+    /// copy is empty or too small.
     pub async fn move_volumes(&self, request: &VolumeMove) -> Result<Report, Error> {
         let client = self.client().await?;
         let cluster = with_timeout(observe_cluster(&client)).await?;
@@ -134,7 +136,7 @@ async fn check_admission(client: &Client, step: &MoveStep) -> Result<(), Failure
 
 async fn apply(client: &Client, MoveStep { name, action }: &MoveStep) -> Result<(), Failure> {
     let volumes = objects::all::<PersistentVolume>(client);
-    let saved_name = format!("volume-move-{name}");
+    let saved_name = config_map_name(name);
 
     match action {
         MoveAction::Save(volume) => {

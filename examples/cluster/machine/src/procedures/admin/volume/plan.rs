@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use kube_api::quantity::Quantity;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -67,6 +68,10 @@ impl fmt::Display for MoveStep {
             MoveAction::DeleteSaved => write!(f, "delete the ConfigMap of {name}"),
         }
     }
+}
+
+pub(super) fn config_map_name(volume: &str) -> String {
+    format!("volume-move-{volume}")
 }
 
 pub(super) fn node_and_path(name: &str, volume: &Value) -> String {
@@ -133,8 +138,11 @@ pub(super) fn plan(
     if is_terminating && !is_resumed {
         return Err(Refusal::Final(format!("{name} is being deleted")));
     }
-    check_claim(volume, facts)?;
-    if exists {
+    let abandon = format!("; to give up, delete the ConfigMap kube-system/{}", config_map_name(name));
+    check_claim(volume, facts).map_err(|it| if is_resumed { it.with_suffix(&abandon) } else { it })?;
+
+    // A pod may have started just before the interruption. Moving back to the original loses none of its writes.
+    if !is_same {
         check_unused(cluster, facts)?;
     }
     check_copy(request, volume, facts)?;
@@ -193,6 +201,7 @@ fn uses_claim(pod_name: &str, pod: &Value, claim: &str) -> bool {
 fn check_copy(request: &VolumeMove, volume: &Value, facts: &VolumeFacts) -> Result<(), Refusal> {
     let copy = format!("{}:{}", request.to, facts.copy.path);
     let kind = if is_sized(volume) { "disk image" } else { "directory" };
+    let expected = claim_capacity(&facts.claim).filter(|_| is_sized(volume)).unwrap_or(0);
 
     match facts.copy.bytes {
         None => Err(Refusal::Final(format!("{copy} does not exist: copy the volume there first"))),
@@ -202,8 +211,17 @@ fn check_copy(request: &VolumeMove, volume: &Value, facts: &VolumeFacts) -> Resu
         Some(_) if facts.copy.empty && !request.force => {
             Err(Refusal::NeedsForce(format!("{copy} is empty: copy the data there first, or use --force")))
         }
+        Some(bytes) if bytes < expected && !request.force => Err(Refusal::NeedsForce(format!(
+            "{copy} has {bytes} of {expected} bytes: copy it again, or use --force if it predates an expansion"
+        ))),
         Some(_) => Ok(()),
     }
+}
+
+/// Unlike its volume's capacity, that of a claim grows only after the image has.
+fn claim_capacity(claim: &Value) -> Option<u64> {
+    let capacity: Quantity = claim["status"]["capacity"]["storage"].as_str()?.parse().ok()?;
+    capacity.value().try_into().ok()
 }
 
 fn replacement(volume: &Value, facts: &VolumeFacts, node: &str, host: &str) -> Value {

@@ -10,7 +10,7 @@ pub struct VolumeMove {
     pub to: String,
     /// Runs the checks and reports the steps without changing anything.
     pub dry_run: bool,
-    /// Moves a volume even if its copy is an empty directory.
+    /// Moves a volume even if its copy is an empty directory, or a disk image that is too small.
     pub force: bool,
 }
 

@@ -91,6 +91,21 @@ fn volume_move_needs_unused_volume_and_its_copy() {
     check("new:/new/v does not exist", |it| it.facts.copy.bytes = None);
     check("is not a directory", |it| it.facts.copy.bytes = Some(4096));
     check("is empty", |it| it.facts.copy.empty = true);
+    check("has 4096 of 1048576 bytes", |it| {
+        it.volume()["spec"]["csi"] = json!({"driver": DRIVER});
+        it.facts.claim["status"] = json!({"capacity": {"storage": "1Mi"}});
+        it.facts.copy.bytes = Some(4096);
+    });
+
+    // The move was interrupted after it had deleted the PersistentVolume.
+    check("the pod db uses v", |it| {
+        it.apply(2);
+        it.cluster.nodes.insert("old".into(), json!({}));
+    });
+    check("delete the ConfigMap kube-system/volume-move-v", |it| {
+        it.apply(2);
+        it.facts.claim = Value::Null;
+    });
 }
 
 #[tokio::test]
