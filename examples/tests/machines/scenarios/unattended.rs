@@ -7,7 +7,7 @@ use test_support::{require_programs, require_root};
 
 use crate::cluster::{Backend, Cluster, STOCK};
 use crate::network::{MACHINES, address};
-use crate::shell::{assert_refused, ensure, eventually};
+use crate::shell::{assert_refused, ensure, eventually, progress};
 
 #[test]
 #[ignore = "takes minutes: .ci/long unattended"]
@@ -27,6 +27,7 @@ fn machines_start_in_any_order() {
     start_first(&cluster);
     for name in MACHINES {
         cluster.await_ready(name);
+        progress(&format!("{name} is ready"));
     }
 
     assert_cloud_provider_initializes_worker(&cluster);

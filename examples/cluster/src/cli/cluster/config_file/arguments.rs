@@ -34,7 +34,8 @@ pub(super) fn validated_arguments(
 
 fn parse_error(command: &Command, args: &[String]) -> Option<String> {
     let error = command.clone().no_binary_name(true).try_get_matches_from(args).err()?;
-    (error.kind() != ErrorKind::MissingRequiredArgument).then(|| cause(&error))
+    let advice = args.iter().find_map(|argument| k3s::explain_value(argument));
+    (error.kind() != ErrorKind::MissingRequiredArgument).then(|| advice.unwrap_or_else(|| cause(&error)))
 }
 
 fn entry_arguments(

@@ -26,13 +26,20 @@ pub(super) fn explain_key(entry: &ConfigEntry) -> Option<String> {
     Some(format!("{key} is a k3s key: {}", advice.replace("{}", &value)))
 }
 
-/// Adds advice to the `error` of a key that k3s has too, but with other values.
-pub(super) fn with_advice(entry: &ConfigEntry, error: String) -> String {
-    let values = flatten_value(&entry.value, &str::to_owned).join(",");
-    let names = values.split(',').map(kube_cluster_programs::role_arguments::name);
-    let advice = names.chain(["*"]).filter_map(|name| lookup(&format!("{}={name}", entry.key)));
+/// Returns the error for a refused `--KEY=VALUE` whose value only k3s takes.
+pub(super) fn explain_value(argument: &str) -> Option<String> {
+    let (key, values) = argument.trim_start_matches('-').split_once('=')?;
+    let mut names = values.split(',').map(kube_cluster_programs::role_arguments::name);
 
-    advice.fold(error, |error, advice| format!("{error}; {advice}"))
+    names.find_map(|name| lookup(&format!("{key}={name}")).map(|advice| format!("{name} in {key}: {advice}")))
+}
+
+/// Adds advice to the `error` of a key that means something else in k3s.
+pub(super) fn with_advice(entry: &ConfigEntry, error: String) -> String {
+    match lookup(&format!("{}=*", entry.key)) {
+        Some(advice) => format!("{error}; {advice}"),
+        None => error,
+    }
 }
 
 fn lookup(pattern: &str) -> Option<&'static str> {

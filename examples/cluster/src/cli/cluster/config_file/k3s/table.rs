@@ -34,7 +34,10 @@ pub(super) const KEYS: &[(&str, &str)] = &[
         "tls-san-security tls-san-security=false",
         "remove it: clients never add names to the certificate, so list them in `tls-san: [NAME]`",
     ),
-    ("service-node-port-range", "add `kube-apiserver-arg: [service-node-port-range={}]`"),
+    (
+        "service-node-port-range",
+        "add `kube-apiserver-arg: [service-node-port-range={}]`; the lowest port is 1",
+    ),
     (
         "secrets-encryption secrets-encryption-provider",
         "remove it, and run `cluster encryption enable` once the cluster runs; the provider is secretbox",
@@ -49,7 +52,7 @@ pub(super) const KEYS: &[(&str, &str)] = &[
         "remove it, and write `node-tunnel: true` on workers that accept no connections",
     ),
     // Components
-    ("disable=runtimes", "k3s's runtimes needs no entry, since no RuntimeClass is installed"),
+    ("disable=runtimes", "remove it, since no RuntimeClass is installed"),
     ("no-deploy", "add `disable: [{}]`"),
     ("disable-kube-proxy", "add `disable: [kube-proxy]`"),
     ("disable-network-policy", "add `disable: [network-policy]`"),
@@ -158,11 +161,11 @@ pub(super) const KEYS: &[(&str, &str)] = &[
     ("with-node-id", "write a unique `node-name: NAME`"),
     ("node-internal-dns node-external-dns", "remove it: a node reports only its name and its IP addresses"),
     ("protect-kernel-defaults", "remove it: the kubelet neither checks nor changes those sysctls"),
-    ("kubelet-arg=root-dir", "the kubelet's directory is DATA_DIR/kubelet"),
+    ("kubelet-arg=root-dir", "remove it, since the kubelet's directory is DATA_DIR/kubelet"),
     ("kubelet-arg=node-ip", "write `node-ip: IP`"),
     ("kubelet-arg=node-labels", "write `node-label: [KEY=VALUE]`"),
     ("kubelet-arg=hostname-override", "write `node-name: NAME`"),
-    ("kube-proxy-arg=proxy-mode", "Services always use nftables: remove proxy-mode and the ipvs flags"),
+    ("kube-proxy-arg=proxy-mode", "remove it and any ipvs flags, since Services use nftables"),
     ("prefer-bundled-bin", "remove it: no programs are bundled"),
     // Containers and images
     ("container-runtime-endpoint", "write `runtime: cri={}`"),

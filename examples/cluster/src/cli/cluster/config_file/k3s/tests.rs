@@ -41,7 +41,7 @@ fn k3s_keys_are_answered_in_one_message_without_secrets() {
         ("disable-kube-proxy: false", "key: remove it"),
         ("disable: [traefik, runtimes]", "no RuntimeClass"),
         ("node-label+: [a=b]", "all values under node-label"),
-        ("kubelet-arg: [root-dir=/a, max-pod=1]", "did you mean \"max-pods\""),
+        ("kubelet-arg: [root-dir=/a, max-pod=1]", "DATA_DIR/kubelet; invalid value 'max-pod=1'"),
         ("token: hunter2", "`cluster prepare`"),
         ("datastore-endpoint: mysql://me:hunter2@db", "`store: etcd=URL`"),
         ("etcd-s3-secret-key: hunter2", "AWS_SECRET_ACCESS_KEY"),
