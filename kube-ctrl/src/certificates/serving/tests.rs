@@ -84,6 +84,27 @@ fn security_serving_csr_is_limited_to_own_addresses() {
 }
 
 #[test]
+fn serving_csr_allows_address_of_load_balancer_on_nodes() {
+    let two = node("two", "2026-01-02T00:00:00Z", &["192.0.2.2"]);
+
+    for (type_, mode, expected) in [
+        (crate::cloud::ON_NODES_CONDITION, "Proxy", None),
+        (crate::cloud::ON_NODES_CONDITION, "VIP", Some("load balancer")),
+        ("Other", "Proxy", Some("load balancer")),
+    ] {
+        let condition = json!({"type": type_, "status": "True", "reason": "", "message": "",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let balancer = json!({"ingress": [{"ip": "192.0.2.2", "ipMode": mode}]});
+        let service = json!({"metadata": {"name": "web", "namespace": "shop"},
+            "status": {"loadBalancer": balancer, "conditions": [condition]}});
+
+        let services = [Arc::new(from_value(service).unwrap())];
+        let owners = AddressOwners { nodes: &[], services: &services };
+        check(("system:node:two", &["two", "192.0.2.2"]), &two, owners, &[], expected);
+    }
+}
+
+#[test]
 fn security_serving_csr_rejects_load_balancer_addresses() {
     let balancer = json!({"ingress": [{"ip": "203.0.113.7"}, {"hostname": "two.balancers.example"}]});
     let service = json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {"type": "LoadBalancer"}, "status": {"loadBalancer": balancer}});

@@ -97,8 +97,7 @@ impl NodeBalancers {
 
     /// Chooses the nodes of a Service. Returns `None` if it needs an address from the provider instead.
     pub(super) fn place(&self, service: &Service) -> Option<Placement> {
-        let mut services = self.services.by_index(LOAD_BALANCERS, "");
-        services.retain(|other| is_on_nodes(other));
+        let services = self.services.by_index(LOAD_BALANCERS, "");
         let ports =
             BTreeSet::from_iter(services.iter().map(AsRef::as_ref).chain([service]).flat_map(service_ports));
 

@@ -1,6 +1,6 @@
 //! Chooses the nodes that serve a load balancer. Does no I/O.
 
-use super::HOST_PORTS_ANNOTATION;
+use super::{HOST_PORTS_ANNOTATION, is_on_nodes};
 use crate::cloud::local::sharing::requested_ip;
 use crate::cloud::service::is_backend_node;
 use crate::runner::Key;
@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 /// The maximum number of nodes in a Service's status.
 const MAX_NODES: usize = 100;
+/// An internal and an external address of each IP family.
+const MAX_ADDRESSES_PER_NODE: usize = 4;
 const MAX_REPORTED_CONFLICTS: usize = 5;
 /// The annotation on the Services of the built-in ingress controller's Gateways.
 const GATEWAY_ANNOTATION: &str = "cluster.local/gateway-controller";
@@ -26,7 +28,7 @@ pub struct Placement {
 
 pub(super) struct PlacementInput {
     pub(super) nodes: BTreeMap<String, Candidate>,
-    /// The Services that compete for ports.
+    /// All Services that want a load balancer.
     pub(super) services: Vec<Arc<Service>>,
     /// The nodes that have an endpoint of the Service to place.
     pub(super) endpoint_nodes: BTreeSet<String>,
@@ -44,6 +46,7 @@ pub(super) struct Candidate {
 impl PlacementInput {
     /// Returns `None` if the Service needs an address of its own.
     pub(super) fn place(mut self, service: &Service) -> Option<Placement> {
+        self.remove_provider_addresses();
         self.reserve_ports_ahead_of(service);
         self.nodes.retain(|_, node| !node.addresses_for(service).is_empty());
         if self.nodes.is_empty() && requested_ip(service) != Ok(None) {
@@ -71,12 +74,23 @@ impl PlacementInput {
         })
     }
 
+    /// Nodes report their own addresses. One that reported a Service's would otherwise become its only node, and then
+    /// get a serving certificate for that address.
+    fn remove_provider_addresses(&mut self) {
+        let taken = BTreeSet::from_iter(self.services.iter().filter_map(|service| granted_request(service)));
+        for node in self.nodes.values_mut() {
+            node.addresses.retain(|ip| !taken.contains(ip));
+        }
+    }
+
     /// Gives ports to the Services that already hold them, and then to the older ones.
     fn reserve_ports_ahead_of(&mut self, service: &Service) {
         let rank =
             |service: &Service| (!holds_ports(service), service.creation_timestamp(), Key::of(service));
         let own_rank = rank(service);
-        self.services.retain(|other| Key::of(other.as_ref()) != Key::of(service) && rank(other) < own_rank);
+        self.services.retain(|other| {
+            is_on_nodes(other) && Key::of(other.as_ref()) != Key::of(service) && rank(other) < own_rank
+        });
         self.services.sort_by_cached_key(|other| rank(other));
 
         for other in &self.services {
@@ -113,10 +127,11 @@ impl Candidate {
         let ports = node.annotations().get(HOST_PORTS_ANNOTATION).filter(|_| is_backend_node(node))?;
         let status = node.status.as_ref()?;
         let addresses = status.addresses.iter().flatten().filter(|address| address.type_.ends_with("IP"));
+        let addresses = addresses.filter_map(|address| address.address.parse().ok()).filter(is_reachable);
         let mut conditions = status.conditions.iter().flatten();
 
         Some(Self {
-            addresses: addresses.filter_map(|address| address.address.parse().ok()).collect(),
+            addresses: addresses.take(MAX_ADDRESSES_PER_NODE).collect(),
             is_ready: conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True"),
             ports: ports.split(',').map(|port| (port.to_owned(), "the host")).collect(),
         })
@@ -141,6 +156,18 @@ impl Candidate {
         let families = service.spec.iter().flat_map(|spec| spec.ip_families.iter().flatten());
         families.flat_map(|family| allowed().filter(move |ip| ip.is_ipv4() == (family == "IPv4"))).collect()
     }
+}
+
+/// Whether other hosts can connect to an address. Ports on loopback are also missing from a node's annotation.
+fn is_reachable(ip: &IpAddr) -> bool {
+    *ip == ip.to_canonical() && !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast())
+}
+
+/// Returns the address that a Service requests, if the provider has granted it.
+fn granted_request(service: &Service) -> Option<IpAddr> {
+    let requested: IpAddr = requested_ip(service).ok()??.parse().ok()?;
+    let mut current = current_ingress(service).iter().filter_map(|entry| entry.ip.as_ref()?.parse().ok());
+    current.find(|ip: &IpAddr| *ip == requested && !is_on_nodes(service))
 }
 
 /// Whether the status grants all of the Service's ports. An edit that adds one thus cannot displace its holder.

@@ -5,13 +5,18 @@ use serde_json::{Value, from_value, json};
 fn service(name: &str, ports: &[u16], granted: &[u16]) -> Value {
     let list =
         |ports: &[u16]| Value::from_iter(ports.iter().map(|port| json!({"port": port, "protocol": "TCP"})));
+    let condition = json!({"type": ON_NODES_CONDITION, "status": "True", "reason": "", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z"});
+
     json!({"metadata": {"name": name}, "spec": {"ipFamilies": ["IPv4"], "ports": list(ports)},
-        "status": {"loadBalancer": {"ingress": [{"ports": list(granted)}]}}})
+        "status": {"loadBalancer": {"ingress": [{"ports": list(granted)}]}, "conditions": [condition]}})
 }
 
 fn node(number: u8, ports: &str, ready: &str) -> (String, Candidate) {
+    let addresses = [&format!("192.0.2.{number}"), "127.0.0.1", "::ffff:192.0.2.9"];
+    let addresses = addresses.map(|address| json!({"type": "InternalIP", "address": address}));
     let node = json!({"metadata": {"annotations": {HOST_PORTS_ANNOTATION: ports}}, "status": {
-        "addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}],
+        "addresses": addresses,
         "conditions": [{"type": "Ready", "status": ready}]}});
     (number.to_string(), Candidate::of(&from_value(node).unwrap()).unwrap())
 }
@@ -49,6 +54,17 @@ fn load_balancer_port_stays_with_its_holder() {
     check(service("b", &[53], &[53]), &[service("a", &[53, 54], &[54])], Some("12"));
     check(service("a", &[53, 54], &[54]), &[service("b", &[53], &[53])], Some(""));
     check(service("b", &[53], &[]), &[service("a", &[53, 22], &[])], Some("12"));
+}
+
+#[test]
+fn security_node_cannot_claim_requested_load_balancer_address() {
+    let mut holder = service("a", &[443], &[]);
+    holder["spec"]["loadBalancerIP"] = json!("192.0.2.2");
+    holder["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.2"}]}});
+    let all = [holder.clone()];
+
+    check(holder, &all, None);
+    check(service("b", &[443], &[]), &all, Some("1"));
 }
 
 #[test]
