@@ -38,14 +38,15 @@ fn services_take_only_free_ports() {
 
     check_conflicts(&cluster);
     check_traffic_options(&cluster);
-    check_unserved_ingress(&cluster);
+    check_unserved_ingress(&cluster, "traefik");
     check_later_host_server(&cluster);
 
     progress("without the option, Services return to the range");
-    cluster.network.run("truncate --size 0 flags").unwrap();
+    cluster.network.run("echo --disable ingress >flags").unwrap();
     cluster.start("one");
     await_field(&cluster, "service second", ".status.loadBalancer.ingress[0].ipMode", "VIP");
     eventually(|| ensure(fetch(&cluster, "worker", 8000).is_err(), "still served".into()));
+    check_unserved_ingress(&cluster, "nginx");
 }
 
 fn check_conflicts(cluster: &Cluster) {
@@ -85,14 +86,9 @@ fn check_traffic_options(cluster: &Cluster) {
     }
 }
 
-fn check_unserved_ingress(cluster: &Cluster) {
-    cluster.kubectl("one", "create ingress web --class traefik --rule /=second:8000").unwrap();
-    await_field(
-        cluster,
-        "events --field-selector reason=IngressClassNotFound",
-        ".items[*].message",
-        "traefik",
-    );
+fn check_unserved_ingress(cluster: &Cluster, class: &str) {
+    cluster.kubectl("one", &format!("create ingress {class} --class {class} --rule /=second:8000")).unwrap();
+    await_field(cluster, "events --field-selector reason=IngressClassNotFound", ".items[*].message", class);
 }
 
 /// A server of the host takes its port from a Service, even without a control plane. Leaves `one` stopped.

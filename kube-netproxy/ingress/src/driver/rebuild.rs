@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::mem::take;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +25,7 @@ use crate::gateway::{GatewayDesiredState, SharedListenerPorts};
 use crate::gateway_listeners::GatewayListeners;
 use crate::listen::ProxyServer;
 use crate::ownership::{HostOwners, ingress_claims};
-use crate::problems::{
-    REPORT_INTERVAL, WarningEvent, WarningEventReporter, missing_certificates, missing_class,
-};
+use crate::problems::{REPORT_INTERVAL, WarningEvent, WarningEventReporter, missing_certificates};
 use crate::routes::{Routes, served_ingresses};
 use crate::secrets::CertificateCache;
 use crate::tuning::PathRegexCache;
@@ -180,7 +177,6 @@ impl RouteReconciler<'_> {
             changed.notify_one();
         }
         let problems = problems_by_object(ingresses, problems).chain(owners.conflicts());
-        let problems = problems.chain(missing_classes(state, &addresses));
         (plan, problems.chain(destinations.take_refusals()).collect())
     }
 
@@ -235,17 +231,6 @@ impl RouteReconciler<'_> {
             & writer.update_ingress_statuses(ingresses, &addresses).await
             & writer.update_gateway_statuses(&plan.statuses).await
     }
-}
-
-fn missing_classes(
-    state: &IngressInformers,
-    own_addresses: &[IpAddr],
-) -> Vec<(ObjectReference, WarningEvent)> {
-    let classes = state.classes.list();
-    let problem = |ingress: Arc<Ingress>| {
-        missing_class(&ingress, &classes, own_addresses).map(|problem| (ingress.object_ref(&()), problem))
-    };
-    state.ingresses.list().into_iter().filter_map(problem).collect()
 }
 
 fn problems_by_object(

@@ -5,6 +5,7 @@ pub(crate) mod api_server_names;
 mod controllers;
 pub(crate) mod machine_controllers;
 pub(crate) mod metrics_api;
+mod missing_ingress_class;
 mod options;
 pub(crate) mod version;
 
@@ -27,6 +28,7 @@ use super::{bootstrap, certificates, storage};
 use crate::resolve::specs::{ControlPlaneSpec, ControllersSpec, StorageSpec};
 use crate::state::pki;
 use controllers::InProcessControllers;
+use missing_ingress_class::MissingIngressClassController;
 
 /// A handle to this machine's API server (in-process or static pod) and the cluster CA.
 pub(crate) struct ControlPlaneHandle {
@@ -194,7 +196,7 @@ async fn install_objects(spec: &ControlPlaneSpec, assembly: &ComponentAssembler)
 }
 
 /// Adds the cluster-wide controllers that a cluster without a cloud provider needs: load balancer IP
-/// allocation, and CSR approval and volume provisioning for joined nodes.
+/// allocation, warnings of unserved Ingresses, and CSR approval and volume provisioning for joined nodes.
 pub(crate) fn with_cluster_controllers(
     spec: &ControllersSpec,
     mut manager: ControllerManager,
@@ -215,6 +217,7 @@ pub(crate) fn with_cluster_controllers(
     }
 
     let manager = manager
+        .with(MissingIngressClassController::new)
         .with_account(bootstrap::rbac::APPROVER, api_server_names::approver(spec.reserved_names.clone()));
     if spec.storage.is_enabled { storage::with_worker_provisioner(manager) } else { manager }
 }
