@@ -29,8 +29,9 @@ chmod +x broken unusable
 #[ignore = "takes minutes: .ci/long rollout"]
 fn upgrade_survives_killed_command_and_stops_at_broken_binary() {
     let Some(cluster) = first_machine() else { return };
-    cluster.join("two", "");
-    cluster.join("three", "");
+    for name in ["two", "three"] {
+        join(&cluster, name, "--control-plane");
+    }
     join_worker(&cluster, "worker");
     let workload = start_workload(&cluster, &MACHINES);
 
@@ -168,7 +169,11 @@ fn start(cluster: &Cluster, name: &str, arguments: &str) {
 }
 
 fn join_worker(cluster: &Cluster, name: &str) {
-    start(cluster, name, &cluster.join_arguments(""));
+    join(cluster, name, "");
+}
+
+fn join(cluster: &Cluster, name: &str, token_flags: &str) {
+    start(cluster, name, &cluster.join_arguments(token_flags));
     eventually(|| cluster.kubectl("one", &format!("get node {name} -o yaml | grep cluster.local/rollout")));
 }
 

@@ -192,14 +192,14 @@ async fn wait_for_restart(
 ) -> Failure {
     let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let rollouts =
-        RolloutAgent::new(&machine.settings, &machine.health, &machine.node.kubelet.roles, assembly);
+        RolloutAgent::new(&machine.settings, &machine.health, health, &machine.node.kubelet.roles, assembly);
 
     let reason = tokio::select! {
         result = ha::await_promotion(&machine.promotion) => result.map(promoted),
         change = host_setup::wait_for_address_change(&machine.host.address) => Ok(change),
         change = maintenance::run(&machine.maintenance, health) => change,
         never = health::monitor(&machine.health, health, assembly.admin_without_retries()) => match never {},
-        restart = Box::pin(rollouts.run(health)) => Err(restart),
+        restart = Box::pin(rollouts.run()) => Err(restart),
         restart = version::follow(&machine.version, assembly) => Err(restart),
     };
 

@@ -31,6 +31,7 @@ const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct RolloutAgent<'s> {
     spec: &'s SettingsSpec,
     health: &'s HealthSpec,
+    board: &'s HealthBoard,
     dir: &'s Path,
     api: RolloutApi,
     /// `None` on a worker.
@@ -46,6 +47,7 @@ impl<'s> RolloutAgent<'s> {
     pub(crate) fn new(
         spec: &'s SettingsSpec,
         health: &'s HealthSpec,
+        board: &'s HealthBoard,
         options: &ComponentOptions,
         assembly: &ComponentAssembler,
     ) -> Self {
@@ -57,6 +59,7 @@ impl<'s> RolloutAgent<'s> {
         Self {
             spec,
             health,
+            board,
             dir: &spec.node.data_dir,
             coordinator: assembly.is_control_plane().then(|| RolloutCoordinator::new(spec, api.clone())),
             follower: SettingsFollower::new(spec, assembly),
@@ -69,7 +72,7 @@ impl<'s> RolloutAgent<'s> {
     }
 
     /// Runs until the machine must restart, and returns the [`RestartRequest`].
-    pub(crate) async fn run(mut self, board: &HealthBoard) -> Failure {
+    pub(crate) async fn run(mut self) -> Failure {
         if self.spec.store.kind == Store::Memory {
             return std::future::pending().await;
         }
@@ -77,7 +80,7 @@ impl<'s> RolloutAgent<'s> {
         let mut outage = Outage::default();
         loop {
             let local = LocalRollout::read(self.dir);
-            board.report(Reason::SettingsRejected, local.rejected.iter().map(ToString::to_string));
+            self.board.report(Reason::SettingsRejected, local.rejected.iter().map(ToString::to_string));
 
             match self.poll(&local).await {
                 Ok(()) => outage = Outage::default(),
@@ -202,11 +205,18 @@ impl<'s> RolloutAgent<'s> {
         }
 
         // An upgrade restarts this machine's etcd member. Only `--force` skips machines, and accepts that risk.
-        let conditions = self.conditions().await;
+        let mut conditions = self.conditions().await;
         let is_upgrade = rollout.change.settings().is_none();
         let guards_quorum = is_upgrade && rollout.skipped.is_empty();
         if let Some(fault) = conditions.iter().find(|it| guards_quorum && it.is(Reason::MemberUnreachable)) {
             return TrialState::Blocked(fault.cause.clone());
+        }
+
+        // The origin has already switched its pod network, so only a fault that has outlasted its grace period is earlier.
+        let was_degraded =
+            self.board.announced().conditions.iter().any(|it| it.is(Reason::PodNetworkDegraded));
+        if rollout.change.sets_any(&["pod-network"]) && !was_degraded {
+            conditions.retain(|it| !it.is(Reason::PodNetworkDegraded));
         }
 
         let id = Some(rollout.id.clone());

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::verdict::REVERT_TIME;
 use crate::components::health::printable;
 use crate::resolve::rollout::SWITCH_TOGETHER;
 use crate::state::rollout::{Change, NodeFacts, Phase, Rollout, TrialState};
@@ -69,6 +70,12 @@ pub(super) fn advance(rollout: &Rollout, nodes: &[NodeFacts], waited: Duration) 
     if let Some(node) = reached.iter().find(|node| is_excused(rollout, node)) {
         next.skipped.insert(node.name.clone());
         return Some(next);
+    }
+
+    // A machine that is cut off has reverted by now, and the others must not disagree with it for long.
+    let has_reverted = rollout.change.settings().is_some() && waited > REVERT_TIME;
+    if let Some(node) = reached.iter().find(|node| has_reverted && node.is_silent) {
+        return Some(rollout.stopped(format!("node {} did not return", node.name)));
     }
 
     let obstacle = reached.iter().find_map(|node| obstacle(rollout, node));

@@ -13,7 +13,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(12);
 /// The same after a switch of all machines, which must have restarted and probed each other.
 const JOINT_SETTLE_TIME: Duration = Duration::from_secs(30);
 /// How long a started machine may have a fault before it reverts a setting.
-const REVERT_TIME: Duration = Duration::from_secs(120);
+pub(super) const REVERT_TIME: Duration = Duration::from_secs(120);
 
 /// The faults under which the kubelet evicts pods, so that a trial does not wait for its timeout.
 const PRESSURE: [Reason; 3] = [Reason::DiskPressure, Reason::MemoryPressure, Reason::PIDPressure];
