@@ -35,7 +35,8 @@ pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure
         return Ok(());
     }
 
-    let node = stored.node.clone();
+    // A control plane node has no tunnel. `None` would leave the label on its Node.
+    let node = NodeConfig { tunnel: stored.node.tunnel.and(Some(false)), ..stored.node.clone() };
     let roles = stored.roles.clone();
     let secure_port = stored.control_plane.secure_port;
     let authorization_modes =
@@ -64,4 +65,22 @@ pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<Machine
             former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
     }
     Ok(machine)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restore_on_a_worker_turns_its_tunnel_off() {
+        for (before, after) in [(None, None), (Some(true), Some(false))] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut worker = MachineConfig::new(dir.path());
+            worker.node.tunnel = before;
+            save_former_settings(&worker).unwrap();
+
+            let restored = with_former_settings(MachineConfig::new(dir.path())).unwrap();
+            assert_eq!(restored.node.tunnel, after);
+        }
+    }
 }

@@ -15,7 +15,8 @@ const FILE: &str = "config.yaml";
 /// The name under which the backup's config file is saved if the machine keeps its own.
 const BACKUP_CONFIG_FILE: &str = "config.yaml.from-backup";
 /// The config keys that only `cluster join` accepts.
-pub(super) const JOIN_KEYS: [&str; 5] = ["address", "token", "ca-hash", "control-plane", "certificate-key"];
+pub(super) const JOIN_KEYS: [&str; 7] =
+    ["address", "token", "ca-hash", "control-plane", "certificate-key", "wait", "node-tunnel"];
 
 /// The keys of a config file, and those of its values that tie it to a particular machine.
 #[derive(Clone, Debug, Default)]
@@ -105,6 +106,13 @@ fn comment_out_keys(text: &str, keys: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restore_drops_the_keys_that_only_a_join_accepts() {
+        let text = "wait: 1h\nnode-tunnel: true\nnode-external-ip: 192.0.2.1\n";
+        let summary = ConfigFileSummary::parse(text, Path::new("/data"));
+        assert_eq!(summary.incompatible_keys(None), ["wait", "node-tunnel"]);
+    }
 
     #[test]
     fn config_keys_are_commented_out_preserving_other_lines() {
