@@ -9,8 +9,10 @@ use k8s_openapi::api::core::v1::Node;
 
 use super::object::{KUBELET_CONDITIONS, without_heartbeats};
 
-/// The labels that the kubelet restores while it runs. The others are set only at its start.
-pub(super) const REQUIRED_LABELS: [&str; 2] = ["kubernetes.io/os", "kubernetes.io/arch"];
+/// The labels that the kubelet restores while it runs, if it has them. The others are set only at its start.
+/// Without the tunnel's label, as after a restore of an older backup, API servers cannot reach a kubelet behind NAT.
+pub(super) const REQUIRED_LABELS: [&str; 3] =
+    ["kubernetes.io/os", "kubernetes.io/arch", "cluster.local/node-tunnel"];
 
 /// A hash of the parts of a Node that the kubelet owns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,5 +29,21 @@ impl NodeDigest {
         let mut hasher = DefaultHasher::new();
         (serde_json::to_vec(&status).unwrap_or_default(), labels).hash(&mut hasher);
         Self(hasher.finish())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::ResourceExt;
+
+    use super::*;
+
+    #[test]
+    fn removal_of_the_tunnel_label_is_drift() {
+        for (label, is_drift) in [("cluster.local/node-tunnel", true), ("example.test/other", false)] {
+            let mut node = Node::default();
+            node.labels_mut().insert(label.into(), "true".into());
+            assert_eq!(NodeDigest::of(&node) != NodeDigest::of(&Node::default()), is_drift, "{label}");
+        }
     }
 }
