@@ -230,21 +230,28 @@ impl Planner<'_> {
     }
 
     fn cause(&self, node: &RemoteNode<'_>, failed: &[Path]) -> String {
-        let port = self.config.tunnel_port(self.family());
-        let allow = match self.own.is_behind_nat && node.peer.is_behind_nat {
-            true => format!("forward UDP port {port} to one of the nodes, and set its external IP"),
-            false => format!("allow UDP port {port} between the nodes"),
-        };
-
+        let allow = self.tunnel_advice(node);
         match (node.peer.annotations.mode, failed) {
             (Some(mode), _) if mode != self.config.mode => format!("it uses the mode {mode}"),
-            _ if self.config.mode != Mode::WireGuard && nat::is_between(self.own, node.peer) => {
-                "no answer, and only the mode wireguard crosses a NAT".to_owned()
-            }
             (_, [Path::Direct]) => "no answer by the direct route, use the mode auto or vxlan".to_owned(),
             (Some(Mode::WireGuard), _) => format!("no answer through WireGuard, {allow}"),
             (_, [Path::Tunnel]) => format!("no answer through VXLAN, {allow}"),
             _ => format!("no answer by the direct route or through VXLAN, {allow}"),
+        }
+    }
+
+    fn tunnel_advice(&self, node: &RemoteNode<'_>) -> String {
+        let port = self.config.tunnel_port(self.family());
+        let allow = format!("allow UDP port {port} between the nodes");
+
+        match self.config.mode {
+            Mode::WireGuard if self.own.is_behind_nat && node.peer.is_behind_nat => {
+                format!("{allow}, or across a NAT forward it to one of them and set its external IP")
+            }
+            mode if mode != Mode::WireGuard && nat::is_between(self.own, node.peer) => {
+                format!("{allow}, or across a NAT use the mode wireguard")
+            }
+            _ => allow,
         }
     }
 

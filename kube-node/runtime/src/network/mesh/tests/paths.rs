@@ -107,6 +107,15 @@ fn mesh_names_the_cause_for_an_unreachable_ready_node() {
 }
 
 #[test]
+fn mesh_names_the_closed_port_of_a_node_with_an_external_ip() {
+    let mut peers = two_nodes(Mode::Vxlan);
+    peers.get_mut("near").unwrap().external_ip = "198.51.100.7".parse().ok();
+
+    let cause = plan_with(Mode::Vxlan, &peers, all_down()).unreachable.concat();
+    assert!(cause.contains("allow UDP port 8472") && cause.contains("mode wireguard"), "{cause}");
+}
+
+#[test]
 fn wireguard_tries_the_addresses_of_a_node_behind_nat() {
     let key = PublicKey([1; 32]);
 
