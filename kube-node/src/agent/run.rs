@@ -31,7 +31,7 @@ use crate::{
     events::KubeletEventRecorder,
     image::ImagePullManager,
     metrics::KubeletMetrics,
-    node::{MachineInfo, NodeStatusUpdater},
+    node::{MachineInfo, NodeStatusUpdater, cloud::NodeIpSource},
     objects::ReferencedObjectManager,
     ownership::PodOwnershipRecords,
     packed::CompressionDictionary,
@@ -68,6 +68,7 @@ pub struct Kubelet {
     ready: watch::Sender<bool>,
     reconnected: watch::Sender<()>,
     attached: AttachedVolumes,
+    ip_source: NodeIpSource,
     /// The static pods supplied by the embedding application.
     static_pods: Vec<Arc<Pod>>,
     /// The source of node shutdown notifications.
@@ -130,6 +131,7 @@ impl Kubelet {
             ready,
             reconnected: watch::Sender::default(),
             attached: AttachedVolumes::default(),
+            ip_source: NodeIpSource::Configured,
             static_pods: Vec::new(),
             shutdown_source: None,
             pod_registry: None,
@@ -158,6 +160,13 @@ impl Kubelet {
     #[must_use]
     pub fn with_shutdown_source(self, source: Arc<dyn ShutdownSource>) -> Self {
         Self { shutdown_source: Some(source), ..self }
+    }
+
+    /// Marks [`Config::node_ips`] as detected rather than chosen by the operator. An external cloud provider then
+    /// does not get them in the annotation `alpha.kubernetes.io/provided-node-ip`.
+    #[must_use]
+    pub fn with_detected_node_ips(self) -> Self {
+        Self { ip_source: NodeIpSource::Detected, ..self }
     }
 
     /// Adds local volumes as a storage plugin. A provisioner can create and delete them through
@@ -216,6 +225,7 @@ impl Kubelet {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
             config: Arc::clone(&self.config),
+            ip_source: self.ip_source,
             machine: machine.clone(),
             clock: self.clock,
             events: events.clone(),

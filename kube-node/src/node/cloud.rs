@@ -1,6 +1,6 @@
 //! Shares the Node's addresses with an external cloud provider. Does no I/O.
 
-use k8s_openapi::api::core::v1::NodeStatus;
+use k8s_openapi::api::core::v1::{Node, NodeAddress, NodeStatus};
 use serde_json::{Value, json};
 
 use crate::config::Config;
@@ -10,31 +10,106 @@ const UNINITIALIZED_TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialize
 /// Tells the provider which of the instance's addresses the node uses.
 const NODE_IP_ANNOTATION: &str = "alpha.kubernetes.io/provided-node-ip";
 
+/// The origin of [`Config::node_ips`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeIpSource {
+    Configured,
+    Detected,
+}
+
 fn has_provider(config: &Config) -> bool {
     config.taints.iter().any(|taint| taint.key == UNINITIALIZED_TAINT)
 }
 
-/// Keeps the provider's addresses if they include the node's own IPs. Upstream keeps any, but the pod network
-/// and the serving certificate depend on those IPs.
-pub(super) fn keep_addresses(config: &Config, old: &NodeStatus, status: &mut NodeStatus) {
-    let Some(live) = old.addresses.as_ref().filter(|_| has_provider(config)) else { return };
+/// Returns the annotation's value. A provider does not initialize a node that names an IP unknown to it, so neither
+/// a detected IP nor the default one is named.
+fn provided_ips(config: &Config, source: NodeIpSource) -> Option<String> {
+    let is_chosen = source == NodeIpSource::Configured && config.node_ips.iter().all(|ip| !ip.is_loopback());
+    let ips = Vec::from_iter(config.node_ips.iter().map(ToString::to_string));
 
-    if status.addresses.iter().flatten().all(|own| own.type_ == "Hostname" || live.contains(own)) {
-        status.addresses = Some(live.clone());
+    (has_provider(config) && is_chosen).then(|| ips.join(","))
+}
+
+/// Annotates a new Node, which the provider may initialize before its first status update.
+pub(super) fn annotate(config: &Config, source: NodeIpSource, node: &mut Node) {
+    if let Some(ips) = provided_ips(config, source) {
+        node.metadata.annotations.get_or_insert_default().insert(NODE_IP_ANNOTATION.to_owned(), ips);
     }
 }
 
-/// Adds the node's IPs for the provider, and omits unchanged addresses, which it may have updated meanwhile.
-pub(super) fn adjust_patch(config: &Config, old: &NodeStatus, status: &NodeStatus, patch: &mut Value) {
+/// Keeps the provider's addresses if the node's own IPs come first. Upstream keeps any, but the pod network
+/// and the serving certificate depend on those IPs.
+pub(super) fn keep_addresses(config: &Config, old: &NodeStatus, status: &mut NodeStatus) {
+    if has_provider(config) && internal_ips(old).starts_with(&internal_ips(status)) {
+        status.addresses.clone_from(&old.addresses);
+    }
+}
+
+fn internal_ips(status: &NodeStatus) -> Vec<&NodeAddress> {
+    status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP").collect()
+}
+
+/// Sets or removes the annotation, and omits unchanged addresses, which the provider may have updated meanwhile.
+pub(super) fn adjust_patch(
+    config: &Config,
+    source: NodeIpSource,
+    old: &NodeStatus,
+    status: &NodeStatus,
+    patch: &mut Value,
+) {
     if !has_provider(config) {
         return;
     }
 
-    if !config.node_ips.is_empty() {
-        let ips = Vec::from_iter(config.node_ips.iter().map(ToString::to_string));
-        patch["metadata"]["annotations"][NODE_IP_ANNOTATION] = json!(ips.join(","));
-    }
+    patch["metadata"]["annotations"][NODE_IP_ANNOTATION] = json!(provided_ips(config, source));
     if let Some(fields) = patch["status"].as_object_mut().filter(|_| old.addresses == status.addresses) {
         fields.remove("addresses");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Taint;
+
+    use super::*;
+
+    fn config(ip: &str) -> Config {
+        let taint = Taint { key: UNINITIALIZED_TAINT.into(), ..Taint::default() };
+        Config { node_ips: vec![ip.parse().unwrap()], taints: vec![taint], ..Config::default() }
+    }
+
+    fn status(ips: &[&str]) -> NodeStatus {
+        let addresses =
+            ips.iter().map(|ip| NodeAddress { address: (*ip).into(), type_: "InternalIP".into() });
+        NodeStatus { addresses: Some(addresses.collect()), ..NodeStatus::default() }
+    }
+
+    #[test]
+    fn cloud_provider_is_told_only_configured_ips() {
+        for (ip, source, expected) in [
+            ("192.0.2.1", NodeIpSource::Configured, json!("192.0.2.1")),
+            ("192.0.2.1", NodeIpSource::Detected, Value::Null),
+            ("127.0.0.1", NodeIpSource::Configured, Value::Null),
+        ] {
+            let mut node = Node::default();
+            annotate(&config(ip), source, &mut node);
+            assert_eq!(json!(node.metadata.annotations)[NODE_IP_ANNOTATION], expected);
+
+            let mut patch = json!({});
+            adjust_patch(&config(ip), source, &status(&[]), &status(&[ip]), &mut patch);
+            assert_eq!(patch["metadata"]["annotations"].get(NODE_IP_ANNOTATION), Some(&expected));
+        }
+    }
+
+    #[test]
+    fn cloud_provider_addresses_stay_only_if_own_ip_is_first() {
+        let own = "192.0.2.1";
+        let other = "192.0.2.9";
+
+        for (live, expected) in [([own, other], &[own, other][..]), ([other, own], &[own][..])] {
+            let mut reported = status(&[own]);
+            keep_addresses(&config(own), &status(&live), &mut reported);
+            assert_eq!(reported, status(expected));
+        }
     }
 }

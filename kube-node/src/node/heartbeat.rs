@@ -45,6 +45,7 @@ pub(crate) struct NodeStatusUpdater {
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
+    pub(crate) ip_source: cloud::NodeIpSource,
     pub(crate) machine: MachineInfo,
     pub(crate) clock: Clock,
     pub(crate) events: KubeletEventRecorder,
@@ -106,7 +107,11 @@ impl NodeStatusUpdater {
         // may depend on this node.
         match nodes.get_opt(&self.config.node_name).await? {
             Some(node) => self.ensure_labels(node, object::labels(&self.config)).await,
-            None => Ok(nodes.create(&PostParams::default(), &object::initial_node(&self.config)).await?),
+            None => {
+                let mut node = object::initial_node(&self.config);
+                cloud::annotate(&self.config, self.ip_source, &mut node);
+                Ok(nodes.create(&PostParams::default(), &node).await?)
+            }
         }
     }
 
@@ -248,7 +253,7 @@ impl NodeStatusUpdater {
                 self.with_timeout(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
             patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
         }
-        cloud::adjust_patch(&self.config, &old, &status, &mut patch);
+        cloud::adjust_patch(&self.config, self.ip_source, &old, &status, &mut patch);
         let nodes = self.nodes();
         let params = PatchParams::default();
         let patch = Patch::Strategic(&patch);

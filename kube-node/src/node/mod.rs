@@ -1,7 +1,7 @@
 //! Maintains the Node object: its registration, status and Lease.
 
 mod addresses;
-mod cloud;
+pub(crate) mod cloud;
 mod drift;
 mod events;
 mod features;
