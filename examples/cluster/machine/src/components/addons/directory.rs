@@ -79,7 +79,7 @@ fn parse(text: &str) -> Result<Option<Vec<Value>>, Failure> {
     // JSON objects may follow each other without a separator, which is not YAML.
     let json: Result<Vec<Value>, _> = serde_json::Deserializer::from_str(text).into_iter().collect();
     let mut documents = json.or_else(|_| kube_api_compat::yaml::documents(text))?;
-    documents.retain(|document| !document.is_null());
+    documents.retain(|document| !super::manifest::is_blank(document));
     if documents.is_empty() {
         return Ok(None);
     }
@@ -104,6 +104,15 @@ mod tests {
         );
         let error = parse("password: secret\nkind: [").unwrap_err().to_string();
         assert!(error.contains("line 2") && !error.contains("secret"), "{error}");
+    }
+
+    #[test]
+    fn addon_list_header_counts_as_no_document() {
+        let count = |text| parse(text).unwrap().map(|objects| objects.len());
+
+        assert_eq!(count("kind: List\nitems:\n"), None);
+        assert_eq!(count("kind: List\nitems: []\n"), Some(0));
+        assert_eq!(count("kind: AllowList\nmetadata: {name: a}\nitems:\n"), Some(1));
     }
 
     #[test]

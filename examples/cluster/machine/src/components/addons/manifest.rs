@@ -17,12 +17,19 @@ const SERVER_METADATA: [&str; 8] = [
 const COUNTER_ANNOTATIONS: [&str; 2] =
     ["deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation"];
 
+/// Returns whether a document is empty, or only the header of a list, as a failed generator leaves it.
+pub(super) fn is_blank(document: &Value) -> bool {
+    let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+    let has_null_items = document.get("items").is_some_and(Value::is_null);
+
+    document.is_null() || (is_list && has_null_items && document["metadata"]["name"].is_null())
+}
+
 /// Returns the objects of a document, which is an object or a list.
 pub(super) fn objects(mut document: Value) -> Vec<Value> {
     let item_kind = document["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
     let mut items = match document.get_mut("items").filter(|_| item_kind.is_some()) {
         Some(Value::Array(items)) => std::mem::take(items),
-        Some(Value::Null) => Vec::new(),
         _ => return vec![without_server_fields(document)],
     };
 
