@@ -14,7 +14,7 @@ use crate::components::bootstrap::discover;
 use crate::components::bootstrap::prepared_tokens::{FILE, PreparedToken, PreparedTokens};
 use crate::config::CertificateKey;
 use crate::procedures::error::Error;
-use crate::state::{node_name, pki};
+use crate::state::{node_name, pki, store};
 
 /// A cluster whose machines get their files beforehand, and then start in any order.
 #[derive(Clone, Debug)]
@@ -110,7 +110,9 @@ impl UnattendedInstall {
 /// Returns whether a data directory has the first machine's prepared files, and has never been started.
 #[doc(hidden)]
 pub fn is_only_prepared(data_dir: &Path) -> bool {
-    data_dir.join(FILE).exists() && matches!(node_name::recorded(data_dir), Ok(None))
+    data_dir.join(FILE).exists()
+        && !store::exists(data_dir)
+        && matches!(node_name::recorded(data_dir), Ok(None))
 }
 
 fn first_config(server: &http::Uri) -> Vec<String> {

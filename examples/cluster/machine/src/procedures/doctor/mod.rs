@@ -62,7 +62,9 @@ impl PreflightCheckContext {
         let is_member = matches!(ControlPlaneMembership::read(&machine.data_dir), Ok(Some(_)));
         let is_worker = joined.is_some() && !is_member && !machine.data_dir.join("pki/ca.key").exists();
         let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
-        let is_new = !machine.data_dir.join("pki").exists() && stored.is_none();
+        let has_started =
+            machine.data_dir.join("pki").exists() && !admin::is_only_prepared(&machine.data_dir);
+        let is_new = !has_started && stored.is_none();
         let is_running = state_dir::holder(&machine.data_dir).is_some();
 
         let machine = last_runtime::apply(node_name::apply(stored.unwrap_or(machine)));
