@@ -19,8 +19,8 @@ use serde_json::json;
 use super::{rbac, token_secret};
 use crate::components::ha;
 use crate::config::CertificateKey;
-use crate::state::pki;
 use crate::state::shared_keys::SharedKeys;
+use crate::state::{fence, pki};
 
 /// The path of the [`PreparedTokens`] in the first machine's data directory.
 pub(crate) const FILE: &str = "pki/prepared-tokens.json";
@@ -58,8 +58,8 @@ async fn import_file(dir: PathBuf, admin: Client) -> Result<(), Failure> {
     let prepared: PreparedTokens = serde_json::from_str(&kube_api_compat::text::read(&path)?)?;
     let expires = prepared.expires;
 
-    if expires <= Timestamp::now() {
-        tracing::warn!("the tokens in {} expired at {expires}: use `cluster token create`", path.display());
+    if let Some(reason) = skip_reason(&dir, expires, Timestamp::now())? {
+        tracing::warn!("{} is not imported, since {reason}: use `cluster token create`", path.display());
         return Ok(());
     }
     if KeyHash::of_certificate(pki::open(&dir)?.ca_pem())?.to_string() != prepared.ca_hash {
@@ -75,6 +75,15 @@ async fn import_file(dir: PathBuf, admin: Client) -> Result<(), Failure> {
     importer.import(&prepared.worker, "prepared for workers").await?;
 
     outcome.and_then(|()| json_file::remove(&path))
+}
+
+fn skip_reason(dir: &Path, expires: Timestamp, now: Timestamp) -> Result<Option<String>, Failure> {
+    // The restored store may predate the import, and so not know that a token has been deleted.
+    if !fence::read_epochs(dir)?.is_empty() {
+        return Ok(Some("the cluster has been restored or recovered".to_owned()));
+    }
+
+    Ok((expires <= now).then(|| format!("its tokens expired at {expires}")))
 }
 
 struct TokenImporter {
@@ -126,5 +135,24 @@ impl TokenImporter {
         }
 
         SharedKeys::read(&self.dir)?.upload(&self.admin, &membership, key, owner).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prepared_tokens_are_not_imported_after_expiry_or_restore() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("pki")).unwrap();
+        let now = Timestamp::UNIX_EPOCH;
+        let reason = |expires| skip_reason(dir.path(), expires, now).unwrap();
+
+        assert_eq!(reason(Timestamp::MAX), None);
+        assert!(reason(now).unwrap().contains("expired"));
+
+        fence::advance(dir.path(), now).unwrap();
+        assert!(reason(Timestamp::MAX).unwrap().contains("restored"));
     }
 }
