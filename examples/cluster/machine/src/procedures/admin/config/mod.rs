@@ -154,6 +154,7 @@ impl NodeStartMode {
 /// Returns whether the cluster has already been created. An in-memory cluster exists only while its process runs.
 fn cluster_exists(MachineConfig { control_plane, data_dir, .. }: &MachineConfig) -> bool {
     data_dir.join("pki").exists()
+        && !super::is_only_prepared(data_dir)
         && (control_plane.store != Store::Memory || state_dir::holder(data_dir).is_some())
 }
 
