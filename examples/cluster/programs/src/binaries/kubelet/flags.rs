@@ -42,7 +42,7 @@ pub(crate) struct KubeletFlags {
     hostname_override: Option<String>,
     /// This node's IP addresses, the primary first [default: the source address of the default route].
     #[arg(long, value_delimiter = ',', value_name = "IPS")]
-    node_ip: Vec<IpAddr>,
+    pub(super) node_ip: Vec<IpAddr>,
     /// Labels that the node is registered with, as `name=value`.
     #[arg(long, value_delimiter = ',', value_name = "LABELS")]
     node_labels: Vec<String>,

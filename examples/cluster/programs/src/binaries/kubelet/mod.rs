@@ -64,6 +64,10 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
         let agent = agent.with_shutdown_source(Arc::new(Logind::default()));
         Ok(volumes.into_iter().fold(agent, Kubelet::with_local_volumes))
     });
+    let node = match flags.node_ip.is_empty() {
+        true => node.configure_agent(|agent| Ok(agent.with_detected_node_ips())),
+        false => node,
+    };
     let node = identity::listen(flags, &settings, node, client.clone(), &supervisor).await?;
     ComponentAssembler::as_node(client, supervisor.clone()).start_node(node)?;
     Ok(supervisor.wait().await?)
