@@ -75,6 +75,8 @@ mod tests {
     fn restore_on_a_worker_turns_its_tunnel_off() {
         for (before, after) in [(None, None), (Some(true), Some(false))] {
             let dir = tempfile::tempdir().unwrap();
+            std::fs::write(dir.path().join(crate::state::joined::FILE), "{}").unwrap();
+
             let mut worker = MachineConfig::new(dir.path());
             worker.node.tunnel = before;
             save_former_settings(&worker).unwrap();
