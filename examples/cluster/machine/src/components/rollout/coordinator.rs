@@ -77,6 +77,7 @@ impl<'s> RolloutCoordinator<'s> {
             }
 
             proposal.review(local, &headroom(&self.spec.node));
+            local.postponed = stored.running().map(|_| proposal.changes()).unwrap_or_default();
             if may_begin {
                 proposal.stage(local);
             }

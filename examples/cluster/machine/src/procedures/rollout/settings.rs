@@ -11,7 +11,9 @@ use crate::host::refusal::Refusal;
 use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::resolve::rollout::preview;
-use crate::state::rollout::{Change, LocalRollout};
+use crate::state::rollout::{Change, LocalRollout, Rollout};
+
+const NOT_BEGUN: &str = "the rollout has not begun: see `cluster status`";
 
 /// Inspects or controls a rollout. One of settings begins when a control plane node starts with changed values.
 #[derive(Clone, Debug)]
@@ -72,16 +74,34 @@ impl RolloutProcedure {
     }
 
     async fn follow(&self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
-        let stored = retry_for(CONNECT_TIMEOUT, || api.read()).await?;
-        if stored.running().is_none() {
-            refuse_rejected(&LocalRollout::read(&self.config.data_dir))?;
+        let mut followed = None;
+        while let Some(rollout) = self.latest(api).await? {
+            if followed.as_ref() == Some(&rollout.id) {
+                return Ok(());
+            }
+
+            followed = Some(rollout.id.clone());
+            progress::follow(api, rollout, reporter).await?;
         }
 
-        let Some(rollout) = stored.rollout else {
-            reporter.say("no rollout is running");
-            return Ok(());
-        };
-        progress::follow(api, rollout, reporter).await
+        reporter.say("no rollout is running");
+        Ok(())
+    }
+
+    /// Returns the running rollout, or the last one once this machine has no other to begin.
+    async fn latest(&self, api: &RolloutApi) -> Result<Option<Rollout>, Failure> {
+        let dir = &self.config.data_dir;
+        let stored = retry_for(CONNECT_TIMEOUT, || async {
+            let is_pending = LocalRollout::read(dir).has_pending_change();
+            let stored = api.read().await?;
+            if is_pending && stored.running().is_none() { Err(NOT_BEGUN.into()) } else { Ok(stored) }
+        })
+        .await?;
+
+        if stored.running().is_none() {
+            refuse_rejected(&LocalRollout::read(dir))?;
+        }
+        Ok(stored.rollout)
     }
 
     async fn dry_run(self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
@@ -119,7 +139,7 @@ impl RolloutProcedure {
             let is_committed = committed.with_values(&rejection.values) == committed;
 
             let is_decided = has_begun || is_committed || !LocalRollout::read(dir).rejected.is_empty();
-            if is_decided { Ok(()) } else { Err("the rollout has not begun: see `cluster status`".into()) }
+            if is_decided { Ok(()) } else { Err(NOT_BEGUN.into()) }
         })
         .await?;
 

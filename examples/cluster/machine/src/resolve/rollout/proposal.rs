@@ -62,8 +62,12 @@ impl Proposal {
         }
     }
 
-    /// Makes the next rollout the machine's trial, unless it has one.
+    /// Makes the next rollout the machine's trial, unless it has one or the changes are postponed.
     pub(crate) fn stage(&self, local: &mut LocalRollout) {
+        if local.postponed == self.changes() {
+            return;
+        }
+
         let Some(values) = self.rollouts(local).into_iter().next() else { return };
         local.trial.get_or_insert(Trial::own(Change::Settings(values)));
     }

@@ -72,6 +72,15 @@ fn rejected_value_stays_rejected_until_it_changes() {
 }
 
 #[test]
+fn start_does_not_try_a_postponed_change() {
+    let postponed = serde_json::from_value(eviction("1Gi")).unwrap();
+    let mut local = LocalRollout { nodes: vec![worker()], postponed, ..LocalRollout::default() };
+
+    assert_eq!(start(&eviction("1Gi"), &mut local), Value::Null);
+    assert_eq!(start(&eviction("1Mi"), &mut local), eviction("1Mi"));
+}
+
+#[test]
 fn pod_network_gets_its_own_rollout() {
     let mut local = LocalRollout { nodes: vec![worker()], ..LocalRollout::default() };
     let both = json!({"pod-network": "vxlan", "gateway-api": true});

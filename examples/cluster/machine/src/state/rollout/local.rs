@@ -20,6 +20,8 @@ pub(crate) struct LocalRollout {
     pub(crate) trial: Option<Trial>,
     /// The changes that this machine's configuration still requests, and that are not tried again.
     pub(crate) rejected: Vec<Rejection>,
+    /// The requested changes that wait for the running rollout. A start does not try them.
+    pub(crate) postponed: DeclaredSettings,
     /// The Nodes that a control plane node saw last.
     pub(crate) nodes: Vec<NodeFacts>,
 }
@@ -81,6 +83,11 @@ impl LocalRollout {
     /// Returns the trial, unless it has failed.
     pub(crate) fn active_trial(&self) -> Option<&Trial> {
         self.trial.as_ref().filter(|trial| !matches!(trial.state, TrialState::Failed(_)))
+    }
+
+    /// Whether the machine may have a change whose rollout has not been stored yet.
+    pub(crate) fn has_pending_change(&self) -> bool {
+        !self.postponed.is_empty() || self.active_trial().is_some_and(|trial| trial.id.is_none())
     }
 
     /// Returns the values that take the place of the committed ones.
