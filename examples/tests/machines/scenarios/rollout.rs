@@ -131,6 +131,18 @@ fn cut_off_machine_reverts_pod_network_by_itself() {
     eventually(|| cluster.cli("one", "status"));
 }
 
+#[test]
+#[ignore = "takes minutes: .ci/long rollout"]
+fn value_corrected_during_its_rollout_reaches_all_machines() {
+    let Some(cluster) = first_machine() else { return };
+    join_worker(&cluster, "worker");
+
+    restart_first(&cluster, THRESHOLD, "--system-reserved cpu=111m");
+    restart_first(&cluster, THRESHOLD, "--system-reserved cpu=123m");
+    eventually(|| cluster.cli("one", "rollout"));
+    assert!(kubelet_config(&cluster, "worker").contains("123m"));
+}
+
 fn first_machine() -> Option<Cluster> {
     if !require_root() || !require_programs(&["kubectl", "curl"]) {
         return None;
