@@ -204,11 +204,11 @@ impl<'s> RolloutAgent<'s> {
             return TrialState::Failed(cause);
         }
 
-        // An upgrade restarts this machine's etcd member. Only `--force` skips machines, and accepts that risk.
         let mut conditions = self.conditions().await;
         let is_upgrade = rollout.change.settings().is_none();
-        let guards_quorum = is_upgrade && rollout.skipped.is_empty();
-        if let Some(fault) = conditions.iter().find(|it| guards_quorum && it.is(Reason::MemberUnreachable)) {
+        if let Some(fault) =
+            conditions.iter().find(|it| rollout.guards_quorum && it.is(Reason::MemberUnreachable))
+        {
             return TrialState::Blocked(fault.cause.clone());
         }
 

@@ -44,6 +44,7 @@ pub(crate) fn settings(
         batches: if is_together { vec![names.collect()] } else { names.map(|name| vec![name]).collect() },
         step: 0,
         skipped: skipped.iter().map(|node| node.name.clone()).collect(),
+        guards_quorum: false,
         phase: Phase::Running,
         updated: Timestamp::UNIX_EPOCH,
     })

@@ -34,8 +34,15 @@ pub(super) fn plan(facts: &UpgradeFacts) -> Result<Rollout, Refusal> {
         return Err(Refusal::NeedsForce(format!("{causes}; --force skips such machines")));
     }
 
+    let is_upgraded = |node: &NodeFacts| installed(node, facts).is_ok_and(|binary| binary.is_running);
+    let unready = checked.iter().find(|node| is_upgraded(node) && !node.is_ready);
+    if let Some(node) = unready.filter(|_| !facts.force) {
+        let cause = format!("node {} runs {build}, and is not Ready", node.name);
+        return Err(Refusal::NeedsForce(format!("{cause}; --force upgrades the others anyway")));
+    }
+
     // A member that is down goes first, which keeps the quorum. Then comes the machine where the operator is.
-    checked.retain(|node| installed(node, facts).is_ok_and(|binary| !binary.is_running));
+    checked.retain(|node| !is_upgraded(node));
     checked.sort_by_key(|node| {
         let is_down = node.faults.contains(Reason::StoreUnavailable.row().name);
         let is_origin = node.name == facts.origin;
@@ -49,6 +56,7 @@ pub(super) fn plan(facts: &UpgradeFacts) -> Result<Rollout, Refusal> {
         batches: checked.iter().map(|node| vec![node.name.clone()]).collect(),
         step: 0,
         skipped: absent.iter().map(|node| node.name.clone()).collect(),
+        guards_quorum: !absent.iter().any(|node| node.is_control_plane),
         phase: Phase::Running,
         updated: Timestamp::UNIX_EPOCH,
     })
@@ -85,7 +93,7 @@ mod tests {
     /// Plans on `cp2`. Each node has an installed build, or one of the words that are matched below.
     fn order(nodes: &[(&str, &str)], force: bool) -> Result<String, Refusal> {
         let node = |&(name, state): &(&str, &str)| {
-            let build = state.replace("running ", "");
+            let build = state.replace("running ", "").replace("unready ", "");
             let installed = InstalledBinary { path: "/c".into(), is_running: build != state, build };
             let result = if state == "broken" { Err("/c does not run".into()) } else { Ok(installed) };
             let binary =
@@ -96,6 +104,7 @@ mod tests {
             NodeFacts {
                 name: name.into(),
                 is_machine: true,
+                is_ready: !state.starts_with("unready"),
                 is_control_plane,
                 report,
                 ..NodeFacts::default()
@@ -118,6 +127,7 @@ mod tests {
         for (state, cause) in [
             ("running 1", "is 1, not 2"),
             ("broken", "does not run"),
+            ("unready 2", "runs 2, and is not Ready"),
             ("down", "not respond"),
             ("older", "by hand"),
         ] {

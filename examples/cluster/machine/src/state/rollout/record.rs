@@ -26,6 +26,9 @@ pub(crate) struct Rollout {
     pub(crate) step: usize,
     /// The nodes that take no part. They apply settings once those are committed.
     pub(crate) skipped: BTreeSet<String>,
+    /// Whether a machine waits until all etcd members are reachable.
+    #[serde(default)]
+    pub(crate) guards_quorum: bool,
     pub(crate) phase: Phase,
     pub(crate) updated: Timestamp,
 }
