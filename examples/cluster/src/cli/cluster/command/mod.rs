@@ -198,7 +198,6 @@ impl Command {
         backends: CustomBackends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
-        const RETRY_HINT: &str = "run it again to complete it";
         if self.force {
             let config = assign!(MachineConfig::try_from(self.flags)?; backends);
             return kube_cluster_machine::force_clean(config).await;
@@ -207,56 +206,46 @@ impl Command {
         let Some(subcommand) = self.subcommand else {
             return super::run_with(self.flags, backends, shutdown).await;
         };
-        match subcommand {
-            ClusterSubcommand::Named(command) => command.run(backends, shutdown).await,
-            ClusterSubcommand::Join(flags) => flags.run(backends, shutdown).await,
-            ClusterSubcommand::Leave(flags) => {
-                interruptible(&shutdown, RETRY_HINT, flags.run(backends)).await
-            }
-            ClusterSubcommand::Uninstall(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
-            }
-            ClusterSubcommand::Kubeconfig(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run()).await
-            }
-            ClusterSubcommand::Upgrade(it) => interruptible(&shutdown, ROLLOUT_HINT, it.run()).await,
-            ClusterSubcommand::Rollout(it) => interruptible(&shutdown, ROLLOUT_HINT, it.run(backends)).await,
-            ClusterSubcommand::Completion(command) => command.run(),
-            ClusterSubcommand::Prepare(command) => command.run(),
-            ClusterSubcommand::Token(command) => command.run().await,
-            ClusterSubcommand::Status(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::Backup(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
-            }
-            ClusterSubcommand::Restore(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
-            }
-            ClusterSubcommand::Recover(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::RaiseVersion(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run()).await
-            }
-            ClusterSubcommand::Config(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
-            }
-            ClusterSubcommand::Certificate(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run()).await
-            }
-            ClusterSubcommand::Image(command) => command.run(shutdown).await,
-            ClusterSubcommand::Encryption(command) => {
-                interruptible(&shutdown, RETRY_HINT, command.run()).await
-            }
-            ClusterSubcommand::Runtime(command) => command.run(shutdown).await,
-            ClusterSubcommand::Service(command) => {
+        subcommand.run(backends, shutdown).await
+    }
+}
+
+impl ClusterSubcommand {
+    async fn run(self, backends: CustomBackends, shutdown: CancellationToken) -> Result<(), Failure> {
+        const RETRY_HINT: &str = "run it again to complete it";
+
+        match self {
+            Self::Named(command) => command.run(backends, shutdown).await,
+            Self::Join(flags) => flags.run(backends, shutdown).await,
+            Self::Leave(flags) => interruptible(&shutdown, RETRY_HINT, flags.run(backends)).await,
+            Self::Uninstall(command) => interruptible(&shutdown, RETRY_HINT, command.run(backends)).await,
+            Self::Kubeconfig(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Upgrade(command) => interruptible(&shutdown, ROLLOUT_HINT, command.run()).await,
+            Self::Rollout(command) => interruptible(&shutdown, ROLLOUT_HINT, command.run(backends)).await,
+            Self::Completion(command) => command.run(),
+            Self::Prepare(command) => command.run(),
+            Self::Token(command) => command.run().await,
+            Self::Status(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Backup(command) => interruptible(&shutdown, RETRY_HINT, command.run(backends)).await,
+            Self::Restore(command) => interruptible(&shutdown, RETRY_HINT, command.run(backends)).await,
+            Self::Recover(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::RaiseVersion(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Config(command) => interruptible(&shutdown, RETRY_HINT, command.run(backends)).await,
+            Self::Certificate(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Image(command) => command.run(shutdown).await,
+            Self::Encryption(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Runtime(command) => command.run(shutdown).await,
+            Self::Service(command) => {
                 interruptible(&shutdown, "see `systemctl status cluster` for its state", command.run()).await
             }
-            ClusterSubcommand::Doctor(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::Volume(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::Envtest(command) => command.run(),
-            ClusterSubcommand::Explore(command) => command.run(shutdown).await,
-            ClusterSubcommand::Console(command) => command.run(shutdown).await,
-            ClusterSubcommand::Why(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::Plan(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            ClusterSubcommand::CsiDriver(driver) => driver.run(shutdown).await,
+            Self::Doctor(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Volume(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Envtest(command) => command.run(),
+            Self::Explore(command) => command.run(shutdown).await,
+            Self::Console(command) => command.run(shutdown).await,
+            Self::Why(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::Plan(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            Self::CsiDriver(driver) => driver.run(shutdown).await,
         }
     }
 }
