@@ -10,7 +10,7 @@ use crate::state::rollout::{Change, LocalRollout, Phase, Rollout, TrialState};
 
 /// How long a machine must stay healthy. It exceeds the kubelet's status period.
 const SETTLE_TIME: Duration = Duration::from_secs(12);
-/// The same after a switch of all machines, which must have restarted and probed each other.
+/// The settle time when all machines change together. It lets them restart and probe each other.
 const JOINT_SETTLE_TIME: Duration = Duration::from_secs(30);
 /// How long a started machine may have a fault before it reverts a setting.
 pub(super) const REVERT_TIME: Duration = Duration::from_secs(120);

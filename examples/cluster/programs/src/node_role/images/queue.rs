@@ -17,7 +17,7 @@ use crate::json_file;
 
 /// Holds files named `SEQUENCE-ORIGIN`. The import directory skips hidden entries.
 const QUEUE_DIR: &str = "images/.queue";
-/// The archive that is being written. It belongs to whoever has locked the queue.
+/// The temporary file of a push, guarded by the lock on the queue directory.
 const STAGING_FILE: &str = ".staging";
 const MAX_ARCHIVES: usize = 100;
 
