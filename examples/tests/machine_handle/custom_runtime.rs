@@ -77,8 +77,16 @@ impl RecordingRuntime {
     }
 }
 
-fn custom_config(host: &MachineFixture, name: &str, runtime: Arc<dyn Runtime>) -> MachineConfig {
+/// A node that is not simulated checks the host's disk, which may be nearly full.
+fn builtin_config(host: &MachineFixture, name: &str) -> MachineConfig {
     let mut config = crate::config(host, name);
+    config.cluster.eviction_hard = [("nodefs.available".to_owned(), "1Mi".to_owned())].into();
+    config.cluster.image_gc_high_threshold = 100;
+    config
+}
+
+fn custom_config(host: &MachineFixture, name: &str, runtime: Arc<dyn Runtime>) -> MachineConfig {
+    let mut config = builtin_config(host, name);
     config.node.runtime = None;
     config.backends = CustomBackends::default().runtime(move |_| std::future::ready(Ok(runtime.clone())));
     config
@@ -115,7 +123,7 @@ async fn custom_runtime_gets_pod_files_and_keeps_directory_until_clean() {
     let sandboxes = runtime.sandbox_ids().await;
 
     let other = custom_config(&host, "one", RecordingRuntime::new("wasm").shared());
-    for refused in [other, crate::config(&host, "one")] {
+    for refused in [other, builtin_config(&host, "one")] {
         let error = Machine::start(refused).await.unwrap_err().to_string();
         assert!(error.contains(r#"custom runtime "vm""#), "{error}");
     }
@@ -129,7 +137,7 @@ async fn custom_runtime_gets_pod_files_and_keeps_directory_until_clean() {
     machine::clean(config).await.unwrap();
     assert_eq!(runtime.sandbox_ids().await, []);
     assert!(host.path("data/volumes").is_dir());
-    Machine::start(crate::config(&host, "one")).await.unwrap().stop().await.unwrap();
+    Machine::start(builtin_config(&host, "one")).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]
@@ -137,7 +145,7 @@ async fn runtime_that_replaces_fake_gets_pod_files() {
     let Some(host) = MachineFixture::new().await else { return };
     let runtime = RecordingRuntime::new("vm");
     let replacement = runtime.shared();
-    let mut config = crate::config(&host, "one");
+    let mut config = builtin_config(&host, "one");
     config.backends = CustomBackends::default().wrap_runtime(move |_| replacement.clone());
 
     let machine = Machine::start(config.clone()).await.unwrap();
@@ -167,7 +175,7 @@ async fn simulated_custom_runtime_gets_no_pod_files() {
 #[tokio::test]
 async fn worker_with_custom_runtime_needs_it_to_leave() {
     let Some(host) = MachineFixture::new().await else { return };
-    let first = Machine::start(crate::config(&host, "one")).await.unwrap();
+    let first = Machine::start(builtin_config(&host, "one")).await.unwrap();
     let access = ClusterAdminAccess::new(host.path("data"), None);
     let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
 

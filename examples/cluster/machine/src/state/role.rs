@@ -131,6 +131,9 @@ impl MachineRole {
         if matches!(self, Self::Worker | Self::Learner | Self::ControlPlane) {
             JoinRecord::example().write(dir.path()).unwrap();
             write(&["kubelet/pki/kubelet-client-current.pem", "kubelet.kubeconfig", "state.json"]);
+            // With equal keys, the directories of concurrent tests would count as copies of each other.
+            let key = dir.path().join("kubelet/pki/kubelet-client-current.pem");
+            std::fs::write(&key, key.to_str().unwrap()).unwrap();
             membership = membership.for_joining_node("two", [192, 0, 2, 2].into());
         }
         if matches!(self, Self::First | Self::FirstMember | Self::Learner | Self::ControlPlane) {
