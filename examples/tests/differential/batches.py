@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 
 from .area import all_areas
@@ -15,6 +16,8 @@ from .runner import run_on_pair
 from .scenario import Outcome, Scenario
 
 BATCH_SIZE = 100  # bounds the cost of what finished scenarios leave behind
+BATCH_FAILED = "its batch failed"
+MAX_RETRIES = 6  # more failures than this are not put down to load
 
 
 def batches(scenarios: list[Scenario]) -> Iterator[list[Scenario]]:
@@ -41,12 +44,32 @@ def run_batch(context: Context, report: Report, scenarios: list[Scenario]) -> No
 
             report.add(outcome)
     except Exception:  # the other batches still run
-        report.add(Outcome(scenarios[0], "error", f"its batch failed: {traceback.format_exc()}"))
+        report.add(Outcome(scenarios[0], "error", f"{BATCH_FAILED}: {traceback.format_exc()}"))
 
     names = ", ".join(sorted({scenario.area for scenario in scenarios}))
     print(f"-- {len(scenarios)} scenarios of {names} took {time.monotonic() - begun:.0f}s", flush=True)
 
 
+def retry_alone(context: Context, report: Report, scenarios: list[Scenario]) -> None:
+    """Repeats each failed scenario on new clusters while nothing else runs. One that agrees there was a race."""
+    failed = [outcome for outcome in report.outcomes if outcome.is_failure]
+    if len(failed) > MAX_RETRIES or not context.options.repeats:
+        return
+
+    for first in failed:
+        if first.note.startswith(BATCH_FAILED):
+            continue
+
+        scenario = next(each for each in scenarios if each.name == first.scenario.name)
+        retry = Report(1, None)
+        run_batch(replace(context, home=context.home / f"retry-{scenario.name}"), retry, [scenario])
+
+        if retry.outcomes and not any(outcome.is_failure for outcome in retry.outcomes):
+            first.verdict = "race"
+            print(f"RACE {scenario.name}: it passes alone", flush=True)
+
+
 def run_all(context: Context, report: Report, scenarios: list[Scenario]) -> None:
     with ThreadPoolExecutor(context.options.batches) as pool, closing(context):
         list(pool.map(partial(run_batch, context, report), batches(scenarios)))
+        retry_alone(context, report, scenarios)

@@ -34,6 +34,7 @@ VERBS = {
     "json": ("PATCH", "json-patch+json"),
     "apply": ("PATCH", "apply-patch+yaml"),
 }
+PORTS = iter(range(20000, 30000))  # below the ephemeral range, where a connection could take one before its server
 
 
 class Response(NamedTuple):
@@ -319,8 +320,11 @@ class Cluster:
 
 
 def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
+    for port in PORTS:
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+
+    raise HarnessError("no free port is left")
 
 
 def is_stock(binary: Path) -> bool:

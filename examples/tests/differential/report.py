@@ -59,6 +59,10 @@ def summarize(outcomes: list[Outcome]) -> bool:
         for reason, count in Counter(outcome.ended_at for outcome in own if outcome.ended_at).items():
             print(f"    {count} ended early at {reason}")
 
+    for outcome in outcomes:
+        if outcome.is_failure:
+            print(f"FAILED {outcome.scenario.name}: {outcome.found[0] if outcome.found else outcome.note[-400:]}")
+
     counted = [outcome.verdict for outcome in outcomes if outcome.verdict != "race"]
     print(f"{counted.count('agree')}/{len(counted)} scenarios agree")
     return set(counted) == {"agree"}

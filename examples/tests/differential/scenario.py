@@ -25,3 +25,7 @@ class Outcome:
     stock_states: list[Object] = field(default_factory=list)
     product_state: Object = field(default_factory=dict)
     seconds: float = 0
+
+    @property
+    def is_failure(self) -> bool:
+        return self.verdict in ("differ", "error")
