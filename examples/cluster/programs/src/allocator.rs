@@ -15,11 +15,11 @@ pub use mimalloc::MiMalloc as Allocator;
 /// The index of `mi_option_purge_delay` in mimalloc 3, which its bindings do not export.
 const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
 
-/// The purge delay in milliseconds. mimalloc waits ten times this long.
+/// The purge delay in milliseconds.
 const PURGE_DELAY_MS: std::ffi::c_long = 10;
 
-/// Makes mimalloc return freed memory to the kernel after 0.1 s, unless the environment overrides it. The
-/// default is ten seconds, and purging happens only during an allocation, so an idle process would keep its
+/// Makes mimalloc return freed memory to the kernel after 10 ms, unless the environment overrides it. The
+/// default is one second, and purging happens only during an allocation, so an idle process would keep its
 /// startup memory. The delay is not zero because frequently reused buffers would be mapped anew each time,
 /// which cost a third more CPU time when paging through a large range.
 #[expect(unsafe_code, reason = "the options of the allocator are set by a function of C")]
