@@ -1,13 +1,17 @@
 //! Dictionary compression of values against similar earlier values. Most values come from the same few
 //! clients, and would hardly compress by themselves.
 
+use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hasher};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lz4_flex::block::{compress_with_dict, decompress_with_dict};
+use lz4_flex::block::{
+    compress_into_with_dict, decompress_into_with_dict, decompress_with_dict, get_maximum_output_size,
+};
 
 /// The value sizes that are compressed. Smaller values gain nothing, and larger ones would hold a lock for
 /// too long.
@@ -17,6 +21,11 @@ const MAX_DICTIONARIES: usize = 64;
 /// Once a dictionary's total compressed output reaches this multiple of the next value's size, that value
 /// becomes an additional dictionary. It may compress better, and trying costs comparatively little.
 const RENEWAL_FACTOR: usize = 16;
+
+thread_local! {
+    /// The buffer for compressing and verifying a value. [`PACKED_SIZES`] bounds its size.
+    static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
 
 /// Compresses values in memory using similar earlier values as LZ4 dictionaries, as
 /// [`Config::pack`](crate::Config::pack) does; meant for caches in front of a store. It retains at most 64 values of up
@@ -31,8 +40,18 @@ const RENEWAL_FACTOR: usize = 16;
 #[doc(alias = "Compressor")]
 #[derive(Debug, Default)]
 pub struct ValueCompressor {
-    /// The candidate dictionaries, each with the compressed bytes it has produced since a newer one was tried.
-    dictionaries: VecDeque<(Arc<CompressionDictionary>, usize)>,
+    candidates: VecDeque<CandidateDictionary>,
+}
+
+/// A dictionary that new values may use. Its length and directory are kept beside it, because following the
+/// pointers of every candidate takes half as long as the compression itself.
+#[derive(Debug)]
+struct CandidateDictionary {
+    dictionary: Arc<CompressionDictionary>,
+    length: usize,
+    directory_hash: u64,
+    /// The compressed bytes that it has produced since a newer dictionary was tried.
+    output_bytes: usize,
 }
 
 /// A value compressed to a third of its size or less.
@@ -58,27 +77,46 @@ impl ValueCompressor {
         if !PACKED_SIZES.contains(&value.len()) {
             return None;
         }
-        // Consider only dictionaries of similar size, so that a value never keeps much more memory alive than
-        // its own size.
-        let distance = |dictionary: &CompressionDictionary| dictionary.value.len().abs_diff(value.len());
-        let candidates =
-            self.dictionaries.iter_mut().filter(|(dictionary, _)| distance(dictionary) <= value.len() / 4);
-        if let Some((dictionary, output_bytes)) = candidates.max_by_key(|(dictionary, _)| {
-            (dictionary.shared_directory_len(key), Reverse(distance(dictionary)))
-        }) {
-            if *output_bytes >= RENEWAL_FACTOR * value.len() {
-                *output_bytes = 0;
-            } else if let Some(packed) = dictionary.pack(value) {
-                *output_bytes += packed.bytes.len();
+
+        if let Some(candidate) = self.closest_candidate(key, value.len()) {
+            if candidate.output_bytes >= RENEWAL_FACTOR * value.len() {
+                candidate.output_bytes = 0;
+            } else if let Some(packed) = candidate.dictionary.pack(value) {
+                candidate.output_bytes += packed.bytes.len();
                 return Some(packed);
             }
         }
-        if self.dictionaries.len() == MAX_DICTIONARIES {
-            self.dictionaries.pop_front();
-        }
-        self.dictionaries
-            .push_back((Arc::new(CompressionDictionary { key: key.clone(), value: value.clone() }), 0));
+
+        self.add_candidate(key, value);
         None
+    }
+
+    /// Returns the candidate that is closest in directory, and then in length. The newest wins a tie.
+    fn closest_candidate(&mut self, key: &[u8], length: usize) -> Option<&mut CandidateDictionary> {
+        // Consider only dictionaries of similar size, so that a value never keeps much more memory alive than
+        // its own size.
+        let distance = |candidate: &CandidateDictionary| candidate.length.abs_diff(length);
+        let similar = self.candidates.iter().enumerate().filter(|(_, it)| distance(it) <= length / 4);
+
+        let directory = directory_hash(key);
+        let siblings = similar.clone().filter(|(_, it)| it.directory_hash == directory);
+        let (at, _) = siblings.max_by_key(|(_, it)| Reverse(distance(it))).or_else(|| {
+            similar.max_by_key(|(_, it)| (it.dictionary.shared_directory_len(key), Reverse(distance(it))))
+        })?;
+        self.candidates.get_mut(at)
+    }
+
+    fn add_candidate(&mut self, key: &Bytes, value: &Bytes) {
+        if self.candidates.len() == MAX_DICTIONARIES {
+            self.candidates.pop_front();
+        }
+
+        self.candidates.push_back(CandidateDictionary {
+            dictionary: Arc::new(CompressionDictionary { key: key.clone(), value: value.clone() }),
+            length: value.len(),
+            directory_hash: directory_hash(key),
+            output_bytes: 0,
+        });
     }
 }
 
@@ -97,19 +135,31 @@ impl CompressionDictionary {
     }
 
     fn pack(self: &Arc<Self>, value: &[u8]) -> Option<CompressedValue> {
-        let packed = compress_with_dict(value, &self.value);
         let length = value.len().try_into().ok()?;
-        let is_good = packed.len() <= value.len() / 3 && self.unpack(&packed, length) == value;
-        is_good.then(|| CompressedValue {
-            bytes: Bytes::copy_from_slice(&packed),
-            dictionary: Arc::clone(self),
-            length,
-        })
+        let bytes = SCRATCH.with_borrow_mut(|scratch| {
+            scratch.resize(value.len() + get_maximum_output_size(value.len()), 0);
+            let bytes = self.compress_verified(value, scratch);
+            // The buffer outlives the value, which may be a secret.
+            scratch.fill(0);
+            bytes
+        })?;
+
+        Some(CompressedValue { bytes, dictionary: Arc::clone(self), length })
+    }
+
+    /// Compresses a value, provided that it shrinks to a third and survives a round trip.
+    fn compress_verified(&self, value: &[u8], scratch: &mut [u8]) -> Option<Bytes> {
+        let (unpacked, packed) = scratch.split_at_mut_checked(value.len())?;
+        let packed_len = compress_into_with_dict(value, packed, &self.value).ok()?;
+        let packed = packed.get(..packed_len).filter(|_| packed_len <= value.len() / 3)?;
+
+        let unpacked_len = decompress_into_with_dict(packed, unpacked, &self.value).ok()?;
+        (unpacked.get(..unpacked_len)? == value).then(|| Bytes::copy_from_slice(packed))
     }
 
     /// Returns the length of the leading path segments that `key` shares with the dictionary's key.
     fn shared_directory_len(&self, key: &[u8]) -> usize {
-        // This runs for every candidate, so most bytes are compared eight at a time.
+        // This may run for every candidate, so most bytes are compared eight at a time.
         let words = self.key.as_chunks::<8>().0.iter().zip(key.as_chunks::<8>().0);
         let equal = 8 * words.take_while(|(a, b)| a == b).count();
         let equal = equal + self.key[equal..].iter().zip(&key[equal..]).take_while(|(a, b)| a == b).count();
@@ -117,9 +167,48 @@ impl CompressionDictionary {
     }
 }
 
+/// Hashes a key up to its last slash. A collision only selects a worse dictionary.
+fn directory_hash(key: &[u8]) -> u64 {
+    let end = key.iter().rposition(|byte| *byte == b'/').unwrap_or(0);
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&key[..end]);
+    hasher.finish()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn compression_dictionary_is_chosen_by_directory_then_length() {
+        let mut packer = ValueCompressor::default();
+        for (key, length) in [("/a/x/1", 900), ("/a/x/2", 800), ("/a/y/1", 1000), ("/b/x/1", 1200)] {
+            packer.add_candidate(&Bytes::from(key), &Bytes::from(vec![0; length]));
+        }
+
+        for (key, length, expected) in [
+            ("/a/x/3", 1000, Some(900)),
+            ("/a/x/3", 850, Some(800)),
+            ("/a/x/3", 1300, Some(1000)),
+            ("/b/z/1", 1000, Some(1200)),
+            ("/a/x/3", 300, None),
+        ] {
+            let chosen = packer.closest_candidate(key.as_bytes(), length);
+            assert_eq!(chosen.map(|it| it.length), expected, "{key} {length}");
+        }
+    }
+
+    #[test]
+    fn compression_buffer_fits_every_size_and_retains_no_value() {
+        for length in [256, 32 << 10, 300] {
+            let value = Bytes::from(vec![7; length]);
+            let mut packer = ValueCompressor::default();
+            packer.add_candidate(&Bytes::new(), &value);
+
+            assert_eq!(packer.pack(&Bytes::new(), &value).unwrap().unpack(), value);
+            assert!(SCRATCH.with_borrow(|scratch| scratch.iter().all(|byte| *byte == 0)));
+        }
+    }
 
     #[test]
     fn shared_directory_ends_at_the_last_common_slash() {
