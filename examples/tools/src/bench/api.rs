@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use crate::Failure;
 use crate::store::compare::{self, MeasurementComparison, Workload};
 use crate::store::machine;
+use crate::watchdog::guard;
 
 use self::programs::ApiServerBinary;
 
@@ -67,7 +68,7 @@ pub(crate) async fn compare_with_upstream(
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
         machine::pin(machine::LOAD_CPU)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(run_all(&programs, &options))
+        runtime.block_on(guard(run_all(&programs, &options)))
     })?;
     tokio::task::spawn_blocking(move || load.join().map_err(|_| "the load panicked")?).await?
 }

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Measurement;
 use super::memory::{MemoryUsage, processes};
-use crate::Failure;
+use crate::watchdog::guard;
+use crate::{Failure, progress};
 use examples::{client, demo_image};
 use process::{ClusterProcess, StartupTimes};
 
@@ -30,25 +31,39 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// # Errors
 /// Fails if not run as root or if the cluster misbehaves.
 pub(crate) async fn run() -> Result<Vec<Measurement>, Failure> {
-    let measured =
-        super::namespace::isolated(async || Ok([measure_starts().await?, measure_pods().await?].concat()));
+    let measured = super::namespace::isolated(async || {
+        Ok([measure_starts().await?, in_new_data_dir(measure_pods).await?].concat())
+    });
     Ok(measured.await?.into_iter().map(|(name, value)| Measurement::new(name, value)).collect())
 }
 
 type NamedValues = Vec<(&'static str, f64)>;
 
+/// Removes the containers that `work` leaves, even if it fails.
+async fn in_new_data_dir<T>(work: impl AsyncFnOnce(&Path) -> Result<T, Failure>) -> Result<T, Failure> {
+    let dir = tempfile::tempdir()?;
+    let result = guard(work(dir.path())).await;
+
+    let cleaned = process::clean(dir.path()).await;
+    result.and_then(|value| cleaned.map(|()| value))
+}
+
 async fn measure_starts() -> Result<NamedValues, Failure> {
     let mut fresh = Vec::new();
     let mut restart = Vec::new();
-    for _ in 0..STARTS {
-        let dir = tempfile::tempdir()?;
-        for times in [&mut fresh, &mut restart] {
-            let mut cluster = ClusterProcess::start(dir.path())?;
-            times.push(cluster.wait_until_serving().await?);
-            cluster.stop().await?;
-        }
-        process::clean(dir.path()).await?;
+    for start in 1..=STARTS {
+        progress::step(format!("start and restart {start} of {STARTS}"));
+        let start_twice = async |dir: &Path| {
+            for times in [&mut fresh, &mut restart] {
+                let mut cluster = ClusterProcess::start(dir)?;
+                times.push(cluster.wait_until_serving().await?);
+                cluster.stop().await?;
+            }
+            Ok(())
+        };
+        in_new_data_dir(start_twice).await?;
     }
+
     let first_response = median(fresh.iter().filter_map(|times| times.first_response).collect());
     let median = |samples: &[StartupTimes], part: fn(&StartupTimes) -> Duration| {
         median(samples.iter().map(part).collect())
@@ -68,22 +83,19 @@ fn median(mut times: Vec<Duration>) -> f64 {
     times.get(times.len() / 2).map_or(f64::NAN, |time| time.as_secs_f64() * 1000.0)
 }
 
-async fn measure_pods() -> Result<NamedValues, Failure> {
-    let dir = tempfile::tempdir()?;
-    let mut cluster = ClusterProcess::start(dir.path())?;
+async fn measure_pods(dir: &Path) -> Result<NamedValues, Failure> {
+    progress::step(format!("running {PODS} pods"));
+    let mut cluster = ClusterProcess::start(dir)?;
     cluster.wait_until_serving().await?;
     sleep(SETTLE_TIME).await;
     let idle = MemoryUsage::for_pid(cluster.pid()?)?;
     let started = Instant::now();
-    timeout(READY_TIMEOUT, deploy(dir.path()))
-        .await
-        .map_err(|_| format!("{PODS} pods do not become ready"))??;
+    timeout(READY_TIMEOUT, deploy(dir)).await.map_err(|_| format!("{PODS} pods do not become ready"))??;
     let ready = started.elapsed();
     sleep(SETTLE_TIME).await;
     let busy = MemoryUsage::for_pid(cluster.pid()?)?;
-    let shim_memory = MemoryUsage::mean(&processes(shim::PROGRAM_NAME, dir.path())?)?;
+    let shim_memory = MemoryUsage::mean(&processes(shim::PROGRAM_NAME, dir)?)?;
     cluster.stop().await?;
-    process::clean(dir.path()).await?;
     Ok(vec![
         ("idle-rss-mib", idle.rss),
         ("idle-pss-mib", idle.pss),

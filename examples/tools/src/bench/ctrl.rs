@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::Measurement;
 use crate::Failure;
+use crate::measurement::pair;
 
 use workloads::ControllerWorkload;
 
@@ -49,7 +50,7 @@ pub(crate) async fn run(
         let mut measured = workload.run(&ours, percent).await?;
         if let Some(peer_bin) = peer_bin {
             let peer = workload.run(&peer_bin.join(PROGRAM), percent).await?;
-            measured = measured.into_iter().zip(peer).map(|(ours, peer)| ours.with_peer(peer.ours)).collect();
+            measured = pair(measured, &peer);
         }
         figures.extend(measured);
     }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::Failure;
+use crate::watchdog::guard;
+use crate::{Failure, progress};
 use case::Case;
 use cluster::{MeasuredCluster, Usage};
 
@@ -92,7 +93,8 @@ pub(crate) async fn run(options: GrowthBenchOptions) -> Result<(), Failure> {
 }
 
 async fn measure(program: &Path, case: &Case, count: usize) -> Result<Cost, Failure> {
-    let mut cluster = MeasuredCluster::spawn(program, &case.flags)?;
+    progress::step(format!("{}: {count} objects", case.name));
+    let cluster = MeasuredCluster::spawn(program, &case.flags)?;
     let measured = async {
         let client = cluster.wait_until_serving().await?;
         case.prepare(&client).await?;
@@ -103,9 +105,10 @@ async fn measure(program: &Path, case: &Case, count: usize) -> Result<Cost, Fail
         case.delete(&client, count).await?;
         Ok(Cost { create, delete: cluster.usage_when_idle().await?.cpu - after.cpu })
     };
-    let cost: Result<Cost, Failure> = measured.await;
-    cluster.remove().await?;
-    cost.map_err(|error| format!("{}: {error}", case.name).into())
+    let cost = guard(measured).await;
+
+    let removed = cluster.remove().await;
+    cost.and_then(|cost| removed.map(|()| cost))
 }
 
 #[cfg(test)]

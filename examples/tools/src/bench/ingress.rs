@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::Measurement;
 use super::netproxy::netns::NetNamespace;
-use crate::Failure;
+use crate::{Failure, progress};
 use certificate::ServerCertificate;
 use in_process::{InProcessProxy, ThreadingModel};
 use traffic::ClientProtocol;
@@ -85,6 +85,7 @@ fn compare(
     let mut proxies: Vec<_> = ours.iter().map(|(_, proxy)| (*proxy, Vec::new())).collect();
     proxies.extend(nginx.map(|nginx| (nginx as &dyn ProxyUnderTest, Vec::new())));
     for round in 0..=ROUNDS {
+        progress::step(format!("{}requests: round {} of {}", protocol.prefix(), round + 1, ROUNDS + 1));
         for (proxy, samples) in &mut proxies {
             samples.extend(Some(measure(netns, protocol, *proxy, requests)?).filter(|_| round > 0));
         }
@@ -93,9 +94,8 @@ fn compare(
     let prefix = protocol.prefix();
     let peer = medians.get(ours.len()).copied();
     let figures = ours.iter().zip(medians).map(|((variant, _), ours)| Measurement {
-        name: format!("ingress/{prefix}{variant}requests-per-core"),
-        ours,
         peer,
+        ..Measurement::rate(format!("ingress/{prefix}{variant}requests-per-core"), ours)
     });
     Ok(figures.collect())
 }

@@ -13,22 +13,27 @@ mod namespace;
 mod netproxy;
 mod node;
 mod plan;
+mod progress;
 mod scale;
 mod sched;
+mod server_process;
 mod store;
 mod tls;
+mod watchdog;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use examples::{Failure, roles};
 
 use measurement::{Measurement, per_second};
+use watchdog::guard;
 
 /// Runs a benchmark and prints each measurement's name, our value, the upstream value and their ratio,
-/// separated by tabs. Values are per second unless the name ends in a unit. For the store, the ratio is the
-/// factor by which ours is better, with its 95% confidence interval.
+/// separated by tabs. Values are per second unless the name ends in a unit. A ratio above 1 favours ours;
+/// with pairs of runs, its 95% confidence interval follows. Progress goes to standard error.
 #[derive(Parser)]
 #[command(version)]
 struct BenchFlags {
@@ -36,6 +41,9 @@ struct BenchFlags {
     /// kube-proxy, kubelet, nginx); without it, only our components run.
     #[arg(long, global = true, value_name = "DIR")]
     peer_bin: Option<PathBuf>,
+    /// The timeout of each step or phase, in minutes.
+    #[arg(long, visible_alias = "patience", global = true, default_value_t = 30, value_name = "MINUTES")]
+    timeout: u64,
     #[command(subcommand)]
     what: BenchSubcommand,
 }
@@ -76,6 +84,12 @@ enum BenchSubcommand {
     /// Benchmark the control plane with thousands of simulated nodes of 30 pods each; with --peer-bin,
     /// compare with upstream's. Requires root, and `cluster` next to this binary.
     Scale(scale::ScaleBenchOptions),
+    /// Benchmark a whole `cluster` with simulated nodes: starting a Deployment of 5,000 pods, and deleting
+    /// its namespace. Requires root.
+    Pods(scale::bulk_pods::PodsBenchOptions),
+    /// Count the instructions, store writes and watch bytes of two `cluster` binaries for each API verb and
+    /// for a pod's whole life, and fail if one rose by over 5%. Requires root and valgrind.
+    Compare(scale::compare::CompareOptions),
     /// Create N and 10 N objects of each kind in a new `cluster`, and print the ratios of its CPU time and
     /// memory; above 13, something grows faster than the work. Requires root.
     Growth(growth::GrowthBenchOptions),
@@ -90,36 +104,42 @@ enum BenchSubcommand {
 fn main() -> ExitCode {
     kube_cluster::cli::install_tls_provider();
     let flags = BenchFlags::parse();
-    roles::main(|_| async move {
-        let figures = match flags.what {
-            BenchSubcommand::Store(options) => {
-                return print(&store::run(flags.peer_bin.as_deref(), options).await?);
-            }
-            BenchSubcommand::Api(options) if flags.peer_bin.is_some() || options.has_store() => {
-                return print(&api::compare_with_upstream(flags.peer_bin.as_deref(), options).await?);
-            }
-            BenchSubcommand::Api(_) => api::run().await?,
-            BenchSubcommand::Sched { shape } => {
-                sched::run(flags.peer_bin.as_deref(), shape.as_deref()).await?
-            }
-            BenchSubcommand::Plan { nodes } => plan::run(nodes)?,
-            BenchSubcommand::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
-            BenchSubcommand::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
-            BenchSubcommand::Ingress(options) => ingress::run(flags.peer_bin.as_deref(), &options).await?,
-            BenchSubcommand::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
-            BenchSubcommand::Cluster => cluster::run().await?,
-            BenchSubcommand::Scale(options) => scale::run(flags.peer_bin, options).await?,
-            BenchSubcommand::Growth(options) => return growth::run(options).await,
-            BenchSubcommand::Create => api::named_clusters::run(flags.peer_bin.as_deref()).await?,
-            BenchSubcommand::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
-        };
-        print(&figures)
+    roles::main(|shutdown| async move {
+        if matches!(flags.what, BenchSubcommand::Node(_)) && node::BenchEnvironment::current().is_none() {
+            return node::run_in_namespaces(shutdown).await;
+        }
+
+        watchdog::start(Duration::from_secs(flags.timeout.saturating_mul(60)), shutdown)?;
+        run(flags.what, flags.peer_bin.as_deref()).await.map_err(|error| watchdog::explain(&error))
     })
 }
 
-/// Prints one line per measurement.
-#[expect(clippy::unnecessary_wraps, reason = "it ends a run")]
-fn print(figures: &[impl std::fmt::Display]) -> Result<(), Failure> {
-    figures.iter().for_each(|figure| println!("{figure}"));
+/// Benchmarks with their own thread or cleanup call [`guard`] themselves.
+async fn run(what: BenchSubcommand, peer_bin: Option<&Path>) -> Result<(), Failure> {
+    match what {
+        BenchSubcommand::Store(options) => print(&store::run(peer_bin, options).await?),
+        BenchSubcommand::Api(options) if peer_bin.is_some() || options.has_store() => {
+            print(&api::compare_with_upstream(peer_bin, options).await?)
+        }
+        BenchSubcommand::Api(_) => print(&guard(api::run()).await?),
+        BenchSubcommand::Sched { shape } => print(&guard(sched::run(peer_bin, shape.as_deref())).await?),
+        BenchSubcommand::Plan { nodes } => print(&plan::run(nodes)?),
+        BenchSubcommand::Ctrl(options) => print(&guard(ctrl::run(peer_bin, &options)).await?),
+        BenchSubcommand::Netproxy(options) => print(&guard(netproxy::run(peer_bin, &options)).await?),
+        BenchSubcommand::Ingress(options) => print(&guard(ingress::run(peer_bin, &options)).await?),
+        BenchSubcommand::Node(options) => print(&guard(node::run(peer_bin, options)).await?),
+        BenchSubcommand::Cluster => print(&cluster::run().await?),
+        BenchSubcommand::Scale(options) => scale::run(peer_bin, options).await?,
+        BenchSubcommand::Pods(options) => print(&scale::bulk_pods::run(options).await?),
+        BenchSubcommand::Compare(options) => scale::compare::run(options).await?,
+        BenchSubcommand::Growth(options) => growth::run(options).await?,
+        BenchSubcommand::Create => print(&api::named_clusters::run(peer_bin).await?),
+        BenchSubcommand::TestCluster => print(&guard(api::test_clusters::run(peer_bin)).await?),
+    }
     Ok(())
+}
+
+/// Prints one line per measurement.
+fn print(figures: &[impl std::fmt::Display]) {
+    figures.iter().for_each(|figure| println!("{figure}"));
 }

@@ -15,7 +15,7 @@ use kube_netproxy::{Config, Dataplane, Nftables};
 use tokio::time::Instant;
 
 use super::Measurement;
-use crate::Failure;
+use crate::{Failure, progress};
 use netns::NetNamespace;
 use objects::{GeneratedServices, loaded_compiler};
 use peer::NftScript;
@@ -133,6 +133,7 @@ async fn measure_full_sync(
     theirs: Option<&NetNamespace>,
     shape: GeneratedServices,
 ) -> Result<Measurement, Failure> {
+    progress::step(format!("full sync of {} Services", shape.services));
     let mut our_times = Vec::new();
     let mut peer_times = Vec::new();
     let script =
@@ -179,6 +180,7 @@ async fn measure_partial_sync(
 }
 
 async fn partial_sync_times(netns: &NetNamespace, shape: GeneratedServices) -> Result<Vec<f64>, Failure> {
+    progress::step(format!("changes among {} {} Services", shape.services, shape.protocol));
     let dataplane = dataplane(netns).await?;
     let mut compiler = loaded_compiler(shape)?;
     let mut times = Vec::new();

@@ -13,10 +13,13 @@ use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use super::Measurement;
-use crate::Failure;
+use crate::measurement::pair;
+use crate::{Failure, progress};
 use node_under_test::{KubeletImplementation, NodeUnderTest};
 use pods::{PodLauncher, PodVolumes};
 use usage::{NodeUsage, ResourceCounts};
+
+pub(crate) use machine::{BenchEnvironment, run_in_namespaces};
 
 /// The delay that lets memory usage settle before it is read.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
@@ -40,12 +43,12 @@ pub(crate) struct NodeBenchOptions {
     rounds: u32,
 }
 
-/// Re-executes this binary in new namespaces, where it runs the benchmark and prints the results.
+/// Runs the benchmark, in the process that [`run_in_namespaces`] has started.
 ///
 /// # Errors
-/// Fails without root, if a pod does not start, or if our node leaks resources.
+/// Fails if a pod does not start, or if our node leaks resources.
 pub(crate) async fn run(peer: Option<&Path>, options: NodeBenchOptions) -> Result<Vec<Measurement>, Failure> {
-    let Some(machine) = machine::enter().await? else { return Ok(Vec::new()) };
+    let machine = BenchEnvironment::current().ok_or("not in the benchmark's namespaces")?;
     let ours = NodeUnderTest::start(KubeletImplementation::Ours, &machine).await?;
     let mut figures = measure(&ours, options).await?;
     let leaked = count_leaks(&ours, options).await?;
@@ -53,14 +56,14 @@ pub(crate) async fn run(peer: Option<&Path>, options: NodeBenchOptions) -> Resul
     if let Some(dir) = peer {
         let upstream = NodeUnderTest::start(KubeletImplementation::Upstream(dir), &machine).await?;
         let theirs = measure(&upstream, options).await?;
-        figures = figures.into_iter().zip(theirs).map(|(ours, theirs)| ours.with_peer(theirs.ours)).collect();
+        figures = pair(figures, &theirs);
         upstream.stop().await?;
     }
     figures.extend(
         leaked.iter().map(|(resource, count)| Measurement::new(format!("leaked-{resource}"), *count as f64)),
     );
     if leaked.iter().any(|(_, count)| *count > 0) {
-        figures.iter().for_each(|figure| println!("{figure}"));
+        crate::print(&figures);
         return Err("our node has not released all that its pods had".into());
     }
     Ok(figures)
@@ -69,13 +72,26 @@ pub(crate) async fn run(peer: Option<&Path>, options: NodeBenchOptions) -> Resul
 async fn measure(node: &NodeUnderTest, options: NodeBenchOptions) -> Result<Vec<Measurement>, Failure> {
     let pods = PodLauncher::new(node);
     let many = options.pods;
+    let side = node.side;
+
+    progress::step(format!("{side}: starting single pods"));
     let one = median_startup(&pods, PodVolumes::Token, options.samples).await?;
+
+    progress::step(format!("{side}: starting single pods with a claim"));
     let claim = median_startup(&pods, PodVolumes::Claim, options.samples).await?;
+
+    progress::step(format!("{side}: starting {many} pods"));
     let all = pods.start(many, PodVolumes::Token).await?;
     sleep(SETTLE_TIME).await;
+
     let before = NodeUsage::measure(node)?;
-    sleep(Duration::from_secs(options.idle)).await;
+    for left in (1..=options.idle).rev().step_by(30) {
+        progress::step(format!("{side}: idling for {left} s"));
+        sleep(Duration::from_secs(left.min(30))).await;
+    }
     let after = NodeUsage::measure(node)?;
+
+    progress::step(format!("{side}: deleting {many} pods"));
     pods.delete().await?;
     Ok(vec![
         Measurement::new("pod-running-ms", millis(one)),
@@ -115,7 +131,8 @@ async fn count_leaks(
     options: NodeBenchOptions,
 ) -> Result<Vec<(&'static str, usize)>, Failure> {
     let pods = PodLauncher::new(node);
-    for _ in 0..options.rounds {
+    for round in 1..=options.rounds {
+        progress::step(format!("leak check: round {round} of {}", options.rounds));
         pods.start(options.pods, PodVolumes::All).await?;
         let held = ResourceCounts::collect(node).await?.excess_over(&node.baseline);
         if let Some((resource, _)) = held.iter().find(|(_, count)| *count < options.pods.into()) {

@@ -6,18 +6,18 @@ use kube_sched::{PodInfo, Simulation};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::Measurement;
+use crate::{Measurement, progress};
 
 const PODS_PER_NODE: usize = 30;
 
 pub(crate) fn run(nodes: usize) -> Result<Vec<Measurement>, Failure> {
-    progress(&format!("loading {nodes} nodes and {} pods", nodes * PODS_PER_NODE));
+    progress::step(format!("loading {nodes} nodes and {} pods", nodes * PODS_PER_NODE));
     let mut objects = Objects::default();
     (0..nodes).try_for_each(|index| objects.insert(node(index)))?;
     (0..nodes).try_for_each(|index| objects.insert(deployment(index)))?;
     let mut full = Simulation::load(&objects)?;
 
-    progress("scheduling by workload");
+    progress::step("scheduling by workload");
     let start = Instant::now();
     full.place_pending();
     let by_workload = start.elapsed().as_secs_f64();
@@ -55,18 +55,13 @@ fn timed<T>(phase: &str, items: &[T], mut succeeds: impl FnMut(&T) -> bool) -> R
     let start = Instant::now();
     for (index, item) in items.iter().enumerate() {
         if index.is_multiple_of(items.len().div_ceil(10)) {
-            progress(&format!("{phase}: {index} of {}", items.len()));
+            progress::step(format!("{phase}: {index} of {}", items.len()));
         }
         if !succeeds(item) {
             return Err(format!("{phase}: a pod does not fit").into());
         }
     }
     Ok(start.elapsed().as_secs_f64())
-}
-
-#[expect(clippy::print_stderr, reason = "standard output has only the measurements")]
-fn progress(line: &str) {
-    eprintln!("{line}");
 }
 
 fn node(index: usize) -> Value {

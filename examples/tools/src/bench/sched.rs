@@ -16,7 +16,7 @@ use kube_sched::testing::{BenchWorkload, Replay, SHAPES};
 use tokio::time::Instant;
 
 use super::{Measurement, per_second};
-use crate::Failure;
+use crate::{Failure, progress};
 
 /// The number of replays per workload. The fastest counts, and the first warms up.
 const RUNS: u64 = 3;
@@ -46,6 +46,7 @@ pub(crate) async fn run(peer_bin: Option<&Path>, only: Option<&str>) -> Result<V
 
 /// Measures scheduling decisions for all pods in sequence, each seeing the earlier placements.
 fn measure_decisions(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure> {
+    progress::step(format!("{}: decisions", shape.name));
     let replay = Replay::new(shape)?;
     let profile = Profile::default();
     let pods = replay.pods().len();
@@ -63,7 +64,7 @@ fn measure_decisions(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure>
             return Err(format!("{}: {} of {pods} pods found a place", shape.name, replayed.placed).into());
         }
     }
-    let mut figures = vec![Measurement::new(format!("core/{}", shape.name), rate)];
+    let mut figures = vec![Measurement::rate(format!("core/{}", shape.name), rate)];
     if shape.name == "basic" {
         figures.push(Measurement::new("core/ns-per-pair", 1e9 / rate * pods as f64 / pairs as f64));
         figures.push(Measurement::new("core/allocs-per-pod", allocations as f64 / pods as f64));

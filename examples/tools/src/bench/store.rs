@@ -16,6 +16,7 @@ use std::path::Path;
 use self::compare::{MeasurementComparison, Workload};
 use self::programs::StoreBinary;
 use crate::Failure;
+use crate::watchdog::guard;
 
 /// The options of the store benchmark.
 #[derive(clap::Args)]
@@ -49,7 +50,7 @@ pub(crate) async fn run(
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
         machine::pin(machine::LOAD_CPU)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(run_all(&programs, &options))
+        runtime.block_on(guard(run_all(&programs, &options)))
     })?;
     tokio::task::spawn_blocking(move || load.join().map_err(|_| "the load panicked")?).await?
 }

@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::Method;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::client::{DISCOVERY, Http1Connection};
 use super::programs::{ApiServerBinary, ApiServerProcess};
-use crate::Failure;
 use crate::store::compare::{OptimizationGoal, Workload};
 use crate::store::machine;
+use crate::{Failure, progress};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const COUNT: usize = 1_000;
 const CLIENTS: usize = 4;
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(900);
+const GET_ATTEMPTS: usize = 30;
 const MEASUREMENTS: [&str; 7] = [
     "install-s",
     "install-cpu-s",
@@ -45,22 +46,24 @@ impl Workload<ApiServerBinary> for CrdWorkload {
         let server = ApiServerProcess::start(program).await?;
         let started = Instant::now();
         let cpu = server.cpu()?;
-        tokio::time::timeout(INSTALL_TIMEOUT, install(&server))
-            .await
-            .map_err(|_| "the CRDs are not established")??;
+        install(&server).await?;
         let mut figures = vec![started.elapsed().as_secs_f64(), server.cpu()? - cpu];
         let mut connection = server.client.connect().await?;
         let v3 = format!("/openapi/v3/apis/{}/v1", group(0));
         for (path, content) in [("/apis", DISCOVERY), (&v3, "json"), ("/openapi/v2", "json")] {
             let started = Instant::now();
-            connection.call(Method::GET, path, content, "").await?;
+            get(&mut connection, path, content).await?;
             figures.push(started.elapsed().as_secs_f64() * 1e3);
         }
         let started = Instant::now();
         for n in 0..COUNT {
-            connection.call(Method::GET, &format!("/apis/{}/v1/things{n}", group(n)), "json", "").await?;
+            get(&mut connection, &format!("/apis/{}/v1/things{n}", group(n)), "json").await?;
         }
         figures.extend([started.elapsed().as_secs_f64(), machine::memory(server.pid(), "VmRSS")?]);
+
+        for (name, value) in MEASUREMENTS.iter().zip(&figures) {
+            progress::report(format!("crds-{name} {value:.1}"));
+        }
         Ok(figures)
     }
 
@@ -73,6 +76,7 @@ impl Workload<ApiServerBinary> for CrdWorkload {
 async fn install(server: &ApiServerProcess) -> Result<(), Failure> {
     let worker = async |(worker, mut connection): (usize, Http1Connection)| {
         for n in (worker..COUNT).step_by(CLIENTS) {
+            progress::set_detail(format!("creating CRD {n} of {COUNT}"));
             connection.call(Method::POST, CRDS, "json", crd(n).to_string()).await?;
         }
         Ok::<_, Failure>(())
@@ -83,12 +87,26 @@ async fn install(server: &ApiServerProcess) -> Result<(), Failure> {
     .await?;
     let mut connection = server.client.connect().await?;
     loop {
-        let discovery = connection.call(Method::GET, "/apis", DISCOVERY, "").await?;
+        let discovery = get(&mut connection, "/apis", DISCOVERY).await?;
         if std::str::from_utf8(&discovery)?.matches(r#""resource":"things"#).count() == COUNT {
             return Ok(());
         }
         sleep(Duration::from_millis(200)).await;
     }
+}
+
+/// Retries failures, because a server may list a CRD in discovery before its OpenAPI document or watch cache is ready.
+async fn get(connection: &mut Http1Connection, path: &str, content: &str) -> Result<Bytes, Failure> {
+    progress::set_detail(format!("GET {path}"));
+
+    for _ in 1..GET_ATTEMPTS {
+        match connection.call(Method::GET, path, content, "").await {
+            Ok(body) => return Ok(body),
+            Err(error) => progress::print(format!("retrying: {error}")),
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    connection.call(Method::GET, path, content, "").await
 }
 
 fn group(n: usize) -> String {

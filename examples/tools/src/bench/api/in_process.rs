@@ -8,7 +8,7 @@ use kube_store::MemoryStore;
 use tokio::time::Instant;
 
 use crate::measurement::per_second;
-use crate::{Failure, Measurement};
+use crate::{Failure, Measurement, progress};
 
 const OBJECTS: usize = 5_000;
 const WORKERS: usize = 16;
@@ -19,6 +19,7 @@ const WORKERS: usize = 16;
 /// # Errors
 /// Fails if a request fails.
 pub(crate) async fn run() -> Result<Vec<Measurement>, Failure> {
+    progress::step("ConfigMaps, in process; other workloads need --peer-bin or --store");
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
     let api = Api::default_namespaced(Client::new(server.as_user(User::admin()), "default"));
     let create =
@@ -36,7 +37,7 @@ pub(crate) async fn run() -> Result<Vec<Measurement>, Failure> {
         measure_rate(async |n| Ok(_ = api.delete(&name(n), &DeleteParams::default()).await?)).await?;
     let figures =
         [("create", create), ("get", get), ("patch", patched), ("list-5000", list), ("delete", delete)];
-    Ok(figures.map(|(name, rate)| Measurement::new(name, rate)).into())
+    Ok(figures.map(|(name, rate)| Measurement::rate(name, rate)).into())
 }
 
 fn name(n: usize) -> String {

@@ -9,9 +9,10 @@ use tokio::time::{Instant, sleep};
 
 use super::programs::{ApiServerBinary, ApiServerProcess, NAME};
 use super::test_clusters::median;
-use crate::Failure;
 use crate::measurement::Measurement;
 use crate::memory::MemoryUsage;
+use crate::watchdog::guard;
+use crate::{Failure, progress};
 
 const STARTS: usize = 5;
 /// The delay before memory is read, because memory used during startup is released late.
@@ -29,17 +30,18 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Fai
 
     let mut ours = Vec::new();
     let mut upstream = Vec::new();
-    for _ in 0..STARTS {
+    for start in 1..=STARTS {
+        progress::step(format!("ours: start {start} of {STARTS}"));
         ours.push(sample_cluster().await?);
         if let Some(dir) = peer_bin {
-            upstream.push(sample_upstream(dir).await?);
+            progress::step(format!("peer: start {start} of {STARTS}"));
+            upstream.push(guard(sample_upstream(dir)).await?);
         }
     }
 
     let measurement = |name: &str, value: fn(&Sample) -> f64| Measurement {
-        name: name.to_owned(),
-        ours: median(ours.iter().map(value).collect()),
         peer: peer_bin.map(|_| median(upstream.iter().map(value).collect())),
+        ..Measurement::new(name, median(ours.iter().map(value).collect()))
     };
     Ok(vec![
         measurement("3-nodes-ready-ms", |sample| sample.ready.as_secs_f64() * 1e3),
@@ -49,15 +51,19 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Fai
 
 async fn sample_cluster() -> Result<Sample, Failure> {
     let dir = tempfile::tempdir()?;
+    let sample = guard(create_cluster(dir.path())).await;
+
+    let deleted = cluster(dir.path(), &["delete", "bench"]).await;
+    sample.and_then(|sample| deleted.map(|()| sample))
+}
+
+async fn create_cluster(dir: &Path) -> Result<Sample, Failure> {
     let started = Instant::now();
-    cluster(dir.path(), &["create", "bench", "--workers=2"]).await?;
+    cluster(dir, &["create", "bench", "--workers=2"]).await?;
     let ready = started.elapsed();
 
     sleep(SETTLE_TIME).await;
-    let pss_mib = descendants_pss();
-
-    cluster(dir.path(), &["delete", "bench"]).await?;
-    Ok(Sample { ready, pss_mib: pss_mib? })
+    Ok(Sample { ready, pss_mib: descendants_pss()? })
 }
 
 async fn sample_upstream(dir: &Path) -> Result<Sample, Failure> {
@@ -73,7 +79,7 @@ async fn cluster(dir: &Path, arguments: &[&str]) -> Result<(), Failure> {
     let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
     command.env("KUBE_CLUSTERS_DIR", dir.join("clusters")).env("KUBECONFIG", dir.join("kubeconfig"));
 
-    let output = command.args(arguments).output().await?;
+    let output = command.args(arguments).kill_on_drop(true).output().await?;
     if !output.status.success() {
         return Err(
             format!("cluster {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr)).into()

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use http::Method;
@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::client::AdminApiClient;
 use crate::Failure;
+use crate::server_process::ServerProcess;
 use crate::store::machine;
 
 /// The binary name of both our API server and upstream's.
@@ -54,7 +55,8 @@ impl ApiServerBinary {
         }
         let key = format!("--service-account-key-file={}", pki.join("sa.pub").display());
         let issuer = "--service-account-issuer=https://kubernetes.default.svc.cluster.local";
-        let rest = ["--service-cluster-ip-range=10.96.0.0/12", issuer];
+        // With 1,000 CRDs on one slow core, the first `/openapi/v2` can take longer than the default of a minute.
+        let rest = ["--service-cluster-ip-range=10.96.0.0/12", "--request-timeout=30m", issuer];
         rest.into_iter().map(str::to_owned).chain([key]).collect()
     }
 }
@@ -67,8 +69,8 @@ pub(super) struct ApiServerProcess {
     pub(super) store: String,
     /// The time from process start until `/readyz` passed.
     pub(super) start: Duration,
-    api: Child,
-    etcd: Child,
+    api: ServerProcess,
+    _etcd: ServerProcess,
     _dir: tempfile::TempDir,
 }
 
@@ -90,12 +92,11 @@ impl ApiServerProcess {
         sleep(Duration::from_millis(1500)).await;
         program.pin(machine::SERVER_CPU)?;
         let started = Instant::now();
-        let api = command(program, &store, address, pki.dir()).spawn();
+        let api = ServerProcess::spawn(&mut command(program, &store, address, pki.dir()));
         program.pin(machine::LOAD_CPU)?;
-        let api = api.map_err(|error| format!("{}: {error}", program.path.display()))?;
-        let mut server = Self { client, store, start: Duration::ZERO, api, etcd, _dir: dir };
+        let mut server = Self { client, store, start: Duration::ZERO, api: api?, _etcd: etcd, _dir: dir };
         while !server.is_ready().await {
-            if started.elapsed() > STARTUP_TIMEOUT || server.api.try_wait()?.is_some() {
+            if started.elapsed() > STARTUP_TIMEOUT {
                 return Err(format!("{} does not start", program.path.display()).into());
             }
             sleep(Duration::from_millis(2)).await;
@@ -110,34 +111,23 @@ impl ApiServerProcess {
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.api.id()
+        self.api.pid()
     }
 
     /// Returns the API server's CPU time in seconds, excluding etcd.
     pub(super) fn cpu(&self) -> Result<f64, Failure> {
-        machine::cpu_seconds(self.api.id())
+        machine::cpu_seconds(self.api.pid())
     }
 }
 
-impl Drop for ApiServerProcess {
-    fn drop(&mut self) {
-        for process in [&mut self.api, &mut self.etcd] {
-            // Errors are ignored because the process may already have exited.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-}
-
-fn spawn_etcd(etcd: &Path, dir: &Path) -> Result<(Child, String), Failure> {
+fn spawn_etcd(etcd: &Path, dir: &Path) -> Result<(ServerProcess, String), Failure> {
     let [clients, peers] = [free_address()?, free_address()?].map(|address| format!("http://{address}"));
     let mut command = Command::new(etcd);
     command.arg("--data-dir").arg(dir.join("etcd")).args(["--logger", "zap", "--log-level", "error"]);
     command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
     command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
     command.args(["--initial-cluster", &format!("default={peers}"), "--quota-backend-bytes", "8589934592"]);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Ok((command.spawn().map_err(|error| format!("{}: {error}", etcd.display()))?, clients))
+    Ok((ServerProcess::spawn(&mut command)?, clients))
 }
 
 fn command(program: &ApiServerBinary, store: &str, address: SocketAddr, pki: &Path) -> Command {
@@ -160,7 +150,7 @@ fn command(program: &ApiServerBinary, store: &str, address: SocketAddr, pki: &Pa
         ("--service-account-signing-key-file", "sa.key"),
     ];
     files.iter().for_each(|(flag, file)| _ = command.arg(flag).arg(pki.join(file)));
-    command.args(program.extra_flags(pki)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(program.extra_flags(pki));
     command
 }
 

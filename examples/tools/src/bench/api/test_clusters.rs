@@ -6,9 +6,9 @@ use kube_cluster::TestCluster;
 use tokio::time::Instant;
 
 use super::programs::{ApiServerBinary, ApiServerProcess, NAME};
-use crate::Failure;
 use crate::measurement::Measurement;
 use crate::store::machine;
+use crate::{Failure, progress};
 
 const CLUSTERS: usize = 100;
 const PEER_STARTS: usize = 5;
@@ -16,6 +16,7 @@ const PEER_STARTS: usize = 5;
 /// Starts single-node clusters one after another and keeps them running. Upstream's time excludes the startup
 /// of its etcd.
 pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Failure> {
+    progress::step(format!("ours: starting {CLUSTERS} clusters"));
     let mut clusters = Vec::new();
     let mut times = Vec::new();
     for _ in 0..CLUSTERS {
@@ -40,7 +41,8 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Fai
 async fn upstream_startup_ms(dir: &Path) -> Result<f64, Failure> {
     let program = ApiServerBinary::upstream(dir.join(NAME), dir.join("etcd"));
     let mut times = Vec::new();
-    for _ in 0..PEER_STARTS {
+    for start in 1..=PEER_STARTS {
+        progress::step(format!("peer: start {start} of {PEER_STARTS}"));
         times.push(ApiServerProcess::start(&program).await?.start.as_secs_f64() * 1e3);
     }
     Ok(median(times))

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::harness::ControllerHarness;
 use super::hollow::HollowNodes;
 use super::program::ControllerProcess;
-use crate::{Failure, Measurement};
+use crate::{Failure, Measurement, progress};
 
 const NODES: usize = 100;
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -38,13 +38,13 @@ impl ControllerWorkload {
 
     /// Runs the workload against `program` with `percent` percent of the objects.
     pub(super) async fn run(self, program: &Path, percent: usize) -> Result<Vec<Measurement>, Failure> {
-        let measured = match self {
+        progress::step(format!("{self:?}: {}", program.display()));
+        match self {
             Self::Pods => pods(program, 50 * percent).await,
             Self::Namespace => namespace(program, 100 * percent).await,
             Self::Dependents => dependents(program, 100 * percent).await,
             Self::Restart => restart(program, 1000 * percent).await,
-        };
-        measured.map_err(|error| format!("{}: {error}", program.display()).into())
+        }
     }
 }
 
@@ -83,16 +83,14 @@ async fn start_controllers(
     harness: &ControllerHarness,
     program: &Path,
 ) -> Result<ControllerProcess, Failure> {
-    let mut program = ControllerProcess::start(program, &harness.kubeconfig)?;
-    let ready = async {
-        harness
-            .wait_until("/api/v1/namespaces/default/serviceaccounts/default", |account| !account.is_null())
-            .await?;
-        harness.create(DEPLOYMENTS, &deployment("first", 0)).await?;
-        let first = format!("{DEPLOYMENTS}/first");
-        harness.wait_until(&first, |first| first["status"]["observedGeneration"] == 1).await
-    };
-    program.wait_for(ready).await?;
+    let program = ControllerProcess::start(program, &harness.kubeconfig)?;
+    harness
+        .wait_until("/api/v1/namespaces/default/serviceaccounts/default", |account| !account.is_null())
+        .await?;
+    harness.create(DEPLOYMENTS, &deployment("first", 0)).await?;
+    let first = format!("{DEPLOYMENTS}/first");
+    harness.wait_until(&first, |first| first["status"]["observedGeneration"] == 1).await?;
+
     sleep(SETUP_DELAY).await;
     Ok(program)
 }
@@ -174,14 +172,12 @@ async fn restart(program: &Path, count: usize) -> Result<Vec<Measurement>, Failu
     harness.wait_until(&format!("{PODS}?fieldSelector=status.phase%21%3DRunning&limit=1"), is_empty).await?;
     harness.create(DEPLOYMENTS, &deployment("waiting", 1)).await?;
     let started = Instant::now();
-    let mut program = ControllerProcess::start(program, &harness.kubeconfig)?;
+    let program = ControllerProcess::start(program, &harness.kubeconfig)?;
     let sets = "/apis/apps/v1/namespaces/default/replicasets?labelSelector=app%3Dwaiting";
-    program.wait_for(harness.wait_until(sets, |sets| !is_empty(sets))).await?;
+    harness.wait_until(sets, |sets| !is_empty(sets)).await?;
     let first = started.elapsed();
     // Unlike creating the ReplicaSet, reconciling it requires the controller manager to have listed all pods.
-    program
-        .wait_for(harness.wait_until(sets, |sets| sets["items"][0]["status"]["observedGeneration"] == 1))
-        .await?;
+    harness.wait_until(sets, |sets| sets["items"][0]["status"]["observedGeneration"] == 1).await?;
     let first_pod = started.elapsed();
     sleep(SETTLE_TIME).await;
     let start = program.cpu()?;

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use examples::client;
 use kube::Client;
-use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep};
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
 
 use crate::Failure;
+use crate::server_process::ServerProcess;
 use crate::store::machine;
 
 /// Leaves room for thousands of nodes and Services, and disables what depends on the machine's disk.
@@ -37,7 +38,7 @@ pub(super) struct Usage {
 
 pub(super) struct MeasuredCluster {
     program: PathBuf,
-    child: Child,
+    child: ServerProcess,
     dir: tempfile::TempDir,
 }
 
@@ -46,31 +47,22 @@ impl MeasuredCluster {
     pub(super) fn spawn(program: &Path, flags: &[String]) -> Result<Self, Failure> {
         let dir = tempfile::tempdir()?;
         let mut command = Command::new(program);
-        let log = std::fs::File::create(dir.path().join("log"))?;
         command.args(FLAGS).args(flags).arg("--data-dir").arg(dir.path().join("data"));
-        command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
-        let child = command.spawn().map_err(|error| format!("{}: {error}", program.display()))?;
+        let child = ServerProcess::spawn(command.as_std_mut())?;
         Ok(Self { program: program.to_owned(), child, dir })
     }
 
     /// Waits until the demo answers, and returns an administrator's client.
-    pub(super) async fn wait_until_serving(&mut self) -> Result<Client, Failure> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            let log = std::fs::read_to_string(self.dir.path().join("log"))?;
-            if log.contains("Ctrl-C") {
-                return client::from_kubeconfig(&self.dir.path().join("data/admin.kubeconfig")).await;
-            }
-            if self.child.try_wait()?.is_some() || Instant::now() > deadline {
-                return Err(format!("the cluster does not start:\n{log}").into());
-            }
-            sleep(Duration::from_millis(50)).await;
-        }
+    pub(super) async fn wait_until_serving(&self) -> Result<Client, Failure> {
+        let started = timeout(START_TIMEOUT, self.child.wait_for_output("Ctrl-C")).await;
+        started.map_err(|_| "the cluster does not start")??;
+
+        client::from_kubeconfig(&self.dir.path().join("data/admin.kubeconfig")).await
     }
 
     /// Waits until the cluster has finished its work, and returns its usage so far.
     pub(super) async fn usage_when_idle(&self) -> Result<Usage, Failure> {
-        let pid = self.child.id().ok_or("the cluster has ended")?;
+        let pid = self.child.pid();
         let mut cpu = machine::cpu_seconds(pid)?;
         for _ in 0..MAX_WINDOWS {
             sleep(IDLE_WINDOW).await;
@@ -83,10 +75,9 @@ impl MeasuredCluster {
     }
 
     /// Ends the cluster, and removes its containers and network rules.
-    pub(super) async fn remove(mut self) -> Result<(), Failure> {
-        if self.child.try_wait()?.is_none() {
-            self.child.kill().await?;
-        }
+    pub(super) async fn remove(self) -> Result<(), Failure> {
+        drop(self.child);
+
         let mut command = Command::new(&self.program);
         let done =
             command.arg("--clean").arg("--data-dir").arg(self.dir.path().join("data")).output().await?;

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -10,10 +10,11 @@ use tempfile::TempDir;
 use super::{ADDRESS, ClientProtocol, HOST, ProxyUnderTest, ServerCertificate, thread_cpu_time};
 use crate::Failure;
 use crate::netproxy::netns::NetNamespace;
+use crate::server_process::ServerProcess;
 
 /// An nginx process with one worker, keepalive and no access log, to match our proxy. It is killed on drop.
 pub(super) struct Nginx {
-    child: Child,
+    child: ServerProcess,
     http: SocketAddr,
     https: SocketAddr,
     _dir: TempDir,
@@ -36,10 +37,8 @@ impl Nginx {
         std::fs::write(dir.path().join("tls.crt"), &certificate.cert_pem)?;
         std::fs::write(dir.path().join("tls.key"), &certificate.key_pem)?;
         let mut command = Command::new(program);
-        command.arg("-p").arg(dir.path()).args(["-c", "nginx.conf", "-e", "error.log"]);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let child = netns.run(move || command.spawn())?;
-        let child = child.map_err(|error| format!("{}: {error}", program.display()))?;
+        command.arg("-p").arg(dir.path()).args(["-c", "nginx.conf", "-e", "stderr"]);
+        let child = netns.run(move || ServerProcess::spawn(&mut command))??;
         let nginx = Self { child, http, https, _dir: dir };
         for _ in 0..500 {
             if netns.run(move || TcpStream::connect(https).is_ok())? {
@@ -55,7 +54,7 @@ fn config(http: SocketAddr, https: SocketAddr, server: SocketAddr) -> String {
     let temp_paths =
         ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
     format!(
-        "daemon off; master_process off; pid nginx.pid;
+        "daemon off; master_process off; pid nginx.pid; error_log stderr;
 events {{ worker_connections 1024; }}
 http {{
     access_log off; keepalive_requests 1000000000; {}
@@ -82,14 +81,6 @@ impl ProxyUnderTest for Nginx {
     }
 
     fn cpu_time(&self) -> Result<Duration, Failure> {
-        thread_cpu_time(&self.child.id().to_string())
-    }
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        // Errors are ignored because the process may already have exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        thread_cpu_time(&self.child.pid().to_string())
     }
 }

@@ -16,8 +16,8 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Measurement, median};
-use crate::Failure;
 use crate::ingress::thread_cpu_time;
+use crate::{Failure, progress};
 
 const SERVICES: usize = 1_000;
 const QUERIES: usize = 300_000;
@@ -28,6 +28,7 @@ const CHANGES: u8 = 50;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
+    progress::step("DNS queries");
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
     let client = Client::new(server.as_user(User::admin()), "default");
     let services = Api::<Service>::default_namespaced(client.clone());
@@ -43,7 +44,7 @@ pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
     serving.stop()?;
     let worst = times.iter().copied().fold(0.0, f64::max);
     Ok(vec![
-        Measurement::new("netproxy/dns-answers-per-core", answers),
+        Measurement::rate("netproxy/dns-answers-per-core", answers),
         Measurement::new("netproxy/dns-after-change-ms", median(times)),
         Measurement::new("netproxy/dns-after-change-worst-ms", worst),
     ])

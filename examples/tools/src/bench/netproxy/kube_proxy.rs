@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,21 +18,20 @@ use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::netns::NetNamespace;
 use super::objects::{GeneratedServices, POD_CIDR, service, slice};
 use super::{Measurement, measure_full_sync, median, partial_sync_times};
-use crate::Failure;
+use crate::server_process::ServerProcess;
+use crate::{Failure, progress};
 
 const USER: &str = "system:kube-proxy";
 const NODE: &str = "n1";
 const METRICS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 10249);
 /// The number of endpoint changes. Each takes kube-proxy nearly a second with 1,000 Services, and longer with more.
 const CHANGES: usize = 5;
-/// The timeout for measuring kube-proxy at one size.
-const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurement>, Failure> {
     let ours = NetNamespace::new()?;
@@ -51,12 +50,11 @@ pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurem
 
 /// Returns the seconds for a full sync and for a partial sync of one endpoint.
 async fn measure(program: &Path, shape: GeneratedServices) -> Result<(f64, f64), Failure> {
+    progress::step(format!("kube-proxy with {} Services", shape.services));
     let cluster = KubeProxyFixture::new(shape).await?;
-    let mut proxy = cluster.start(program)?;
-    let started = Instant::now();
+    let proxy = cluster.start(program)?;
     let mut first = SyncMetrics::default();
     while first.count < 1.0 {
-        proxy.check_running(started)?;
         sleep(Duration::from_millis(200)).await;
         first = proxy.syncs("full")?;
     }
@@ -69,7 +67,6 @@ async fn measure(program: &Path, shape: GeneratedServices) -> Result<(f64, f64),
         slices.patch(&format!("s{n}"), &PatchParams::default(), &patch).await?;
         // Waits after each change, so that each causes its own sync.
         while proxy.syncs("partial")?.count < before.count + (round + 1) as f64 {
-            proxy.check_running(started)?;
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -122,32 +119,18 @@ impl KubeProxyFixture {
             "nftables": {"minSyncPeriod": "1ms", "syncPeriod": "1h"}});
         let path = self.dir.path().join("kube-proxy.yaml");
         std::fs::write(&path, config.to_string())?;
-        let log = self.dir.path().join("kube-proxy.log");
+
         let mut command = Command::new(program);
-        command.arg("--config").arg(path).stdin(Stdio::null()).stdout(Stdio::null());
-        command.stderr(std::fs::File::create(&log)?);
-        let child = self.netns.run(move || command.spawn())?;
-        Ok(KubeProxyProcess {
-            child: child.map_err(|error| format!("{}: {error}", program.display()))?,
-            netns: &self.netns,
-            log,
-        })
+        command.arg("--config").arg(path);
+        let process = self.netns.run(move || ServerProcess::spawn(&mut command))??;
+        Ok(KubeProxyProcess { _process: process, netns: &self.netns })
     }
 }
 
 /// A running kube-proxy, which is killed on drop.
 struct KubeProxyProcess<'a> {
-    child: Child,
+    _process: ServerProcess,
     netns: &'a NetNamespace,
-    log: PathBuf,
-}
-
-impl Drop for KubeProxyProcess<'_> {
-    fn drop(&mut self) {
-        // Errors are ignored because the process may already have exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 /// The number of rule syncs and their total duration in seconds.
@@ -158,17 +141,6 @@ struct SyncMetrics {
 }
 
 impl KubeProxyProcess<'_> {
-    /// Fails with the tail of kube-proxy's log if it has exited or timed out.
-    fn check_running(&mut self, started: Instant) -> Result<(), Failure> {
-        if started.elapsed() < TIMEOUT && self.child.try_wait()?.is_none() {
-            return Ok(());
-        }
-        let log = std::fs::read_to_string(&self.log)?;
-        let last: Vec<_> = log.lines().rev().take(5).collect();
-        Err(format!("kube-proxy does not work:\n{}", last.into_iter().rev().collect::<Vec<_>>().join("\n"))
-            .into())
-    }
-
     /// Scrapes kube-proxy's sync metrics. Returns zeros until it serves metrics.
     fn syncs(&self, kind: &str) -> Result<SyncMetrics, Failure> {
         let text = self.netns.run(|| {

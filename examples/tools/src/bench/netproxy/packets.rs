@@ -11,7 +11,7 @@ use super::netns::NetNamespace;
 use super::objects::{GeneratedServices, endpoint_ip, loaded_compiler, service_ip};
 use super::peer::{self, NftScript};
 use super::{Measurement, dataplane};
-use crate::Failure;
+use crate::{Failure, progress};
 
 /// The Service counts, each with whether kube-proxy's rules are measured too.
 const SIZES: [(usize, bool); 3] = [(100, true), (5_000, true), (44_000, false)];
@@ -98,6 +98,7 @@ pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
     let network = TestTopology::new()?;
     let mut figures = Vec::new();
     for (services, compared) in SIZES {
+        progress::step(format!("first packets with {services} Services"));
         let dataplane = dataplane(&network.node).await?;
         let mut compiler = loaded_compiler(GeneratedServices::standard(services, "UDP"))?;
         dataplane.apply(compiler.refresh()).await?;

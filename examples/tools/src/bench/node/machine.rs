@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use examples::machine;
 use tokio::process::Command;
+use tokio_util::sync::CancellationToken;
 
 use crate::Failure;
 
@@ -52,7 +53,7 @@ exit
 pub(super) const WORKLOAD: (&str, &str) = ("localhost/workload:1", "/bin/busybox\0sleep\x001000001\0");
 
 /// The directory and cgroup reserved for a benchmark run.
-pub(super) struct BenchEnvironment {
+pub(crate) struct BenchEnvironment {
     /// The working directory, which contains `images.tar`.
     pub(super) dir: PathBuf,
     /// The parent cgroup of `kubepods`. It must be private, because upstream's kubelet removes pod cgroups
@@ -61,6 +62,11 @@ pub(super) struct BenchEnvironment {
 }
 
 impl BenchEnvironment {
+    /// Returns the environment if this process is inside the benchmark's namespaces.
+    pub(crate) fn current() -> Option<Self> {
+        std::env::var_os(BENCH_DIR_VAR).map(|dir| Self::new(dir.into()))
+    }
+
     fn new(dir: PathBuf) -> Self {
         Self { cgroup: format!("/{}", dir.file_name().unwrap_or_default().display()), dir }
     }
@@ -74,12 +80,8 @@ impl BenchEnvironment {
     }
 }
 
-/// Returns the benchmark environment if this process is already inside the benchmark's namespaces. Otherwise
-/// re-executes this binary in them with the same arguments and returns `None`.
-pub(super) async fn enter() -> Result<Option<BenchEnvironment>, Failure> {
-    if let Some(dir) = std::env::var_os(BENCH_DIR_VAR) {
-        return Ok(Some(BenchEnvironment::new(dir.into())));
-    }
+/// Re-executes this binary with the same arguments in the benchmark's namespaces.
+pub(crate) async fn run_in_namespaces(shutdown: CancellationToken) -> Result<(), Failure> {
     if !machine::is_root() {
         return Err("bench node needs root".into());
     }
@@ -100,13 +102,13 @@ pub(super) async fn enter() -> Result<Option<BenchEnvironment>, Failure> {
         "sh",
     ]);
     command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(BENCH_DIR_VAR, dir.path());
-    let status = command.status().await;
+    let status = shutdown.run_until_cancelled(command.kill_on_drop(true).status()).await;
     // Killed processes take a moment to leave their cgroups.
     tokio::time::sleep(Duration::from_secs(1)).await;
     for cgroup in cgroups.iter().flat_map(|root| dirs_deepest_first(root.clone())) {
         std::fs::remove_dir(&cgroup).map_err(|error| format!("remove {}: {error}", cgroup.display()))?;
     }
-    if status?.success() { Ok(None) } else { Err("bench node failed".into()) }
+    if status.ok_or("interrupted")??.success() { Ok(()) } else { Err("bench node failed".into()) }
 }
 
 /// Returns a directory and all its subdirectories, deepest first.

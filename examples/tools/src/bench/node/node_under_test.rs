@@ -1,22 +1,23 @@
 //! Runs one kubelet with its runtime, under a dedicated control plane.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use examples::client;
 use k8s_openapi::api::core::v1::{Node, ServiceAccount};
 use kube::{Api, Client};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::json;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use super::machine::{BenchEnvironment, IP};
 use super::usage::ResourceCounts;
-use crate::Failure;
+use crate::server_process::ServerProcess;
+use crate::{Failure, progress};
 
-/// The timeout for stopping a process or deleting a round of pods.
+/// The timeout for deleting a round of pods.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) const NODE: &str = "measured";
 
@@ -28,6 +29,7 @@ pub(super) enum KubeletImplementation<'a> {
 }
 
 pub(super) struct NodeUnderTest {
+    pub(super) side: &'static str,
     /// Whether PVCs bind to pre-provisioned PVs.
     pub(super) uses_preprovisioned_pvs: bool,
     pub(super) client: Client,
@@ -36,8 +38,8 @@ pub(super) struct NodeUnderTest {
     pub(super) cgroups: Vec<PathBuf>,
     /// The node's resource counts before its first pod.
     pub(super) baseline: ResourceCounts,
-    pub(super) control_plane: Child,
-    node_processes: Vec<Child>,
+    pub(super) control_plane: ServerProcess,
+    node_processes: Vec<ServerProcess>,
 }
 
 impl NodeUnderTest {
@@ -46,7 +48,10 @@ impl NodeUnderTest {
         machine: &BenchEnvironment,
     ) -> Result<Self, Failure> {
         let is_upstream = matches!(kind, KubeletImplementation::Upstream(_));
-        let dir = machine.dir.join(if is_upstream { "stock" } else { "ours" });
+        let side = if is_upstream { "stock" } else { "ours" };
+        progress::step(format!("{side}: starting the node"));
+
+        let dir = machine.dir.join(side);
         fs::create_dir_all(dir.join("kubelet/images"))?;
         let (control_plane, client) = control_plane(&dir).await?;
         let node = match kind {
@@ -60,11 +65,11 @@ impl NodeUnderTest {
             }
         };
         let nodes = Api::<Node>::all(client.clone());
-        wait_for_start(&dir.join("kubelet.log"), async || nodes.get(NODE).await.ok().filter(is_schedulable))
-            .await?;
+        wait_for_start("the node", async || nodes.get(NODE).await.ok().filter(is_schedulable)).await?;
         let root = dir.join("kubelet");
         let cgroups = machine.cgroups()?;
         let this = Self {
+            side,
             uses_preprovisioned_pvs: is_upstream,
             client,
             root,
@@ -77,13 +82,9 @@ impl NodeUnderTest {
     }
 
     pub(super) async fn stop(self) -> Result<(), Failure> {
-        for mut child in self.node_processes.into_iter().chain([self.control_plane]) {
-            let pid = child
-                .id()
-                .and_then(|pid| Pid::from_raw(pid.cast_signed()))
-                .ok_or("a process has ended early")?;
-            kill_process(pid, Signal::TERM)?;
-            tokio::time::timeout(TIMEOUT, child.wait()).await??;
+        progress::step(format!("{}: stopping the node", self.side));
+        for child in self.node_processes.into_iter().chain([self.control_plane]) {
+            child.stop(Signal::TERM).await?;
         }
         Ok(())
     }
@@ -96,17 +97,16 @@ fn is_schedulable(node: &Node) -> bool {
 }
 
 /// Starts `cluster` as the control plane. Its own node is simulated and gets none of the pods.
-async fn control_plane(dir: &Path) -> Result<(Child, Client), Failure> {
+async fn control_plane(dir: &Path) -> Result<(ServerProcess, Client), Failure> {
     let data = dir.join("cluster");
-    let log = dir.join("cluster.log");
     let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
     command.args(["--runtime", "fake", "--no-demo", "--kubelet-port", "10260", "--pod-network", "none"]);
-    let child = spawn(command.arg("--data-dir").arg(&data), &log)?;
-    wait_for_start(&log, async || fs::read_to_string(&log).ok().filter(|output| output.contains("Ctrl-C")))
-        .await?;
+    let child = ServerProcess::spawn(command.arg("--data-dir").arg(&data).as_std_mut())?;
+    child.wait_for_output("Ctrl-C").await?;
+
     let client = client::from_kubeconfig(&data.join("admin.kubeconfig")).await?;
     let accounts = Api::<ServiceAccount>::default_namespaced(client.clone());
-    wait_for_start(&log, async || accounts.get("default").await.ok()).await?;
+    wait_for_start("the ServiceAccount", async || accounts.get("default").await.ok()).await?;
     Ok((child, client))
 }
 
@@ -116,7 +116,7 @@ fn kubelet(
     dir: &Path,
     machine: &BenchEnvironment,
     socket: Option<&Path>,
-) -> Result<Child, Failure> {
+) -> Result<ServerProcess, Failure> {
     // Reuses the certificate of the control plane's simulated node, which has the same IP address.
     let pki = dir.join("cluster/pki");
     let config = json!({
@@ -136,11 +136,11 @@ fn kubelet(
         Some(socket) => format!("--container-runtime-endpoint=unix://{}", socket.display()),
         None => format!("--local-volumes={}", dir.join("volumes").display()),
     });
-    spawn(&mut command, &dir.join("kubelet.log"))
+    ServerProcess::spawn(command.as_std_mut())
 }
 
 /// Starts containerd with runc, overlayfs and the `ptp` and `host-local` CNI plugins, and imports the images.
-async fn containerd(dir: &Path, machine: &BenchEnvironment) -> Result<(Child, PathBuf), Failure> {
+async fn containerd(dir: &Path, machine: &BenchEnvironment) -> Result<(ServerProcess, PathBuf), Failure> {
     let plugins = ["/opt/cni/bin", "/usr/lib/cni"]
         .into_iter()
         .find(|candidate| Path::new(candidate).join("ptp").exists());
@@ -161,27 +161,24 @@ async fn containerd(dir: &Path, machine: &BenchEnvironment) -> Result<(Child, Pa
     let network = json!({"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]});
     fs::write(dir.join("pods.conflist"), network.to_string())?;
     fs::write(dir.join("containerd.toml"), config)?;
-    let log = dir.join("containerd.log");
-    let child = spawn(Command::new("containerd").arg("--config").arg(dir.join("containerd.toml")), &log)?;
+
+    let mut command = Command::new("containerd");
+    let child = ServerProcess::spawn(command.arg("--config").arg(dir.join("containerd.toml")).as_std_mut())?;
+
     let mut import = Command::new("ctr");
     import
         .arg("--address")
         .arg(&socket)
         .args(["--namespace", "k8s.io", "images", "import"])
         .arg(machine.dir.join("images.tar"));
-    wait_for_start(&log, async || import.output().await.ok().filter(|output| output.status.success()))
-        .await?;
+    wait_for_start("containerd", async || {
+        import.output().await.ok().filter(|output| output.status.success())
+    })
+    .await?;
     Ok((child, socket))
 }
 
-fn spawn(command: &mut Command, log: &Path) -> Result<Child, Failure> {
-    let log = File::create(log)?;
-    let child = command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true).spawn();
-    Ok(child.map_err(|error| format!("{}: {error}", command.as_std().get_program().display()))?)
-}
-
-/// Polls until a process is ready. On timeout, the error includes the tail of its log.
-async fn wait_for_start<T>(log: &Path, mut poll: impl AsyncFnMut() -> Option<T>) -> Result<T, Failure> {
+async fn wait_for_start<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> Result<T, Failure> {
     let deadline = Instant::now() + Duration::from_secs(60);
     while Instant::now() < deadline {
         if let Some(found) = poll().await {
@@ -189,7 +186,5 @@ async fn wait_for_start<T>(log: &Path, mut poll: impl AsyncFnMut() -> Option<T>)
         }
         sleep(Duration::from_millis(100)).await;
     }
-    let output = fs::read_to_string(log)?;
-    let last: Vec<&str> = output.lines().skip(output.lines().count().saturating_sub(20)).collect();
-    Err(format!("not ready after a minute; {} ends with:\n{}", log.display(), last.join("\n")).into())
+    Err(format!("{what} is not ready after a minute").into())
 }

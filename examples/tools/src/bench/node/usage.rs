@@ -30,7 +30,7 @@ impl NodeUsage {
 
 /// Returns all processes in this PID namespace except the benchmark, the control plane and the pods' workloads.
 fn processes(node: &NodeUnderTest) -> Result<Vec<u32>, Failure> {
-    let others = [Some(1), Some(std::process::id()), node.control_plane.id()];
+    let others = [Some(1), Some(std::process::id()), Some(node.control_plane.pid())];
     let all =
         std::fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     Ok(all.filter(|pid| !others.contains(&Some(*pid)) && read(*pid, "cmdline") != WORKLOAD.1).collect())

@@ -20,13 +20,14 @@ use tokio_rustls::TlsConnector;
 use super::control_plane::PORT;
 use super::encoding::Encoding;
 use super::stats::ClientStats;
-use crate::Failure;
+use crate::{Failure, progress};
 
 /// client-go's timeout for the TLS handshake, which includes the wait in the server's listen backlog.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a failed connection attempt also fails the client's other requests. During an outage, an attempt for each
 /// watch would take a whole core from the starting server.
 const RECONNECT_DELAY: Duration = Duration::from_millis(800);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct TimedResponse {
     status: StatusCode,
@@ -109,9 +110,7 @@ impl SimulatedClient {
         } else {
             self.encoding.media_type()
         };
-        let request = Request::builder().method(method).uri(format!("https://localhost{path}"));
-        let request =
-            request.header(header::CONTENT_TYPE, content).header(header::ACCEPT, accept.media_type());
+        let request = request(method, path, content).header(header::ACCEPT, accept.media_type());
         let response = self.sender().await?.send_request(request.body(Full::new(body))?).await?;
         if response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error() {
             self.stats.rejected.update(|count| count + 1);
@@ -123,6 +122,53 @@ impl SimulatedClient {
             return Err(format!("{path}: {}", response.status()).into());
         }
         Ok(response)
+    }
+
+    /// Sends a body of the type `application/{subtype}` once, and fails unless the request succeeds.
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        subtype: &str,
+        body: String,
+    ) -> Result<Bytes, Failure> {
+        let request = request(&method, path, &format!("application/{subtype}")).body(Full::from(body))?;
+        let response = self.sender().await?.send_request(request).await?;
+
+        let status = response.status();
+        let body = response.into_body().collect().await?.to_bytes();
+        if !status.is_success() {
+            return Err(format!("{method} {path}: {status}: {}", String::from_utf8_lossy(&body)).into());
+        }
+        Ok(body)
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<Bytes, Failure> {
+        self.call(Method::GET, path, "json", String::new()).await
+    }
+
+    pub(super) async fn create(&self, path: &str, object: &Value) -> Result<Bytes, Failure> {
+        self.call(Method::POST, path, "json", object.to_string()).await
+    }
+
+    pub(super) async fn delete(&self, path: &str) -> Result<Bytes, Failure> {
+        self.call(Method::DELETE, path, "json", String::new()).await
+    }
+
+    /// Polls `path` until it exists and `condition` holds.
+    pub(super) async fn wait_for(
+        &self,
+        path: &str,
+        condition: impl Fn(&Value) -> bool,
+    ) -> Result<(), Failure> {
+        loop {
+            match self.get(path).await {
+                Ok(body) if condition(&serde_json::from_slice(&body)?) => return Ok(()),
+                Ok(_) => progress::set_detail(format_args!("polling {path}")),
+                Err(error) => progress::set_detail(error),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Retries until there is a response.
@@ -171,4 +217,9 @@ impl SimulatedClient {
         let pause = self.jitter.borrow_mut().u64(800..1600);
         sleep(Duration::from_millis(pause)).await;
     }
+}
+
+fn request(method: &Method, path: &str, content_type: &str) -> http::request::Builder {
+    let request = Request::builder().method(method).uri(format!("https://localhost{path}"));
+    request.header(header::CONTENT_TYPE, content_type)
 }

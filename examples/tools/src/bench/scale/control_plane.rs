@@ -1,88 +1,133 @@
 //! Runs a control plane's processes.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::Command;
+use std::rc::Rc;
 use std::time::Duration;
 
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
-use tokio::process::{Child, Command};
+use rustix::process::Signal;
 use tokio::time::sleep;
 
+use super::client::SimulatedClient;
+use super::encoding::Encoding;
+use super::harness::FIRST_NON_NODE_CLIENT;
 use crate::Failure;
+use crate::server_process::ServerProcess;
 use crate::store::machine;
 
 pub(super) const PORT: u16 = 6443;
 /// The pod CIDR, large enough for 8,192 nodes.
 pub(super) const POD_CIDR: &str = "10.0.0.0/11";
 pub(super) const SERVICE_CIDR: &str = "10.96.0.0/16";
+/// Disables the components that the upstream control plane does not have either.
+pub(super) const CONTROL_PLANE_ONLY: &str = "--disable=dns,ingress,kube-proxy,metrics-server,network-policy";
+
+#[derive(Clone)]
+pub(super) enum ControlPlane {
+    /// A `cluster` binary.
+    Cluster(PathBuf),
+    /// The directory of upstream's binaries.
+    Upstream(PathBuf),
+}
+
+impl ControlPlane {
+    pub(super) async fn start(&self) -> Result<ControlPlaneProcesses, Failure> {
+        match self {
+            Self::Cluster(program) => {
+                ControlPlaneProcesses::cluster(low_priority_command(program), &[CONTROL_PLANE_ONLY]).await
+            }
+            Self::Upstream(bin_dir) => {
+                let dir = tempfile::tempdir()?;
+                ControlPlaneProcesses::start(super::upstream::commands(bin_dir, dir.path())?, dir).await
+            }
+        }
+    }
+}
+
+impl fmt::Display for ControlPlane {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster(program) => write!(f, "{}", program.display()),
+            Self::Upstream(_) => f.write_str("stock"),
+        }
+    }
+}
 
 /// The processes of a control plane, which are killed on drop.
 pub(super) struct ControlPlaneProcesses {
     commands: Vec<Command>,
-    processes: Vec<Child>,
+    processes: Vec<ServerProcess>,
     /// The CPU time of processes that have exited, in seconds.
     exited_cpu: f64,
     dir: tempfile::TempDir,
 }
 
 impl ControlPlaneProcesses {
-    /// Starts the `cluster` binary next to this one, or upstream's binaries in `peer_bin`, and waits for the CA.
-    pub(super) async fn start(peer_bin: Option<&Path>) -> Result<Self, Failure> {
+    /// Starts `command`, which ends in a `cluster` binary. Its flags must exist in the last release.
+    pub(super) async fn cluster(mut command: Command, flags: &[&str]) -> Result<Self, Failure> {
         let dir = tempfile::tempdir()?;
-        let commands = match peer_bin {
-            Some(bin_dir) => super::upstream::commands(bin_dir, dir.path())?,
-            None => vec![cluster_command(dir.path())?],
-        };
+        command.args([
+            "--runtime=fake",
+            "--no-demo",
+            "--cluster-cidr",
+            POD_CIDR,
+            "--service-cidr",
+            SERVICE_CIDR,
+        ]);
+        command.args(flags).arg("--data-dir").arg(dir.path().join("data"));
+
+        Self::start(vec![command], dir).await
+    }
+
+    /// Starts the processes, and waits for the CA.
+    async fn start(commands: Vec<Command>, dir: tempfile::TempDir) -> Result<Self, Failure> {
         let mut plane = Self { commands, processes: Vec::new(), exited_cpu: 0.0, dir };
         plane.launch()?;
-        while !plane.dir.path().join("data/admin.kubeconfig").exists() {
-            plane.check()?;
+        while !plane.data_dir().join("admin.kubeconfig").exists() {
             sleep(Duration::from_millis(50)).await;
         }
         Ok(plane)
     }
 
-    fn log(&self) -> PathBuf {
-        self.dir.path().join("log")
+    pub(super) fn data_dir(&self) -> PathBuf {
+        self.dir.path().join("data")
+    }
+
+    fn process(&self) -> Result<&ServerProcess, Failure> {
+        Ok(self.processes.first().ok_or("the control plane has no process")?)
+    }
+
+    /// Returns the process ID of a `cluster`.
+    pub(super) fn pid(&self) -> Result<u32, Failure> {
+        Ok(self.process()?.pid())
+    }
+
+    /// Waits until a `cluster` has started, and returns an administrator's client.
+    pub(super) async fn wait_until_serving(&self) -> Result<Rc<SimulatedClient>, Failure> {
+        self.process()?.wait_for_output("Ctrl-C").await?;
+
+        let tls = self.identity("admin", "system:masters")?;
+        Ok(SimulatedClient::new(FIRST_NON_NODE_CLIENT, tls, Encoding::Json, Rc::default()))
     }
 
     fn launch(&mut self) -> Result<(), Failure> {
-        let log = std::fs::File::options().create(true).append(true).open(self.log())?;
-        for command in &mut self.commands {
-            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?).kill_on_drop(true);
-            let spawned = command.spawn();
-            self.processes.push(
-                spawned.map_err(|error| format!("{}: {error}", command.as_std().get_program().display()))?,
-            );
-        }
+        self.processes = self.commands.iter_mut().map(ServerProcess::spawn).collect::<Result<_, _>>()?;
         Ok(())
     }
 
     /// Kills and restarts the control plane.
     pub(super) async fn crash(&mut self) -> Result<(), Failure> {
         self.exited_cpu = self.cpu()?;
-        for mut process in std::mem::take(&mut self.processes) {
-            process.kill().await?;
+        for process in std::mem::take(&mut self.processes) {
+            process.stop(Signal::KILL).await?;
         }
         self.launch()
     }
 
-    /// Fails with the tail of the log if a process has exited.
-    pub(super) fn check(&mut self) -> Result<(), Failure> {
-        let Some(status) = self.processes.iter_mut().find_map(|process| process.try_wait().ok()?) else {
-            return Ok(());
-        };
-        let log = std::fs::read_to_string(self.log())?;
-        let lines: Vec<_> = log.lines().collect();
-        Err(format!(
-            "the control plane has ended ({status}):\n{}",
-            lines[lines.len().saturating_sub(10)..].join("\n")
-        )
-        .into())
-    }
-
     fn sum(&self, metric: impl Fn(u32) -> Result<f64, Failure>) -> Result<f64, Failure> {
-        self.processes.iter().filter_map(Child::id).map(metric).sum()
+        self.processes.iter().map(ServerProcess::pid).map(metric).sum()
     }
 
     /// Returns the total CPU time in seconds.
@@ -99,7 +144,7 @@ impl ControlPlaneProcesses {
 
     /// Returns a TLS config with a new client certificate from the cluster's CA.
     pub(super) fn identity(&self, user: &str, group: &str) -> Result<rustls::ClientConfig, Failure> {
-        let read = |file| std::fs::read_to_string(self.dir.path().join("data/pki").join(file));
+        let read = |file| std::fs::read_to_string(self.data_dir().join("pki").join(file));
         let ca = read("ca.crt")?;
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
@@ -119,13 +164,4 @@ pub(super) fn low_priority_command(program: &Path) -> Command {
     let mut command = Command::new("nice");
     command.args(["-n", "10"]).arg(program);
     command
-}
-
-fn cluster_command(dir: &Path) -> Result<Command, Failure> {
-    let mut command = low_priority_command(&std::env::current_exe()?.with_file_name("cluster"));
-    command.args(["--runtime=fake", "--no-demo", "--cluster-cidr", POD_CIDR, "--service-cidr", SERVICE_CIDR]);
-    // Disables the components that the upstream control plane does not have either.
-    command.arg("--disable=dns,ingress,kube-proxy,metrics-server,network-policy");
-    command.arg("--data-dir").arg(dir.join("data"));
-    Ok(command)
 }

@@ -1,7 +1,6 @@
 //! A control plane with its simulated clients, and the measurements of each phase.
 
 use std::cell::RefCell;
-use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::client::SimulatedClient;
-use super::control_plane::ControlPlaneProcesses;
+use super::control_plane::{ControlPlane, ControlPlaneProcesses};
 use super::encoding::Encoding;
 use super::load::{self, LoadTestDeployment};
 use super::node::HollowKubelet;
@@ -18,8 +17,8 @@ use super::objects::node_name;
 use super::observer::{self, ObservedPodsAndNodes};
 use super::stats::{ClientStats, p99};
 use super::{NodeLoad, ScaleBenchOptions};
-use crate::Failure;
 use crate::measurement::Measurement;
+use crate::{Failure, progress};
 
 /// The first client number for clients that are not nodes.
 pub(super) const FIRST_NON_NODE_CLIENT: usize = 60_000;
@@ -32,7 +31,7 @@ pub(super) struct ScaleHarness {
     pub(super) observed: Rc<RefCell<ObservedPodsAndNodes>>,
     pub(super) admin: Rc<SimulatedClient>,
     pub(super) figures: Vec<Measurement>,
-    options: ScaleBenchOptions,
+    pub(super) options: ScaleBenchOptions,
     /// The current phase's start time, and the CPU time at that point.
     phase_start: (Instant, f64),
     _observers: JoinSet<()>,
@@ -41,11 +40,11 @@ pub(super) struct ScaleHarness {
 
 impl ScaleHarness {
     pub(super) async fn start(
-        peer_bin: Option<&Path>,
+        side: &ControlPlane,
         size: usize,
         options: &ScaleBenchOptions,
     ) -> Result<Self, Failure> {
-        let control_plane = ControlPlaneProcesses::start(peer_bin).await?;
+        let control_plane = side.start().await?;
         let stats = Rc::<ClientStats>::default();
         let admin = |number| {
             Ok::<_, Failure>(SimulatedClient::new(
@@ -124,14 +123,13 @@ impl ScaleHarness {
         Ok(thread.join().map_err(|_| format!("the thread of {what} panicked"))??)
     }
 
-    /// Sleeps briefly, or fails if the run has failed or timed out.
+    /// Sleeps briefly, or fails if a client got an unexpected response.
     pub(super) async fn pause(&mut self, awaited: &str) -> Result<(), Failure> {
-        self.control_plane.check()?;
+        let pods = self.observed.borrow().pods.len();
+        progress::set_detail(format_args!("waiting for {awaited}; {pods} pods exist"));
+
         if let Some(error) = self.admin.stats.fatal_error.take() {
             return Err(error.into());
-        }
-        if self.elapsed() > 60.0 * self.options.patience as f64 {
-            return Err(format!("timed out waiting for {awaited}").into());
         }
         sleep(Duration::from_millis(20)).await;
         Ok(())
@@ -146,7 +144,9 @@ impl ScaleHarness {
     pub(super) fn end_phase(&mut self, phase: &str) -> Result<f64, Failure> {
         let stats = Rc::clone(&self.admin.stats);
         let cpu = self.control_plane.cpu()?;
-        let counted = |count: usize| (count > 0).then_some(count as f64);
+        // A baseline's count is printed only beside one of ours.
+        let counted =
+            |count: usize| (count > 0 || self.options.binaries.baseline.is_some()).then_some(count as f64);
         let figures = [
             ("s", Some(self.elapsed())),
             ("cpu-s", Some(cpu - self.phase_start.1)),
@@ -156,6 +156,7 @@ impl ScaleHarness {
             ("client-lag-ms", Some(stats.client_lag.take().as_secs_f64() * 1e3)),
             ("pod-start-p99-ms", p99(stats.pod_startup_latencies.take())),
             ("lease-gap-s", Some(stats.lease_gap.take().as_secs_f64())),
+            ("lease-timeouts", Some(stats.lease_timeouts.take() as f64)),
             ("false-alarms", counted(self.observed.borrow().false_alarms)),
             ("refused", counted(stats.rejected.take())),
             ("relists", counted(stats.relists.take())),
@@ -166,10 +167,13 @@ impl ScaleHarness {
         Ok(cpu - std::mem::replace(&mut self.phase_start, (Instant::now(), cpu)).1)
     }
 
-    #[expect(clippy::print_stderr, reason = "a run takes long, and shows how far it is")]
     pub(super) fn record(&mut self, name: &str, value: f64) {
-        let name = format!("{}-{name}", self.size);
-        eprintln!("{name} {value:.1}");
-        self.figures.push(Measurement::new(name, value));
+        self.record_measurement(Measurement::new(name, value));
+    }
+
+    pub(super) fn record_measurement(&mut self, figure: Measurement) {
+        let name = format!("{}-{}", self.size, figure.name);
+        progress::report(format!("{name} {:.1}", figure.ours));
+        self.figures.push(Measurement { name, ..figure });
     }
 }

@@ -1,8 +1,11 @@
 //! The load, modelled on ClusterLoader2: one namespace per 100 nodes, with a quarter of its pods in
 //! Deployments of 250, a quarter in Deployments of 30, and the rest in Deployments of 5.
 
+use futures::future::join_all;
+use http::Method;
 use serde_json::{Value, json};
 
+use super::client::SimulatedClient;
 use super::objects::{IMAGE, SIMULATED_LABEL};
 
 /// The pods per node, excluding the DaemonSet's pod.
@@ -58,25 +61,25 @@ impl LoadTestDeployment {
         format!("/apis/apps/v1/namespaces/{}/deployments/{}", self.namespace, self.name())
     }
 
+    pub(super) async fn create(&self, client: &SimulatedClient) {
+        join_all(self.objects().iter().map(|(path, object)| client.write(Method::POST, path, object))).await;
+    }
+
     /// Returns the app's objects, each with the collection path to create it in.
-    pub(super) fn objects(&self) -> Vec<(String, Value)> {
+    fn objects(&self) -> Vec<(String, Value)> {
         let name = self.name();
         let namespace = &self.namespace;
         let core = |plural: &str| format!("/api/v1/namespaces/{namespace}/{plural}");
-        let metadata = json!({"name": name, "labels": {"group": "load"}});
+        let metadata = metadata(&name);
         let data = json!({"settings": "x".repeat(500)});
         let mut all = vec![
             (core("configmaps"), json!({"metadata": metadata, "data": data})),
             (core("secrets"), json!({"metadata": metadata, "stringData": data})),
         ];
-        let service =
-            json!({"metadata": metadata, "spec": {"selector": {"name": name}, "ports": [{"port": 80}]}});
-        all.extend(self.has_service().then(|| (core("services"), service)));
-        let spec = json!({"replicas": self.replicas, "selector": {"matchLabels": {"name": name}}, "template": self.template()});
-        all.push((
-            format!("/apis/apps/v1/namespaces/{namespace}/deployments"),
-            json!({"metadata": metadata, "spec": spec}),
-        ));
+        all.extend(self.has_service().then(|| (core("services"), service(&name))));
+
+        let deployments = format!("/apis/apps/v1/namespaces/{namespace}/deployments");
+        all.push((deployments, deployment(&name, self.replicas, &self.template())));
         all
     }
 
@@ -93,7 +96,21 @@ impl LoadTestDeployment {
     }
 }
 
-fn template(name: &str, wave: &str) -> Value {
+fn metadata(name: &str) -> Value {
+    json!({"name": name, "labels": {"group": "load"}})
+}
+
+pub(super) fn service(name: &str) -> Value {
+    json!({"metadata": metadata(name), "spec": {"selector": {"name": name}, "ports": [{"port": 80}]}})
+}
+
+pub(super) fn deployment(name: &str, replicas: usize, template: &Value) -> Value {
+    let spec =
+        json!({"replicas": replicas, "selector": {"matchLabels": {"name": name}}, "template": template});
+    json!({"metadata": metadata(name), "spec": spec})
+}
+
+pub(super) fn template(name: &str, wave: &str) -> Value {
     let container =
         json!({"name": "main", "image": IMAGE, "resources": {"requests": {"cpu": "10m", "memory": "10Mi"}}});
     json!({"metadata": {"labels": {"group": "load", "name": name, "wave": wave}},

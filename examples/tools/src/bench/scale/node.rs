@@ -105,7 +105,7 @@ impl HollowKubelet {
                     next = Instant::now() + LEASE_RENEW_INTERVAL;
                 }
                 Ok(false) => self.client.back_off().await,
-                Err(_) => self.client.stats.record_latency(started),
+                Err(_) => self.client.stats.record_lease_timeout(started),
             }
         }
     }
@@ -173,33 +173,10 @@ impl HollowKubelet {
     }
 
     async fn send(&self, request: PodRequest, pod: &PartialObject, address: u8) {
-        let namespace = format!("/api/v1/namespaces/{}", pod.metadata.namespace);
         let uid = &pod.metadata.uid;
-        let path = format!("{namespace}/pods/{}", pod.metadata.name);
         let [.., high, low] = self.number.to_be_bytes();
-        let (method, path, body) = match request {
-            PodRequest::Get => {
-                self.client.send_with_retry(&Method::GET, &path, Default::default()).await;
-                return;
-            }
-            PodRequest::Token => (
-                Method::POST,
-                format!("{namespace}/serviceaccounts/default/token"),
-                objects::token_request(pod),
-            ),
-            PodRequest::Status(state) => {
-                let status = objects::pod_status(pod, state, &format!("10.{high}.{low}.{address}"));
-                (Method::PATCH, format!("{path}/status"), status)
-            }
-            PodRequest::Event(reason) => {
-                (Method::POST, format!("{namespace}/events"), objects::event(pod, reason))
-            }
-            PodRequest::Delete => {
-                let options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0, "preconditions": {"uid": uid}});
-                (Method::DELETE, path, options)
-            }
-        };
-        let response = self.client.write(method, &path, &body).await;
+        let response = request.send(&self.client, pod, &format!("10.{high}.{low}.{address}")).await;
+
         if let (PodRequest::Status(_), Some(response), None) =
             (request, response, &pod.metadata.deletion_timestamp)
         {

@@ -120,7 +120,7 @@ pub(super) fn lease(name: &str, uid: &str, revision: Option<u64>) -> Value {
 }
 
 /// The state of a pod's only container.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContainerState {
     Creating,
     Running,

@@ -1,37 +1,79 @@
-//! The regular phases of the scale benchmark: join, create, update, list and delete.
+//! The regular phases of the scale benchmark: join, create, update, list, backup and delete.
 
 use std::rc::Rc;
 
+use clap::ValueEnum;
 use futures::future::join_all;
 use http::Method;
 use serde_json::json;
+use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::client::SimulatedClient;
+use super::control_plane::{ControlPlane, low_priority_command};
 use super::encoding::Encoding;
 use super::harness::{FIRST_NON_NODE_CLIENT, ScaleHarness};
 use super::load::{self, JOB_COMPLETIONS};
-use super::{faults, reflector, verify};
-use crate::Failure;
+use super::{ScaleBenchOptions, faults, rate_steps, reflector, verify};
+use crate::{Failure, progress};
 
 /// The maximum outstanding pods before the next Deployment is submitted, so that the control plane sets the pace.
 const MAX_OUTSTANDING_PODS: usize = 200;
 /// The number of nodes that join concurrently.
 const MAX_JOINING_NODES: usize = 100;
 
-pub(super) async fn run_all(harness: &mut ScaleHarness, with_faults: bool) -> Result<(), Failure> {
-    join(harness).await?;
-    create(harness).await?;
-    update(harness).await?;
-    verify::all(harness).await?;
-    lists(harness).await?;
-    if with_faults {
-        faults::list_storm(harness).await?;
-        faults::restart(harness).await?;
-        faults::lose_nodes(harness).await?;
-        verify::all(harness).await?;
+/// The phases, in the order in which they run.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    Join,
+    Create,
+    Update,
+    Lists,
+    Backup,
+    ListStorm,
+    Restart,
+    LostNodes,
+    Delete,
+}
+
+impl Phase {
+    fn is_selected(self, side: &ControlPlane, options: &ScaleBenchOptions) -> bool {
+        let is_cluster = matches!(side, ControlPlane::Cluster(_));
+        let applies = match self {
+            Self::Backup => is_cluster,
+            Self::ListStorm | Self::Restart | Self::LostNodes => is_cluster && !options.no_faults,
+            _ => true,
+        };
+        applies && self <= options.stop_after
     }
-    delete(harness).await
+}
+
+pub(super) async fn run_all(harness: &mut ScaleHarness, side: &ControlPlane) -> Result<(), Failure> {
+    for phase in selected(side, &harness.options) {
+        progress::step(format!("{side}, {} nodes: {phase:?}", harness.size));
+        match phase {
+            Phase::Join => join(harness).await?,
+            Phase::Create => create(harness).await?,
+            Phase::Update => update(harness).await?,
+            Phase::Lists => lists(harness).await?,
+            Phase::Backup => backup(harness, side).await?,
+            Phase::ListStorm => faults::list_storm(harness).await?,
+            Phase::Restart => faults::restart(harness).await?,
+            Phase::LostNodes => faults::lose_nodes(harness).await?,
+            Phase::Delete => delete(harness).await?,
+        }
+
+        let ends_with_pods =
+            phase == harness.options.stop_after && !matches!(phase, Phase::Join | Phase::Delete);
+        if ends_with_pods || matches!(phase, Phase::Update | Phase::LostNodes) {
+            verify::all(harness).await?;
+        }
+    }
+    Ok(())
+}
+
+fn selected(side: &ControlPlane, options: &ScaleBenchOptions) -> Vec<Phase> {
+    Phase::value_variants().iter().copied().filter(|phase| phase.is_selected(side, options)).collect()
 }
 
 async fn join(harness: &mut ScaleHarness) -> Result<(), Failure> {
@@ -56,25 +98,36 @@ async fn join(harness: &mut ScaleHarness) -> Result<(), Failure> {
 async fn create(harness: &mut ScaleHarness) -> Result<(), Failure> {
     let admin = harness.admin.clone();
     let size = harness.size;
-    let mut requested = 0;
     for namespace in load::namespaces(size) {
         admin.write(Method::POST, "/api/v1/namespaces", &json!({"metadata": {"name": namespace}})).await;
     }
     admin.write(Method::POST, "/apis/apps/v1/namespaces/load-0/daemonsets", &load::daemon_set()).await;
     harness.wait_until("the DaemonSet", |state| state.done("daemon") == size).await?;
-    for batch in load::apps(size).chunks(4) {
-        harness
-            .wait_until("pods to start", |state| requested < state.done("first") + MAX_OUTSTANDING_PODS)
-            .await?;
-        let objects: Vec<_> = batch.iter().flat_map(load::LoadTestDeployment::objects).collect();
-        join_all(objects.iter().map(|(path, object)| admin.write(Method::POST, path, object))).await;
-        requested += batch.iter().map(|app| app.replicas).sum::<usize>();
+
+    if harness.options.rate.is_empty() {
+        deployments(harness).await?;
+    } else {
+        rate_steps::run(harness).await?;
     }
-    harness.wait_until("pods to start", |state| state.done("first") == requested).await?;
+
+    let requested = harness.apps.iter().map(|app| app.replicas).sum::<usize>();
     let pods = size + requested + jobs(harness).await?;
     let cpu = harness.end_phase("create")?;
     harness.record("cpu-per-pod-ms", cpu * 1e3 / pods as f64);
     Ok(())
+}
+
+/// Creates the Deployments as fast as their pods start.
+async fn deployments(harness: &mut ScaleHarness) -> Result<(), Failure> {
+    let mut requested = 0;
+    for batch in load::apps(harness.size).chunks(4) {
+        harness
+            .wait_until("pods to start", |state| requested < state.done("first") + MAX_OUTSTANDING_PODS)
+            .await?;
+        join_all(batch.iter().map(|app| app.create(&harness.admin))).await;
+        requested += batch.iter().map(|app| app.replicas).sum::<usize>();
+    }
+    harness.wait_until("pods to start", |state| state.done("first") == requested).await
 }
 
 /// Runs the Jobs and returns their total number of pods.
@@ -137,6 +190,27 @@ async fn time_lists(tls: rustls::ClientConfig) -> Result<Vec<(&'static str, f64)
     Ok(times)
 }
 
+/// Runs `cluster backup` while the nodes renew their Leases. The phase's CPU time and memory are the server's alone.
+async fn backup(harness: &mut ScaleHarness, side: &ControlPlane) -> Result<(), Failure> {
+    let ControlPlane::Cluster(program) = side else { return Err("only `cluster` has backups".into()) };
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("backup");
+
+    let mut command = Command::from(low_priority_command(program));
+    command.arg("backup").arg("--data-dir").arg(harness.control_plane.data_dir()).arg(&file);
+    let output = command.kill_on_drop(true).output().await?;
+    if !output.status.success() {
+        return Err(format!("cluster backup: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+
+    // This write queues behind any that the backup has held up, so that their latency counts in this phase.
+    let patch = json!({"metadata": {"labels": {"backup": "done"}}});
+    harness.admin.write(Method::PATCH, "/api/v1/namespaces/default", &patch).await;
+
+    harness.record("backup-file-mib", file.metadata()?.len() as f64 / f64::from(1 << 20));
+    harness.end_phase("backup").map(drop)
+}
+
 async fn delete(harness: &mut ScaleHarness) -> Result<(), Failure> {
     let admin = harness.admin.clone();
     let mut left = harness.observed.borrow().pods.len();
@@ -161,4 +235,28 @@ async fn delete(harness: &mut ScaleHarness) -> Result<(), Failure> {
     }
     verify::no_false_alarm(harness)?;
     harness.end_phase("delete").map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::Phase::{Backup, Create, Delete, Join, Lists, Update};
+    use super::*;
+    use crate::{BenchFlags, BenchSubcommand};
+
+    #[test]
+    fn phases_follow_flags_and_side() {
+        let phases = |side: &ControlPlane, flag| match BenchFlags::parse_from(["bench", "scale", flag]).what {
+            BenchSubcommand::Scale(options) => selected(side, &options),
+            _ => unreachable!(),
+        };
+        let cluster = ControlPlane::Cluster("cluster".into());
+        let upstream = ControlPlane::Upstream("bin".into());
+
+        assert_eq!(phases(&cluster, "--patience=5"), Phase::value_variants());
+        assert_eq!(phases(&cluster, "--stop-after=create"), [Join, Create]);
+        assert_eq!(phases(&cluster, "--no-faults"), [Join, Create, Update, Lists, Backup, Delete]);
+        assert_eq!(phases(&upstream, "--stop-after=restart"), [Join, Create, Update, Lists]);
+    }
 }

@@ -12,7 +12,7 @@ const PANELS: [(&str, &str); 4] = [
 const WIDTH: usize = 240;
 const BASE: f64 = 190.0;
 
-pub(super) fn svg(sizes: &[usize], figures: &[Measurement]) -> String {
+pub(super) fn svg(sizes: &[usize], figures: &[Measurement], peer: &str) -> String {
     let panels = PANELS.iter().enumerate().map(|(at, (name, title))| {
         let find = |size: &usize| {
             Some((*size, figures.iter().find(|figure| figure.name == format!("{size}-{name}"))?))
@@ -24,7 +24,7 @@ pub(super) fn svg(sizes: &[usize], figures: &[Measurement]) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {} 240\" font-family=\"sans-serif\" font-size=\"12\" text-anchor=\"middle\">\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n{}\
          <text x=\"50%\" y=\"232\">nodes with 30 pods each: <tspan fill=\"#0b62b5\">cluster</tspan> and \
-         <tspan fill=\"#b8480a\">the stock control plane</tspan></text>\n</svg>\n",
+         <tspan fill=\"#b8480a\">{peer}</tspan></text>\n</svg>\n",
         PANELS.len() * WIDTH,
         panels.collect::<String>(),
     )
@@ -72,7 +72,7 @@ mod tests {
             Measurement::new("500-cpu-per-pod-ms", 2.5).with_peer(50.0),
             Measurement::new("5000-cpu-per-pod-ms", 3.0),
         ];
-        let svg = svg(&[500, 5000], &figures);
+        let svg = svg(&[500, 5000], &figures, "stock");
         assert_eq!(svg.matches("<circle").count(), 3);
         assert!(
             svg.contains(r#"<circle cx="39" cy="50" r="3"/><text x="39" y="50" dy="-8">50.0</text>"#),

@@ -1,10 +1,15 @@
 //! The requests that a simulated node sends for a pod.
 
-use super::NodeLoad;
-use super::objects::ContainerState::{self, Completed, Creating, Running};
-use super::objects::PartialObject;
+use bytes::Bytes;
+use http::Method;
+use serde_json::json;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+use super::NodeLoad;
+use super::client::SimulatedClient;
+use super::objects::ContainerState::{self, Completed, Creating, Running};
+use super::objects::{self, PartialObject};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PodRequest {
     Token,
     /// Reads the pod, as a kubelet does before each status update.
@@ -13,6 +18,33 @@ pub(super) enum PodRequest {
     /// Sends an Event with this reason.
     Event(&'static str),
     Delete,
+}
+
+impl PodRequest {
+    /// Returns the response, or `None` if a write was refused.
+    pub(super) async fn send(self, client: &SimulatedClient, pod: &PartialObject, ip: &str) -> Option<Bytes> {
+        let namespace = format!("/api/v1/namespaces/{}", pod.metadata.namespace);
+        let path = format!("{namespace}/pods/{}", pod.metadata.name);
+
+        let (method, path, body) = match self {
+            Self::Get => return Some(client.send_with_retry(&Method::GET, &path, Bytes::new()).await.body),
+            Self::Token => (
+                Method::POST,
+                format!("{namespace}/serviceaccounts/default/token"),
+                objects::token_request(pod),
+            ),
+            Self::Status(state) => {
+                (Method::PATCH, format!("{path}/status"), objects::pod_status(pod, state, ip))
+            }
+            Self::Event(reason) => (Method::POST, format!("{namespace}/events"), objects::event(pod, reason)),
+            Self::Delete => {
+                let options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0,
+                    "preconditions": {"uid": pod.metadata.uid}});
+                (Method::DELETE, path, options)
+            }
+        };
+        client.write(method, &path, &body).await
+    }
 }
 
 /// Returns the requests that bring a pod to its desired state. `is_new` says that the node has not written its

@@ -27,6 +27,8 @@ pub(super) struct ClientStats {
     pub(super) relists: Cell<usize>,
     /// The longest interval between two renewals of a node's Lease.
     pub(super) lease_gap: Cell<Duration>,
+    /// The number of Lease renewals that timed out. After a restart, only those that began after `ready_at` count.
+    pub(super) lease_timeouts: Cell<usize>,
     /// The time at which the API server became ready after its restart. Never reset.
     pub(super) ready_at: Cell<Option<Instant>>,
     /// The first unexpected response, which aborts the run.
@@ -45,6 +47,14 @@ impl ClientStats {
             let due = Instant::now() + LAG_PROBE_INTERVAL;
             sleep_until(due).await;
             self.client_lag.update(|longest| longest.max(due.elapsed()));
+        }
+    }
+
+    pub(super) fn record_lease_timeout(&self, start: Instant) {
+        self.record_latency(start);
+
+        if self.ready_at.get().is_none_or(|ready| start >= ready) {
+            self.lease_timeouts.update(|count| count + 1);
         }
     }
 
@@ -93,6 +103,20 @@ impl WatchDeliveryChecker {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lease_timeout_counts_only_if_renewal_began_after_readyz() {
+        let stats = ClientStats::default();
+        let outage = Instant::now();
+        let ready = outage + Duration::from_secs(1);
+        stats.ready_at.set(Some(ready));
+
+        stats.record_lease_timeout(outage);
+        assert_eq!(stats.lease_timeouts.get(), 0);
+
+        stats.record_lease_timeout(ready);
+        assert_eq!(stats.lease_timeouts.get(), 1);
+    }
 
     #[test]
     fn watch_checker_requires_each_write_once_unless_relisted() {

@@ -3,9 +3,9 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::process::Command;
 
 use kube_api::pki::{self, Pki, Subject};
-use tokio::process::Command;
 
 use super::control_plane::{POD_CIDR, PORT, SERVICE_CIDR, low_priority_command};
 use crate::Failure;

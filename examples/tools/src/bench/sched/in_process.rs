@@ -6,11 +6,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::harness::{SCHEDULING_TIMEOUT, SchedulerHarness};
 use crate::memory::MemoryUsage;
-use crate::{Failure, Measurement};
+use crate::{Failure, Measurement, progress};
 
 /// Runs a workload and measures pods per second from the first creation to the last binding. For `basic`,
 /// also measures memory growth per node and per pod across the store, watch caches and scheduler.
 pub(super) async fn run(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure> {
+    progress::step(format!("{}: bindings", shape.name));
     let harness = SchedulerHarness::new(shape).await?;
     let scheduler = Scheduler::new(harness.client.clone(), Config::default())?;
     let mut ready = scheduler.ready();
@@ -29,7 +30,7 @@ pub(super) async fn run(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failu
     shutdown.cancel();
     running.await?;
     harness.check(&outcome).await?;
-    let mut figures = vec![Measurement::new(format!("bound/{}", shape.name), outcome.per_second())];
+    let mut figures = vec![Measurement::rate(format!("bound/{}", shape.name), outcome.per_second())];
     if shape.name == "basic" {
         figures.push(Measurement::new("bound/KiB-per-node", (with_nodes - empty) / shape.nodes as f64));
         figures.push(Measurement::new("bound/KiB-per-pod", (with_pods - with_nodes) / pods as f64));

@@ -3,17 +3,12 @@
 use std::fmt;
 
 use super::programs::StoreBinary;
-use crate::Failure;
+pub(crate) use crate::measurement::OptimizationGoal;
+use crate::{Failure, progress};
 
 /// The number of bootstrap resamples for the confidence interval.
 const BOOTSTRAP_RESAMPLES: usize = 2_000;
-
-/// Whether higher or lower values of a measurement are better.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OptimizationGoal {
-    Maximize,
-    Minimize,
-}
+const SIDES: [&str; 2] = ["ours", "peer"];
 
 /// A benchmark workload that runs against one server binary of type `P` at a time.
 pub(crate) trait Workload<P = StoreBinary> {
@@ -56,21 +51,27 @@ pub(crate) async fn run<P, W: Workload<P>>(
     programs: &[P],
     pairs: usize,
 ) -> Result<Vec<MeasurementComparison>, Failure> {
+    let title = workload.measurements().into_iter().next().map(|(name, _)| name).unwrap_or_default();
+    let pairs = workload.pairs(pairs);
+
     let mut ready = Vec::new();
-    for program in programs {
+    for (program, side) in programs.iter().zip(SIDES) {
+        progress::step(format!("{title}, {side}: preparing"));
         ready.push(workload.prepare(program).await?);
     }
+
     let figures = workload.measurements().into_iter();
     let mut all: Vec<_> = figures
         .map(|(name, better)| MeasurementComparison { name, better, samples: PairedSamples::default() })
         .collect();
-    for pair in 0..=workload.pairs(pairs) {
+    for pair in 0..=pairs {
         let mut order: Vec<usize> = (0..ready.len()).collect();
         if pair % 2 == 1 {
             order.reverse();
         }
         for side in order {
             let Some(ready) = ready.get_mut(side) else { continue };
+            progress::step(format!("{title}, {}: sample {} of {}", SIDES[side], pair + 1, pairs + 1));
             let sample = workload.sample(ready).await?;
             // The first pair is a warm-up and is discarded.
             for (figure, value) in all.iter_mut().zip(sample).filter(|_| pair > 0) {
@@ -79,6 +80,9 @@ pub(crate) async fn run<P, W: Workload<P>>(
             }
         }
     }
+
+    // A later workload may fail, and end the run without results.
+    all.iter().for_each(progress::report);
     Ok(all)
 }
 
@@ -86,13 +90,7 @@ impl MeasurementComparison {
     /// Returns the ratio of each sample pair. A ratio above 1 means that our server is better.
     pub(crate) fn ratios(&self) -> Vec<f64> {
         let pairs = self.samples.ours.iter().zip(&self.samples.peer);
-        pairs
-            .map(
-                |(ours, peer)| {
-                    if self.better == OptimizationGoal::Maximize { ours / peer } else { peer / ours }
-                },
-            )
-            .collect()
+        pairs.map(|(ours, peer)| self.better.ratio(*ours, *peer)).collect()
     }
 
     /// Returns the median ratio and its 95% bootstrap confidence interval.

@@ -1,10 +1,13 @@
 //! The store binaries being compared, and their running processes.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+
+use rustix::process::Signal;
 
 use super::machine;
 use crate::Failure;
+use crate::server_process::ServerProcess;
 
 /// A binary that accepts etcd's flags.
 #[derive(Clone, Debug)]
@@ -32,7 +35,7 @@ impl StoreBinary {
     }
 
     /// Starts one cluster member, pinned to the server CPU.
-    fn start(&self, member: &MemberConfig, group: &[MemberConfig]) -> Result<Child, Failure> {
+    fn start(&self, member: &MemberConfig, group: &[MemberConfig]) -> Result<ServerProcess, Failure> {
         let url = |address: &str| format!("http://{address}");
         let mut command = Command::new(&self.path);
         command.arg("--data-dir").arg(&member.data).args(self.extra_flags);
@@ -46,12 +49,11 @@ impl StoreBinary {
             command.args(["--initial-advertise-peer-urls", &url(&member.peers)]);
             command.args(["--initial-cluster", &all.join(",")]);
         }
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // A child process and all its threads inherit the parent's CPU affinity.
         machine::pin(machine::SERVER_CPU)?;
-        let child = command.spawn().map_err(|error| format!("{}: {error}", self.path.display()));
+        let child = ServerProcess::spawn(&mut command);
         machine::pin(machine::LOAD_CPU)?;
-        Ok(child?)
+        child
     }
 }
 
@@ -79,7 +81,7 @@ fn free_address() -> Result<String, Failure> {
 pub(super) struct StoreCluster {
     program: StoreBinary,
     members: Vec<MemberConfig>,
-    running: Vec<Child>,
+    running: Vec<ServerProcess>,
     _dir: tempfile::TempDir,
 }
 
@@ -94,20 +96,17 @@ impl StoreCluster {
         Ok(server)
     }
 
-    /// Stops the members with SIGTERM and restarts them on the same data directories.
+    /// Starts the stopped members on their data directories.
     pub(super) fn restart(&mut self) -> Result<(), Failure> {
-        self.stop()?;
         for member in &self.members {
             self.running.push(self.program.start(member, &self.members)?);
         }
         Ok(())
     }
 
-    pub(super) fn stop(&mut self) -> Result<(), Failure> {
-        for mut member in self.running.drain(..) {
-            let pid = rustix::process::Pid::from_child(&member);
-            rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
-            member.wait()?;
+    pub(super) async fn stop(&mut self) -> Result<(), Failure> {
+        for member in self.running.drain(..) {
+            member.stop(Signal::TERM).await?;
         }
         Ok(())
     }
@@ -118,21 +117,11 @@ impl StoreCluster {
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
-        self.running.iter().map(Child::id).collect()
+        self.running.iter().map(ServerProcess::pid).collect()
     }
 
     /// Returns the total CPU time of all members, in seconds.
     pub(super) fn cpu(&self) -> Result<f64, Failure> {
         self.pids().into_iter().map(machine::cpu_seconds).sum()
-    }
-}
-
-impl Drop for StoreCluster {
-    fn drop(&mut self) {
-        for member in &mut self.running {
-            // Errors are ignored because the process may already have exited.
-            let _ = member.kill();
-            let _ = member.wait();
-        }
     }
 }

@@ -61,7 +61,7 @@ impl Workload for RestartWorkload {
 
     async fn prepare(&self, program: &StoreBinary) -> Result<PopulatedStore, Failure> {
         let mut populated = PopulatedStore::start(program, KEYS_PER_GIB).await?;
-        populated.server.stop()?;
+        populated.server.stop().await?;
         Ok(populated)
     }
 
@@ -71,7 +71,7 @@ impl Workload for RestartWorkload {
         let startup_ms = time_to_first_response(&populated.server, started).await?;
         let resident = resident(&populated.server)?;
         // Stops this server so that it does not compete for CPU with the other server under test.
-        populated.server.stop()?;
+        populated.server.stop().await?;
         Ok(vec![startup_ms, resident])
     }
 }
