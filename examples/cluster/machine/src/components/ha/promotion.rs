@@ -43,7 +43,7 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
 
 /// Waits until the [`LEASE`] is renewed, which only a member with a working control plane does, in every release.
 /// Its mere existence proves nothing, since it may come from a backup.
-async fn wait_for_leader(admin: &Client) -> Result<(), Failure> {
+pub(super) async fn wait_for_leader(admin: &Client) -> Result<(), Failure> {
     let leases = objects::namespaced::<Lease>(admin, "kube-system");
     let first = OnceLock::new();
 

@@ -9,7 +9,8 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_store::{RangeRequest, Store, StoreExt};
 
-use super::{LEASE, retry, retry_for};
+use super::promotion::wait_for_leader;
+use super::{LEASE, retry_for};
 use crate::host::local_node::LocalNode;
 use crate::host::refusal::Refusal;
 use crate::resolve::specs::ControlPlaneSpec;
@@ -26,14 +27,9 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 /// Proves that `store` is the one behind the API server of `client`, without writing to either: it must show the
 /// next renewal of the leader's Lease. Unlike an ID, that also tells the store from a copy.
 pub(crate) async fn prove_same(store: &dyn Store, client: &Client) -> Result<(), Failure> {
-    let leases = objects::namespaced::<Lease>(client, "kube-system");
-    let before = leases.get_opt(LEASE).await?.and_then(|lease| lease.resource_version());
-    retry(|| async {
-        let is_renewed = leases.get(LEASE).await?.resource_version() != before;
-        if is_renewed { Ok(()) } else { Err("the cluster has no leader".into()) }
-    })
-    .await?;
+    wait_for_leader(client).await?;
 
+    let leases = objects::namespaced::<Lease>(client, "kube-system");
     retry_for(COMPARISON_TIMEOUT, || async {
         if has_lease(store, &leases.get(LEASE).await?).await? {
             return Ok(());
