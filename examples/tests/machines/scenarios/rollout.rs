@@ -139,7 +139,7 @@ fn value_corrected_during_its_rollout_reaches_all_machines() {
 
     restart_first(&cluster, THRESHOLD, "--system-reserved cpu=111m");
     restart_first(&cluster, THRESHOLD, "--system-reserved cpu=123m");
-    eventually(|| cluster.cli("one", "rollout"));
+    cluster.cli("one", "rollout").unwrap();
     assert!(kubelet_config(&cluster, "worker").contains("123m"));
 }
 

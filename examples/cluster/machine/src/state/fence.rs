@@ -45,6 +45,11 @@ pub(crate) fn read_epochs(dir: &Path) -> Result<Vec<RecoveryEpoch>, Failure> {
     Ok(json_file::read(&dir.join(FILE))?.unwrap_or_default())
 }
 
+/// Returns the time of the last recovery or restore, if this machine has a record of one.
+pub(crate) fn last_recovery(dir: &Path) -> Option<Timestamp> {
+    Timestamp::from_second(read_epochs(dir).ok()?.pop()?.0).ok()
+}
+
 /// Saves recovery epochs (the times of recoveries and restores) in the data directory. The API server's
 /// certificate includes them as SANs from the next start on.
 pub(crate) fn add_epochs(dir: &Path, new_epochs: Vec<RecoveryEpoch>) -> Result<(), Failure> {

@@ -23,7 +23,7 @@ use crate::resolve::specs::HealthSpec;
 use crate::state::rollout::{
     BinaryCheck, Change, LocalRollout, NodeFacts, NodeReport, Rollout, Trial, TrialState,
 };
-use crate::state::{disk_space, history};
+use crate::state::{disk_space, fence, history};
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
@@ -164,7 +164,7 @@ impl<'s> RolloutAgent<'s> {
         self.answer_binary_check(stored, &node).await;
 
         let trial = LocalRollout::read(self.dir).trial;
-        let turn = stored.running().filter(|rollout| trial.is_none() && is_turn_of(rollout, &node.name));
+        let turn = stored.running().filter(|rollout| trial.is_none() && self.has_turn(rollout));
         self.report.trial = match turn {
             Some(rollout) => Some((rollout.id.clone(), self.begin(rollout, &node).await)),
             None => trial.clone().and_then(|trial| Some((trial.id?, trial.state))),
@@ -250,10 +250,12 @@ impl<'s> RolloutAgent<'s> {
     async fn conditions(&self) -> Vec<Condition> {
         checks::machine(&observe::machine(self.health, Some(&self.api.0)).await)
     }
-}
 
-fn is_turn_of(rollout: &Rollout, node: &String) -> bool {
-    // An origin without its trial has withdrawn the settings.
-    let is_own = rollout.origin == *node && rollout.change.settings().is_some();
-    rollout.current().contains(node) && !is_own && !plan::has_expired(rollout, Timestamp::now())
+    fn has_turn(&self, rollout: &Rollout) -> bool {
+        let name = &self.spec.node.name;
+        let has_expired = plan::expiry(rollout, fence::last_recovery(self.dir), Timestamp::now()).is_some();
+
+        // An origin without its trial has withdrawn the settings.
+        rollout.current().contains(name) && !rollout.has_settings_of(name) && !has_expired
+    }
 }

@@ -13,6 +13,7 @@ use crate::components::settings;
 use crate::config::Store;
 use crate::resolve::rollout::{Proposal, headroom};
 use crate::resolve::settings::SettingsSpec;
+use crate::state::fence;
 use crate::state::rollout::{LocalRollout, Phase, Rollout, Trial, TrialState, new_id};
 use crate::state::settings::PublishedSettings;
 
@@ -28,26 +29,52 @@ pub(super) struct RolloutCoordinator<'s> {
 
 /// Checks a starting machine's change against the current Nodes, before it announces addresses or deletes objects.
 pub(crate) async fn propose_at_start(spec: &SettingsSpec, admin: Client) {
-    let dir = &spec.node.data_dir;
-    if spec.store.kind == Store::Memory || LocalRollout::read(dir).trial.is_none() {
+    if spec.store.kind == Store::Memory {
         return;
     }
 
-    let mut coordinator = RolloutCoordinator::new(spec, RolloutApi(admin));
-    let proposed = async {
-        let stored = coordinator.api.read().await?;
-        let settings = coordinator.api.settings().await?;
-        LocalRollout::update(dir, |local| verdict::follow_end(local, stored.rollout.as_ref()))?;
-        coordinator.propose(&stored, &settings).await
-    };
-    if let Err(error) = proposed.await {
-        tracing::warn!(%error, "failed to begin the rollout of the changed settings, retrying");
+    if let Err(error) = RolloutCoordinator::new(spec, RolloutApi(admin)).start().await {
+        tracing::warn!(%error, "failed to update the rollout, retrying");
     }
 }
 
 impl<'s> RolloutCoordinator<'s> {
     pub(super) fn new(spec: &'s SettingsSpec, api: RolloutApi) -> Self {
         Self { spec, api, seen: None, nodes_cached_at: None }
+    }
+
+    async fn start(&mut self) -> Result<(), Failure> {
+        let dir = &self.spec.node.data_dir;
+        let stored = bounded(self.stop_obsolete()).await?;
+        if LocalRollout::read(dir).trial.is_none() {
+            return Ok(());
+        }
+
+        let settings = self.api.settings().await?;
+        LocalRollout::update(dir, |local| verdict::follow_end(local, stored.rollout.as_ref()))?;
+        self.propose(&stored, &settings).await
+    }
+
+    /// Stops an obsolete rollout, so that a corrected value does not wait for it. Returns the resulting record.
+    async fn stop_obsolete(&self) -> Result<StoredRollout, Failure> {
+        loop {
+            let stored = self.api.read().await?;
+            let Some(stopped) = stored.running().and_then(|rollout| self.stopped_if_obsolete(rollout)) else {
+                return Ok(stored);
+            };
+            self.store(&stored, stopped).await?;
+        }
+    }
+
+    fn stopped_if_obsolete(&self, rollout: &Rollout) -> Option<Rollout> {
+        let node = &self.spec.node;
+        if let Some(cause) = plan::expiry(rollout, fence::last_recovery(&node.data_dir), Timestamp::now()) {
+            return Some(rollout.stopped(cause));
+        }
+
+        let trial = LocalRollout::read(&node.data_dir).trial;
+        let is_requested = trial.is_some_and(|trial| trial.change == rollout.change);
+        (rollout.has_settings_of(&node.name) && !is_requested).then(|| rollout.withdrawn())
     }
 
     /// Begins a rollout of the settings that this machine requests, unless they are rejected or another one runs.
@@ -76,6 +103,9 @@ impl<'s> RolloutCoordinator<'s> {
                 trial.id.get_or_insert(own.id.clone());
             }
 
+            if let Some(rollout) = &stored.rollout {
+                proposal.adopt_rejection(local, rollout);
+            }
             proposal.review(local, &headroom(&self.spec.node));
             local.postponed = stored.running().map(|_| proposal.changes()).unwrap_or_default();
             if may_begin {
@@ -121,20 +151,16 @@ impl<'s> RolloutCoordinator<'s> {
     }
 
     async fn next_state(&mut self, rollout: &Rollout) -> Result<Option<Rollout>, Failure> {
-        if plan::has_expired(rollout, Timestamp::now()) {
-            return Ok(Some(rollout.stopped("it has made no progress for an hour")));
-        }
-
-        let trial = LocalRollout::read(&self.spec.node.data_dir).trial;
-        let is_own = rollout.origin == self.spec.node.name && rollout.change.settings().is_some();
-        if is_own && trial.is_none() {
-            return Ok(Some(rollout.stopped(format!("node {} has withdrawn it", rollout.origin))));
+        if let Some(stopped) = self.stopped_if_obsolete(rollout) {
+            return Ok(Some(stopped));
         }
 
         self.seen.take_if(|(seen, _)| seen != rollout);
         let waited = self.seen.get_or_insert_with(|| (rollout.clone(), Instant::now())).1.elapsed();
         let next = plan::advance(rollout, &self.api.nodes().await?, waited);
 
+        let trial = LocalRollout::read(&self.spec.node.data_dir).trial;
+        let is_own = rollout.has_settings_of(&self.spec.node.name);
         let awaits_commit = is_own && next.is_none() && rollout.current().is_empty();
         let Some(trial) = trial.filter(|it| awaits_commit && it.state == TrialState::Healthy) else {
             return Ok(next);
@@ -156,3 +182,6 @@ impl<'s> RolloutCoordinator<'s> {
         Ok(is_stored)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,7 +11,7 @@ use crate::state::rollout::{Change, NodeFacts, Phase, Rollout, TrialState};
 
 /// The time beyond a machine's own timeout, in which it can report the cause.
 pub(crate) const REPORT_DELAY: Duration = Duration::from_secs(30);
-/// A rollout that has stalled for this long, as in a restored backup, does not resume.
+/// A rollout that has stalled for this long does not resume.
 const MAX_STALL: Duration = Duration::from_secs(3600);
 /// The settings with which one machine can cut off another.
 const ADDRESS_SETTINGS: [&str; 2] = ["virtual-ip", "load-balancer-range"];
@@ -50,9 +50,19 @@ pub(crate) fn settings(
     })
 }
 
-pub(super) fn has_expired(rollout: &Rollout, now: Timestamp) -> bool {
-    let age = Duration::try_from(now.duration_since(rollout.updated));
-    age.is_ok_and(|age| age > rollout.change.timeout() + MAX_STALL)
+/// Returns the reason why a running rollout must not go on, whatever the machines report.
+pub(super) fn expiry(
+    rollout: &Rollout,
+    last_recovery: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<&'static str> {
+    // A recovery in the future comes from a wrong clock, and would stop every rollout.
+    if last_recovery.is_some_and(|time| rollout.updated < time && time <= now) {
+        return Some("the cluster was restored or recovered");
+    }
+
+    let age = Duration::try_from(now.duration_since(rollout.updated)).ok()?;
+    (age > rollout.change.timeout() + MAX_STALL).then_some("it has made no progress for an hour")
 }
 
 /// Returns the next state of a running rollout, whose current step has taken `waited`, or `None` to wait.

@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::reach;
 
 use crate::components::restart::RestartRequest;
-use crate::state::rollout::{FILE, LocalRollout, describe};
+use crate::state::rollout::{LocalRollout, describe};
 
 const MAX_STARTS: u32 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(240);
@@ -52,13 +52,12 @@ pub(crate) fn after_failure(dir: &Path, error: Failure) -> Failure {
 /// Fails a trial of settings, and returns the [`RestartRequest`] that reverts them.
 pub(super) fn revert(dir: &Path, cause: &str) -> Option<Failure> {
     let values = LocalRollout::read(dir).trial_values().map(describe)?;
-    let saved = LocalRollout::update(dir, |local| local.fail(cause));
-
-    // A full disk still allows a removal, after which the machine starts with the committed settings.
-    if saved.is_err() {
-        std::fs::remove_file(dir.join(FILE)).ok()?;
+    if let Err(error) = LocalRollout::update(dir, |local| local.fail(cause)) {
+        tracing::warn!(%error, "failed to record the failure of the changed settings");
     }
-    Some(RestartRequest::because(format!("reverting {values}: {cause}")))
+
+    let has_ended = LocalRollout::read(dir).active_trial().is_none();
+    has_ended.then(|| RestartRequest::because(format!("reverting {values}: {cause}")))
 }
 
 fn is_in_rollout(dir: &Path) -> bool {

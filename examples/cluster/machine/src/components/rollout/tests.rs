@@ -56,7 +56,17 @@ fn rollout_advances_only_while_changed_machines_are_healthy() {
         let text = next.map_or("wait".to_owned(), |next| next.to_string());
         assert!(text.ends_with(expected), "{text}");
     }
-    assert!(plan::has_expired(&rollout, Timestamp::UNIX_EPOCH + SignedDuration::from_hours(2)));
+}
+
+#[test]
+fn rollout_expires_after_stall_or_restore() {
+    let minute = |count| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(count);
+    let rollout = Rollout { updated: minute(10), ..planned("disable", &[]).unwrap() };
+
+    for (restored, now, expected) in [(5, 20, false), (15, 20, true), (25, 20, false), (5, 120, true)] {
+        let cause = plan::expiry(&rollout, Some(minute(restored)), minute(now));
+        assert_eq!(cause.is_some(), expected, "restored at {restored}, now {now}");
+    }
 }
 
 #[test]

@@ -12,11 +12,16 @@ use crate::components::rollout::api::RolloutApi;
 use crate::components::rollout::plan::REPORT_DELAY;
 use crate::host::refusal::Refusal;
 use crate::procedures::report::Reporter;
-use crate::state::rollout::{Change, Phase, Rollout};
+use crate::state::rollout::{Change, LocalRollout, Phase, Rollout};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a command waits for this machine's API server, which a rollout may be restarting.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns how long a command waits for this machine's API server, which a rollout may be restarting.
+pub(super) fn connect_timeout(dir: &Path) -> Duration {
+    let restart = LocalRollout::read(dir).trial.map(|trial| trial.change.timeout());
+    restart.unwrap_or_default().max(CONNECT_TIMEOUT)
+}
 
 pub(super) async fn connect(dir: &Path) -> Result<RolloutApi, Failure> {
     if !is_control_plane(dir) {
@@ -74,7 +79,7 @@ async fn next_state(api: &RolloutApi, last: &Rollout) -> Result<Rollout, Failure
             continue;
         };
 
-        let rollout = stored.rollout.clone().ok_or("the record of the rollout has been deleted")?;
+        let rollout = stored.rollout.clone().ok_or("the record of the rollout is deleted or malformed")?;
         if rollout.to_string() != last.to_string() {
             return Ok(rollout);
         }
@@ -100,4 +105,20 @@ fn way_back(rollout: &Rollout) -> String {
          To go back: install the previous binary on every machine, and restart `cluster` on {reached}.\n\
          Only if it refuses the data: run `cluster restore {backup}` with it on {origin}, which loses later writes."
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::rollout::Trial;
+
+    #[test]
+    fn rollout_commands_wait_as_long_as_machine_may_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(connect_timeout(dir.path()), CONNECT_TIMEOUT);
+
+        let change = Change::Binary { build: "2".into(), backup: String::new(), timeout_seconds: 600 };
+        LocalRollout::update(dir.path(), |local| local.trial = Some(Trial::own(change))).unwrap();
+        assert_eq!(connect_timeout(dir.path()), Duration::from_secs(600));
+    }
 }

@@ -1,8 +1,10 @@
 //! Previews a change of cluster-wide settings, and follows, retries or stops a rollout.
 
+use std::path::Path;
+
 use kube_cluster_compose::Failure;
 
-use super::progress::{self, CONNECT_TIMEOUT};
+use super::progress::{self, connect_timeout};
 use crate::components::ha::retry_for;
 use crate::components::rollout::api::RolloutApi;
 use crate::components::rollout::plan;
@@ -11,6 +13,7 @@ use crate::host::refusal::Refusal;
 use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::resolve::rollout::preview;
+use crate::state::disk_space;
 use crate::state::rollout::{Change, LocalRollout, Rollout};
 
 const NOT_BEGUN: &str = "the rollout has not begun: see `cluster status`";
@@ -69,7 +72,7 @@ impl RolloutProcedure {
             RolloutAction::Follow => self.follow(&api, reporter).await,
             RolloutAction::DryRun => self.dry_run(&api, reporter).await,
             RolloutAction::Retry => self.retry(&api, reporter).await,
-            RolloutAction::Abort => abort(&api, reporter).await,
+            RolloutAction::Abort => abort(&api, &self.config.data_dir, reporter).await,
         }
     }
 
@@ -91,7 +94,7 @@ impl RolloutProcedure {
     /// Returns the running rollout, or the last one once this machine has no other to begin.
     async fn latest(&self, api: &RolloutApi) -> Result<Option<Rollout>, Failure> {
         let dir = &self.config.data_dir;
-        let stored = retry_for(CONNECT_TIMEOUT, || async {
+        let stored = retry_for(connect_timeout(dir), || async {
             let is_pending = LocalRollout::read(dir).has_pending_change();
             let stored = api.read().await?;
             if is_pending && stored.running().is_none() { Err(NOT_BEGUN.into()) } else { Ok(stored) }
@@ -100,8 +103,12 @@ impl RolloutProcedure {
 
         if stored.running().is_none() {
             refuse_rejected(&LocalRollout::read(dir))?;
+
+            // A full disk has no record of a pending change, so the last rollout would pass for this one.
+            disk_space::check_room_for_restart(dir)
+                .map_err(|error| format!("this machine cannot apply changed settings: {error}"))?;
         }
-        Ok(stored.rollout)
+        Ok(stored.rollout.filter(|rollout| !rollout.is_withdrawn()))
     }
 
     async fn dry_run(self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
@@ -133,7 +140,7 @@ impl RolloutProcedure {
         LocalRollout::update(dir, |local| local.rejected.clear())?;
 
         // The running machine begins a rollout, rejects the values again, or commits them if it is the only one.
-        retry_for(CONNECT_TIMEOUT, || async {
+        retry_for(connect_timeout(dir), || async {
             let has_begun = api.read().await?.rollout != before;
             let committed = MachineConfig::stored(dir)?.cluster;
             let is_committed = committed.with_values(&rejection.values) == committed;
@@ -156,8 +163,8 @@ fn refuse_rejected(local: &LocalRollout) -> Result<(), Refusal> {
     local.rejected.first().map_or(Ok(()), |rejection| Err(Refusal::Final(rejection.to_string())))
 }
 
-async fn abort(api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
-    let outcome = retry_for(CONNECT_TIMEOUT, || async {
+async fn abort(api: &RolloutApi, dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
+    let outcome = retry_for(connect_timeout(dir), || async {
         let stored = api.read().await?;
         let Some(running) = stored.running() else { return Ok("no rollout is running".to_owned()) };
         if running.current().is_empty() {

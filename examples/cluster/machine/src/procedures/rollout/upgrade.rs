@@ -7,7 +7,7 @@ use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::Failure;
 use tokio::time::{Instant, sleep};
 
-use super::progress::{self, CONNECT_TIMEOUT, POLL_INTERVAL};
+use super::progress::{self, POLL_INTERVAL, connect_timeout};
 use super::upgrade_plan::{UpgradeFacts, plan};
 use crate::components::ha::retry_for;
 use crate::components::maintenance::backups::{self, SnapshotSource};
@@ -65,7 +65,7 @@ impl UpgradeProcedure {
 
     async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let api = progress::connect(&self.data_dir).await?;
-        let stored = retry_for(CONNECT_TIMEOUT, || api.read()).await?;
+        let stored = retry_for(connect_timeout(&self.data_dir), || api.read()).await?;
         if let Some(running) = stored.running() {
             if self.dry_run || running.change.settings().is_some() {
                 return Err(Refusal::Final(format!("a rollout is running: {running}")).into());

@@ -5,7 +5,7 @@ use crate::config::ClusterSettings;
 use crate::config::settings::DeclaredSettings;
 use crate::host::headroom::Headroom;
 use crate::resolve::settings::{SettingsSpec, desired};
-use crate::state::rollout::{Change, LocalRollout, Rejection, Trial};
+use crate::state::rollout::{Change, LocalRollout, Phase, Rejection, Rollout, Trial};
 use crate::state::settings::PublishedSettings;
 
 /// The settings on which all machines must agree.
@@ -60,6 +60,22 @@ impl Proposal {
                 local.rejected.push(Rejection { values, cause });
             }
         }
+    }
+
+    /// Rejects the values of a stopped rollout if this machine requests them too. Otherwise control plane nodes with
+    /// the same configuration would each repeat a failed or aborted rollout.
+    pub(crate) fn adopt_rejection(&self, local: &mut LocalRollout, rollout: &Rollout) {
+        let (Change::Settings(values), Phase::Stopped(cause)) = (&rollout.change, &rollout.phase) else {
+            return;
+        };
+        let is_known = local.rejected_rollout.as_ref() == Some(&rollout.id);
+        if is_known || rollout.is_withdrawn() || !includes(&self.changes(), values) {
+            return;
+        }
+
+        local.rejected.retain(|rejection| rejection.values != *values);
+        local.rejected.push(Rejection { values: values.clone(), cause: cause.clone() });
+        local.rejected_rollout = Some(rollout.id.clone());
     }
 
     /// Makes the next rollout the machine's trial, unless it has one or the changes are postponed.

@@ -20,6 +20,8 @@ pub(crate) struct LocalRollout {
     pub(crate) trial: Option<Trial>,
     /// The changes that this machine's configuration still requests, and that are not tried again.
     pub(crate) rejected: Vec<Rejection>,
+    /// The ID of the last rollout that added a rejection. It adds none again after a retry.
+    pub(crate) rejected_rollout: Option<String>,
     /// The requested changes that wait for the running rollout. A start does not try them.
     pub(crate) postponed: DeclaredSettings,
     /// The Nodes that a control plane node saw last.
@@ -74,8 +76,19 @@ impl LocalRollout {
         let mut local = before.clone();
         edit(&mut local);
 
-        if serde_json::to_vec(&local)? != serde_json::to_vec(&before)? {
-            json_file::write(&dir.join(FILE), &local)?;
+        if serde_json::to_vec(&local)? == serde_json::to_vec(&before)? {
+            return Ok(local);
+        }
+
+        let path = dir.join(FILE);
+        let ends_trial = before.trial_values().is_some_and(|values| local.trial_values() != Some(values));
+        match json_file::write(&path, &local) {
+            // The old values must not stay in force. A full disk still allows a removal, which may also make room.
+            Err(_) if ends_trial => {
+                json_file::remove(&path)?;
+                json_file::write(&path, &local)?;
+            }
+            written => written?,
         }
         Ok(local)
     }
@@ -100,6 +113,7 @@ impl LocalRollout {
         let Some(trial) = self.active_trial().cloned() else { return };
         if let Some(values) = trial.change.settings().filter(|_| trial.is_own) {
             self.rejected.push(Rejection { values: values.clone(), cause: cause.to_owned() });
+            self.rejected_rollout.clone_from(&trial.id);
         }
         self.trial = Some(Trial { state: TrialState::Failed(cause.to_owned()), ..trial });
     }

@@ -67,6 +67,19 @@ impl Rollout {
     pub(crate) fn stopped(&self, cause: impl Into<String>) -> Self {
         Self { phase: Phase::Stopped(cause.into()), ..self.clone() }
     }
+
+    /// Stops the rollout because its origin no longer requests the settings.
+    pub(crate) fn withdrawn(&self) -> Self {
+        self.stopped(format!("node {} has withdrawn it", self.origin))
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.phase == self.withdrawn().phase
+    }
+
+    pub(crate) fn has_settings_of(&self, node: &str) -> bool {
+        self.origin == node && self.change.settings().is_some()
+    }
 }
 
 impl fmt::Display for Rollout {
