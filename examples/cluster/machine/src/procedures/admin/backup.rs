@@ -83,7 +83,7 @@ async fn take_and_upload(
     let config = target.or_stored(dir)?;
     let source = SnapshotSource::of(dir, backends)?;
     let WrittenBackup { name, file, snapshot } =
-        backups::take_with_snapshot(source, dir, &config, BackupReason::Manual, file, progress).await?;
+        backups::take_from(source, dir, &config, BackupReason::Manual, file, progress).await?;
     progress.say(&format!("{} is written and verified", file.display()));
     let omitted_volumes = report_volumes(snapshot, progress).await;
 

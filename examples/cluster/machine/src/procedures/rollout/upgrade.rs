@@ -130,8 +130,9 @@ impl UpgradeProcedure {
         let dir = &self.data_dir;
         let source = SnapshotSource::of(dir, CustomBackends::default())?;
         let config = MaintenanceConfig::stored(dir)?;
-        let (_, file) =
-            backups::take_from(source, dir, &config, BackupReason::Manual, None, &reporter.progress).await?;
+        let file = backups::take_from(source, dir, &config, BackupReason::Manual, None, &reporter.progress)
+            .await?
+            .file;
 
         reporter.say(&format!("{} is written and verified", file.display()));
         if let Change::Binary { backup, .. } = &mut rollout.change {

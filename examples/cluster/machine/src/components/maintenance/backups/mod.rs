@@ -36,20 +36,7 @@ pub(crate) async fn take(
     file: Option<PathBuf>,
     progress: &Progress,
 ) -> Result<(BackupFileName, PathBuf), Failure> {
-    take_from(SnapshotSource::BuiltIn, dir, config, reason, file, progress).await
-}
-
-/// Writes a backup to `file` or, by default, to the backup directory, then deletes expired backups from that
-/// directory.
-pub(crate) async fn take_from(
-    source: SnapshotSource,
-    dir: &Path,
-    config: &MaintenanceConfig,
-    reason: BackupReason,
-    file: Option<PathBuf>,
-    progress: &Progress,
-) -> Result<(BackupFileName, PathBuf), Failure> {
-    let written = take_with_snapshot(source, dir, config, reason, file, progress).await?;
+    let written = take_from(SnapshotSource::BuiltIn, dir, config, reason, file, progress).await?;
     Ok((written.name, written.file))
 }
 
@@ -60,8 +47,9 @@ pub(crate) struct WrittenBackup {
     pub(crate) snapshot: PartialFile,
 }
 
-/// Like [`take_from`], but also returns the snapshot.
-pub(crate) async fn take_with_snapshot(
+/// Writes a backup to `file` or, by default, to the backup directory, then deletes expired backups from that
+/// directory.
+pub(crate) async fn take_from(
     source: SnapshotSource,
     dir: &Path,
     config: &MaintenanceConfig,
@@ -178,7 +166,8 @@ async fn take_if_due(spec: &MaintenanceSpec) -> Result<Option<(BackupFileName, P
     }
 
     let source = SnapshotSource::of(dir, CustomBackends::default())?;
-    take_from(source, dir, config, BackupReason::Scheduled, None, &Progress::logged()).await.map(Some)
+    let written = take_from(source, dir, config, BackupReason::Scheduled, None, &Progress::logged()).await?;
+    Ok(Some((written.name, written.file)))
 }
 
 /// Uploads the pending backup, if there is one, and then deletes expired ones. The backup stays pending only if its
