@@ -13,6 +13,7 @@ use super::coordinator::RolloutCoordinator;
 use super::verdict::{self, TrialClock};
 use super::{plan, revert};
 use crate::components::health::{self, Condition, HealthBoard, Reason, checks, observe};
+use crate::components::maintenance::backups;
 use crate::components::restart::RestartRequest;
 use crate::components::settings::SettingsFollower;
 use crate::config::{ComponentOptions, Store, kubelet};
@@ -21,7 +22,7 @@ use crate::resolve::rollout::{check, headroom};
 use crate::resolve::settings::SettingsSpec;
 use crate::resolve::specs::HealthSpec;
 use crate::state::rollout::{
-    BinaryCheck, Change, LocalRollout, NodeFacts, NodeReport, Rollout, Trial, TrialState,
+    BinaryCheck, Change, InstalledBinary, LocalRollout, NodeFacts, NodeReport, Rollout, Trial, TrialState,
 };
 use crate::state::{disk_space, fence, history};
 
@@ -190,7 +191,7 @@ impl<'s> RolloutAgent<'s> {
             Some(id) => {
                 let result = match node.binary(id) {
                     Some(result) => result.clone(),
-                    None => executable::check_installed().await,
+                    None => self.check_binary().await,
                 };
                 Some(BinaryCheck { id: id.clone(), result })
             }
@@ -240,11 +241,19 @@ impl<'s> RolloutAgent<'s> {
                 let headroom = headroom(&self.spec.node);
                 check(old, &old.with_values(values), std::slice::from_ref(node), (&node.name, &headroom))
             }
-            Change::Binary { build, .. } => match executable::check_installed().await? {
+            Change::Binary { build, .. } => match self.check_binary().await? {
                 installed if installed.build == *build => Ok(()),
                 installed => Err(format!("{} is now {}", installed.path, installed.build)),
             },
         }
+    }
+
+    async fn check_binary(&self) -> Result<InstalledBinary, String> {
+        let installed = executable::check_installed().await?;
+        if !installed.is_running && self.coordinator.is_some() {
+            backups::check_room_for_upgrade(self.dir).map_err(|error| error.to_string())?;
+        }
+        Ok(installed)
     }
 
     async fn conditions(&self) -> Vec<Condition> {

@@ -23,6 +23,7 @@ use crate::resolve::specs::MaintenanceSpec;
 use crate::state::node_name;
 
 pub(crate) use source::SnapshotSource;
+pub(crate) use staging::check_room_for_upgrade;
 
 /// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5 * 60);

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 
+use crate::config::MaintenanceConfig;
 use crate::state::disk_space::free_bytes;
 
 /// A snapshot can be several times larger than the store's files, whose values are compressed.
@@ -35,6 +36,25 @@ pub(super) fn with_remedy(error: Failure, dir: &Path) -> Failure {
     }
 }
 
+/// Fails if the backup with which a new binary starts may not fit. The machine would stop, and not start again.
+pub(crate) fn check_room_for_upgrade(data_dir: &Path) -> Result<(), Failure> {
+    let config = MaintenanceConfig::stored(data_dir)?;
+    let backup_dir = config.backup_dir(data_dir);
+    let needed = store_bytes(data_dir).saturating_mul(SNAPSHOT_FACTOR);
+    let free = backup_dir.ancestors().find(|dir| dir.exists()).map_or(0, free_bytes);
+
+    if free >= needed || config.schedule().retention == 0 {
+        return Ok(());
+    }
+
+    let dir = backup_dir.display();
+    let mebibytes = needed.div_ceil(1 << 20);
+    Err(format!(
+        "the backup before an upgrade needs {mebibytes}Mi in {dir}: free space, or change --backup-dir"
+    )
+    .into())
+}
+
 fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {
     free < store_bytes.saturating_mul(SNAPSHOT_FACTOR).saturating_add(RESERVE_BYTES) && free < other_free
 }
@@ -47,6 +67,18 @@ fn store_bytes(data_dir: &Path) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn upgrade_needs_room_for_backup_of_store() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path();
+        check_room_for_upgrade(dir).unwrap();
+
+        std::fs::create_dir(dir.join("store")).unwrap();
+        let sparse = std::fs::File::create(dir.join("store/00000001.log")).unwrap();
+        sparse.set_len(free_bytes(dir)).unwrap();
+        assert!(check_room_for_upgrade(dir).unwrap_err().to_string().contains("free space"));
+    }
 
     #[test]
     fn backup_snapshot_leaves_data_disk_only_when_that_is_short_of_space() {
