@@ -10,6 +10,7 @@ use kube::Client;
 use kube_ctrl_informer::events::{EventLog, EventRecord, Severity};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +38,7 @@ pub(super) struct Reporter {
     pub(super) clock: Clock,
     pub(super) instance: String,
     pub(super) events: EventLog,
+    pub(super) max_bindings: usize,
     pub(super) outbox: Arc<Outbox>,
     pub(super) metrics: Metrics,
 }
@@ -62,15 +64,32 @@ impl Reporter {
         let writer = Arc::clone(&recorder);
         let outbox = Arc::clone(&recorder.outbox);
         let writes = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
-        let recording = receiver_stream(reports).for_each_concurrent(CONCURRENCY, move |(report, at)| {
-            let recorder = Arc::clone(&recorder);
-            async move { recorder.record(report, at).await }
-        });
+        let recording = recorder.record_all(reports);
         let writing = writes.for_each_concurrent(CONCURRENCY, move |write| {
             let writer = Arc::clone(&writer);
             async move { writer.send_write(write).await }
         });
         abort.run_until_cancelled(future::join(recording, writing)).await;
+    }
+
+    /// Records Events until the channel is closed. Bindings take precedence until it is half full; then Events are
+    /// written with the same concurrency, so that it does not overflow.
+    async fn record_all(self: Arc<Self>, mut reports: mpsc::Receiver<(SchedulingEvent, Instant)>) {
+        let mut in_flight = JoinSet::new();
+        while let Some((report, at)) = reports.recv().await {
+            let reporter = Arc::clone(&self);
+            in_flight.spawn(async move { reporter.record(report, at).await });
+
+            while in_flight.len() >= self.event_concurrency(&reports) {
+                in_flight.join_next().await;
+            }
+        }
+        while in_flight.join_next().await.is_some() {}
+    }
+
+    fn event_concurrency(&self, reports: &mpsc::Receiver<(SchedulingEvent, Instant)>) -> usize {
+        let is_half_full = reports.len() > reports.max_capacity() / 2;
+        if is_half_full { CONCURRENCY.saturating_add(self.max_bindings) } else { CONCURRENCY }
     }
 
     async fn record(&self, report: SchedulingEvent, at: Instant) {
@@ -242,10 +261,6 @@ fn is_retryable(error: &kube::Error) -> bool {
     }
 }
 
-fn receiver_stream<T>(mut reports: mpsc::Receiver<T>) -> impl futures::Stream<Item = T> {
-    stream::poll_fn(move |cx| reports.poll_recv(cx))
-}
-
 fn object_reference(pod: &PodInfo) -> ObjectReference {
     ObjectReference {
         api_version: Some("v1".to_owned()),
@@ -255,5 +270,48 @@ fn object_reference(pod: &PodInfo) -> ObjectReference {
         resource_version: pod.version.as_deref().map(str::to_owned),
         uid: Some(pod.uid.to_string()),
         ..ObjectReference::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use kube::client::Body;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn events_keep_up_with_bindings() {
+        let latency = Duration::from_secs(1);
+        let server = tower::service_fn(move |_: http::Request<Body>| async move {
+            tokio::time::sleep(latency).await;
+            Ok::<_, Infallible>(http::Response::new(Body::empty()))
+        });
+        let client = Client::new(server, "default");
+        let crate::Config { clock, metrics, .. } = crate::Config::default();
+        let max_bindings = 64;
+        let reporter = Reporter {
+            events: EventLog::in_series(client.clone(), clock),
+            client: DebuggableClient(client),
+            clock,
+            instance: String::new(),
+            max_bindings,
+            outbox: Arc::default(),
+            metrics,
+        };
+        let (reports, receiver) = mpsc::channel(8 * max_bindings);
+        tokio::spawn(reporter.run(receiver, CancellationToken::new()));
+
+        let pod = serde_json::from_value(json!({"metadata": {"name": "p"}})).unwrap();
+        let pod = Arc::new(PodInfo::parse(pod).unwrap());
+        for _ in 0..20 {
+            for _ in 0..max_bindings {
+                let event = SchedulingEvent::Scheduled { pod: Arc::clone(&pod), node: "n".into() };
+                reports.try_send((event, Instant::now())).unwrap();
+            }
+            tokio::time::sleep(latency).await;
+        }
     }
 }

@@ -93,6 +93,7 @@ impl Scheduler {
         let outbox = Arc::new(Outbox::default());
         let reporter = Reporter {
             events: EventLog::in_series(self.client.0.clone(), self.config.clock),
+            max_bindings: self.config.max_bindings,
             client: self.client.clone(),
             clock: self.config.clock,
             instance: self.config.reporting_instance.clone(),

@@ -1,22 +1,35 @@
 //! Non-blocking event recording with a background writer.
 
+use super::correlator::CorrelatedEvent;
 use super::{EventLog, EventRecord};
 use crate::{Clock, seed_for};
+use futures::{StreamExt, stream};
 use kube::Client;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The capacity of the event queue. Further events are dropped, since events are best-effort and must never
-/// block work.
-const QUEUE_CAPACITY: usize = 1000;
+/// block work. The loss of a third of 5,000 nodes causes this many at once.
+const QUEUE_CAPACITY: usize = 50_000;
 /// The maximum length of a queued message, in bytes. Longer messages are truncated.
 const MAX_MESSAGE: usize = 16 << 10;
-/// The maximum number of attempts to send an event while the API server is unreachable.
+/// The queue length from which messages are truncated to [`MAX_MESSAGE_IN_LONG_QUEUE`], to bound its memory.
+const LONG_QUEUE: usize = 1000;
+const MAX_MESSAGE_IN_LONG_QUEUE: usize = 1 << 10;
+/// The queue length from which events are written in batches. Until then, all keep their order.
+const MIN_BATCH: usize = 64;
+const MAX_BATCH: usize = 512;
+/// The number of objects in a batch whose events are written concurrently.
+const CONCURRENCY: usize = 32;
+/// The maximum number of attempts to send an event while the API server is unreachable or overloaded.
 const MAX_ATTEMPTS: u32 = 12;
 /// The delay between attempts. The first delay is a random fraction of it.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The delay between attempts after a 429 response.
+const THROTTLED_DELAY: Duration = Duration::from_secs(1);
 /// The time allowed for flushing queued events at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,10 +42,18 @@ pub struct Recorder {
 }
 
 /// Writes a [`Recorder`]'s events to the API server. The caller must run it.
+///
+/// The events about one object are written in order. With a backlog, those about different objects are written
+/// concurrently, and consecutive repeats of an event share one update of its count.
 #[derive(Debug)]
 pub struct EventWriter {
     log: EventLog,
     receiver: mpsc::Receiver<Box<EventRecord>>,
+}
+
+struct PendingWrite {
+    event: Box<EventRecord>,
+    entry: CorrelatedEvent,
 }
 
 impl Recorder {
@@ -46,7 +67,12 @@ impl Recorder {
     /// Queues an event for writing, or drops it if the queue is full.
     pub fn record(&self, mut event: EventRecord) {
         event.at.get_or_insert_with(Instant::now);
-        event.message.truncate(event.message.floor_char_boundary(MAX_MESSAGE));
+
+        let queued = QUEUE_CAPACITY - self.sender.capacity();
+        let max_message = if queued < LONG_QUEUE { MAX_MESSAGE } else { MAX_MESSAGE_IN_LONG_QUEUE };
+        event.message.truncate(event.message.floor_char_boundary(max_message));
+        event.message.shrink_to(max_message);
+
         if let Err(error) = self.sender.try_send(Box::new(event)) {
             tracing::debug!(%error, "failed to queue event, dropping it");
         }
@@ -74,20 +100,55 @@ impl EventWriter {
                 next = self.receiver.recv() => next,
                 () = shutdown.cancelled() => return,
             };
-            let Some(event) = next else { return };
-            self.write(&event, shutdown).await;
+            let Some(first) = next else { return };
+
+            let batch = self.take_batch(first);
+            let write = |writes| self.write_in_order(writes, shutdown);
+            stream::iter(batch).for_each_concurrent(CONCURRENCY, write).await;
         }
     }
 
-    async fn write(&self, event: &EventRecord, shutdown: &CancellationToken) {
-        let Some(entry) = self.log.correlate(event) else { return };
+    /// Returns the writes for `first` and for a part of the backlog, if there is one, grouped by object.
+    fn take_batch(&mut self, first: Box<EventRecord>) -> Vec<Vec<PendingWrite>> {
+        let queued = self.receiver.len() + 1;
+        if queued >= QUEUE_CAPACITY {
+            tracing::warn!(component = %first.component, "event queue is full, dropping new events");
+        }
+
+        let size = if queued < MIN_BATCH { 1 } else { MAX_BATCH };
+        let backlog = std::iter::from_fn(|| self.receiver.try_recv().ok());
+        let mut by_object = BTreeMap::<_, Vec<PendingWrite>>::new();
+        for event in std::iter::once(first).chain(backlog).take(size) {
+            let Some(entry) = self.log.correlate(&event) else { continue };
+            let object = (event.about.namespace.clone(), event.about.name.clone());
+            let writes = by_object.entry(object).or_default();
+
+            // An update sets every field that the one before it would.
+            writes.pop_if(|last| last.entry.name == entry.name && last.entry.count > 1);
+            writes.push(PendingWrite { event, entry });
+        }
+        by_object.into_values().collect()
+    }
+
+    async fn write_in_order(&self, writes: Vec<PendingWrite>, shutdown: &CancellationToken) {
+        for PendingWrite { event, entry } in writes {
+            self.write(&event, &entry, shutdown).await;
+        }
+    }
+
+    async fn write(&self, event: &EventRecord, entry: &CorrelatedEvent, shutdown: &CancellationToken) {
         let mut delay = RETRY_DELAY.mul_f64(fastrand::Rng::with_seed(seed_for(&entry.name)).f64());
         for _ in 0..MAX_ATTEMPTS {
-            let Err(error) = self.log.send(event, &entry).await else { return };
+            let Err(error) = self.log.send(event, entry).await else { return };
             tracing::debug!(%error, reason = %event.reason, "failed to write event");
-            // Do not retry a request that the API server has rejected.
-            let is_rejected = matches!(error, kube::Error::Api(_) | kube::Error::BuildRequest(_));
-            if is_rejected || shutdown.run_until_cancelled(tokio::time::sleep(delay)).await.is_none() {
+
+            let pause = match error {
+                kube::Error::Api(status) if status.code == 429 => THROTTLED_DELAY,
+                // A retry would be rejected too.
+                kube::Error::Api(_) | kube::Error::BuildRequest(_) => return,
+                _ => delay,
+            };
+            if shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                 return;
             }
             delay = RETRY_DELAY;

@@ -157,3 +157,60 @@ async fn queued_event_keeps_its_original_timestamp() {
     let name = EventCorrelator::default().count(&warning("no"), at(1)).unwrap().name;
     assert_eq!(requests.lock()[1], format!("PATCH /api/v1/namespaces/ns/events/{name} 2"));
 }
+
+/// Records all events at once, and returns the request bodies. The API server takes a second for each request,
+/// and answers the first `throttled` with 429.
+async fn write_burst(events: impl IntoIterator<Item = EventRecord>, throttled: usize) -> Vec<Value> {
+    let bodies = Arc::new(Mutex::new(Vec::<Value>::new()));
+    let log = Arc::clone(&bodies);
+    let service = tower::service_fn(move |request: http::Request<Body>| {
+        let log = Arc::clone(&log);
+        async move {
+            let body = request.into_body().collect().await.unwrap().to_bytes();
+            let code = if log.lock().len() < throttled { 429 } else { 200 };
+            log.lock().push(serde_json::from_slice(&body).unwrap());
+
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            Ok::<_, Infallible>(http::Response::builder().status(code).body(Body::empty()).unwrap())
+        }
+    });
+
+    let (recorder, writer) = Recorder::new(Client::new(service, "default"), Clock::starting_at(at(1)));
+    events.into_iter().for_each(|event| recorder.record(event));
+    drop(recorder);
+    writer.run(CancellationToken::new()).await;
+    bodies.lock().clone()
+}
+
+fn warnings_about_pods(count: usize) -> impl Iterator<Item = EventRecord> {
+    (0..count).map(|number| EventRecord { about: pod_reference(&number.to_string()), ..warning("no") })
+}
+
+#[tokio::test(start_paused = true)]
+async fn event_backlog_is_written_completely_and_concurrently() {
+    let started = Instant::now();
+    assert_eq!(write_burst(warnings_about_pods(1200), 0).await.len(), 1200);
+    assert!(started.elapsed().as_secs() < 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn event_backlog_keeps_order_of_one_object_and_merges_repeats() {
+    let bodies = write_burst((1..=100).map(|number| warning(number.to_string())), 0).await;
+    let messages = Vec::from_iter(bodies.iter().map(|body| body["message"].as_str().unwrap()));
+
+    assert_eq!(messages[..9], ["1", "2", "3", "4", "5", "6", "7", "8", "9"]);
+    assert_eq!(messages[9..], ["(combined from similar events): 10", "(combined from similar events): 25"]);
+    assert_eq!(bodies[10]["count"], 16);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_event_queue_truncates_messages() {
+    let long = warning("x".repeat(2000));
+    let bodies = write_burst(warnings_about_pods(1000).chain([long]), 0).await;
+    assert_eq!(bodies.iter().map(|body| body["message"].as_str().unwrap().len()).max(), Some(1024));
+}
+
+#[tokio::test(start_paused = true)]
+async fn throttled_event_is_retried() {
+    assert_eq!(write_burst([warning("no")], 2).await.len(), 3);
+}
