@@ -1,13 +1,14 @@
 //! Reads the state of a ReplicaSet or ReplicationController from the informer caches.
 
-use super::ReplicaSetReconcileInput;
 use super::replicating::ReplicaSetLike;
+use super::{ReplicaSetReconcileInput, batching};
 use crate::Result;
 use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
 use crate::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Wiring, controller_of};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The informer caches of the ReplicaSet or ReplicationController controller.
 #[derive(Debug)]
@@ -22,14 +23,22 @@ impl<S: ReplicaSetLike> ReplicaSetInformers<S> {
         let sets: Informer<S> = informers.get();
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        batching::add_indexes(&pods);
         sets.index(BY_CONTROLLER, claim::controller_index_keys);
         Self { informers: informers.clone(), sets, pods }
     }
 
     pub(crate) fn wire(&self, wiring: &Wiring) {
-        wiring.primary::<S>();
+        wiring.primary_with_delay::<S>(batching::delay_for_set);
+
         let sets = self.sets.clone();
-        wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
+        let pods = self.pods.clone();
+        wiring.watch_with_delay::<Pod>(move |change| {
+            let owners = claim::affected_owners(&sets, change);
+            let delay =
+                if owners.is_empty() { Duration::ZERO } else { batching::delay_for_pod(&pods, change) };
+            (delay, owners)
+        });
     }
 
     pub(crate) async fn observe(&self, key: &Key) -> Result<Option<ReplicaSetReconcileInput<S>>> {

@@ -1,5 +1,6 @@
 //! Keeps the number of pods of each ReplicaSet at `spec.replicas`.
 
+mod batching;
 mod caches;
 mod plan;
 mod rank;

@@ -156,8 +156,16 @@ impl Wiring {
     /// Watches the primary kind: every change to an object enqueues its own key. An object whose reconcile keeps
     /// failing gets a `ReconcileFailed` event.
     pub fn primary<K: Kind>(&self) -> Informer<K> {
+        self.primary_with_delay(|_| Duration::ZERO)
+    }
+
+    /// Like [`Wiring::primary`], but the key is enqueued after the delay for the change.
+    pub(crate) fn primary_with_delay<K: Kind>(&self, delay: fn(&Change<K>) -> Duration) -> Informer<K> {
         self.queue.primary.get_or_init(|| ApiResource::erase::<K>(&()));
-        self.watch::<K>(|change| change.latest().map(|object| Key::of(object.as_ref())).into_iter().collect())
+        self.watch_with_delay(move |change: &Change<K>| {
+            let key = change.latest().map(|object| Key::of(object.as_ref()));
+            (delay(change), Vec::from_iter(key))
+        })
     }
 
     /// Enqueues a key once, at startup.
