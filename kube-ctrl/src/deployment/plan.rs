@@ -147,7 +147,6 @@ fn create_new_replica_set(
     if size > 0 {
         actions.push(replica_sets::scaling_event(deployment, &name, 0, size));
     }
-    actions.extend(set_deployment_revision(deployment, &revision));
 
     if progress_deadline(deployment).is_some() {
         let message = format!("Created new replica set {name:?}");
@@ -156,7 +155,10 @@ fn create_new_replica_set(
 
         // Otherwise the first new pods would be compared with the previous ReplicaSet's, and not count as progress.
         patch.body["status"]["updatedReplicas"] = Value::Null;
+        patch.body["metadata"]["annotations"][history::REVISION] = revision.into();
         actions.push(patch.amend());
+    } else {
+        actions.extend(set_deployment_revision(deployment, &revision));
     }
     actions
 }

@@ -329,6 +329,19 @@ fn new_replicaset_resets_updated_replicas() {
 }
 
 #[test]
+fn new_replicaset_updates_deployment_once() {
+    for progress_deadline_seconds in [None, Some(9)] {
+        let spec = DeploymentSpec { progress_deadline_seconds, ..spec(1, json!(1), json!(0)) };
+        let plan = plan(&view(deployment(spec), vec![]), now());
+
+        let [Action::Create(..), Action::Event(_), Action::Amend(patch)] = &plan.actions[..] else {
+            panic!("{plan:?}")
+        };
+        assert_eq!(patch.body["metadata"]["annotations"][super::history::REVISION], "1");
+    }
+}
+
+#[test]
 fn recreate_keeps_old_replicaset_while_its_pods_terminate() {
     let mut spec = DeploymentSpec { revision_history_limit: Some(0), ..spec(0, json!(1), json!(0)) };
     spec.strategy.given_mut().type_ = Some("Recreate".into());
