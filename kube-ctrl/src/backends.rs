@@ -57,9 +57,12 @@ pub(crate) fn publishes_not_ready(service: &Service) -> bool {
 pub(crate) fn selected_pods(informer: &Informer<Pod>, service: &Service) -> Vec<std::sync::Arc<Pod>> {
     let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
     let mut found = label_index::with_labels(informer, namespace, selector(service));
+    found.retain(|pod| selects(service, &pod.metadata) && can_be_endpoint(pod));
     found
-        .retain(|pod| selects(service, &pod.metadata) && !pods::is_terminal(pod) && !pod_ips(pod).is_empty());
-    found
+}
+
+fn can_be_endpoint(pod: &Pod) -> bool {
+    !pods::is_terminal(pod) && !pod_ips(pod).is_empty()
 }
 
 /// Returns a pod's IPs from `podIPs`, falling back to `podIP`.
@@ -107,6 +110,9 @@ fn named_port(pod: &Pod, name: &str, protocol: &str) -> Option<i32> {
 
 /// Returns the Services affected by a pod change, or none if no field relevant to endpoints changed.
 pub(crate) fn affected_services(services: &Informer<Service>, change: &Change<Pod>) -> Vec<Key> {
+    if !change.versions().any(|pod| can_be_endpoint(pod)) {
+        return Vec::new();
+    }
     if let (Some(old), Some(new)) = (&change.old, &change.new)
         && endpoint_fields(old) == endpoint_fields(new)
     {
@@ -134,4 +140,27 @@ fn endpoint_fields(pod: &Pod) -> impl PartialEq + '_ {
     let subdomain = spec.and_then(|spec| spec.subdomain.as_deref());
     let state = (pods::is_ready(pod), pods::is_terminating(pod), pods::is_terminal(pod));
     (&pod.metadata.uid, &pod.metadata.labels, pod_ips(pod), pods::node_name(pod), hostname, subdomain, state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+    use std::sync::Arc;
+
+    #[test]
+    fn pod_affects_services_only_if_it_has_or_had_an_ip() {
+        let metadata = json!({"namespace": "n", "name": "web", "labels": {"app": "web"}});
+        let services = Informer::default();
+        add_indexes(&services, &Informer::default());
+        services
+            .apply(from_value(json!({"metadata": metadata, "spec": {"selector": {"app": "web"}}})).unwrap());
+
+        let pod =
+            |ip: &str| Arc::new(from_value(json!({"metadata": metadata, "status": {"podIP": ip}})).unwrap());
+        for (old, new, expected) in [(None, "", 0), (Some(""), "10.0.0.1", 1), (Some("10.0.0.1"), "", 1)] {
+            let change = Change { old: old.map(pod), new: Some(pod(new)) };
+            assert_eq!(affected_services(&services, &change).len(), expected, "{old:?} to {new}");
+        }
+    }
 }
