@@ -62,7 +62,7 @@ pub struct Config {
     /// How long after its creation a node may go without a first heartbeat before it counts as unreachable. Default: 1
     /// min.
     pub node_startup_grace: Duration,
-    /// How often node health is checked. Default: 5 s.
+    /// How often a node that is not ready is checked, and how soon an expired heartbeat is noticed. Default: 5 s.
     pub node_monitor_period: Duration,
     /// How many terminated pods are kept before the oldest are deleted; 0 keeps all. Default: 12500.
     pub terminated_pod_threshold: usize,

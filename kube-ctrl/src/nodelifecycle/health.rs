@@ -96,6 +96,20 @@ pub(super) fn is_heartbeat_expired(
     now.duration_since(heartbeat.observed_at) > limit
 }
 
+/// Returns how long a node stays ready without another heartbeat.
+pub(super) fn remaining_ready_time(
+    node: &Node,
+    heartbeat: &ObservedHeartbeat,
+    grace: HeartbeatGracePeriods,
+    now: Timestamp,
+) -> Duration {
+    // The limit keeps a grace period that stands for "never" from overflowing the timer.
+    const LIMIT: Duration = Duration::from_secs(3600);
+
+    let silence = Duration::try_from(now.duration_since(heartbeat.observed_at)).unwrap_or_default();
+    if is_ready(node) { grace.monitor.saturating_sub(silence).min(LIMIT) } else { Duration::ZERO }
+}
+
 /// Returns the node with its conditions set to `Unknown`, or `None` if it is already unreachable.
 pub(super) fn with_unknown_conditions(node: &Node, now: Timestamp) -> Option<Node> {
     if is_unreachable(node) {

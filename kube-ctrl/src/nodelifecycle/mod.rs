@@ -31,6 +31,8 @@ const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 /// The age up to which a Node that the controller first sees is logged as having joined.
 const JOIN_SECONDS: i64 = 10;
 
+type HeartbeatsByNode = HashMap<String, (Arc<Node>, health::ObservedHeartbeat)>;
+
 /// The `node-controller`, which updates node conditions, taints and pod readiness from node heartbeats.
 #[derive(Debug)]
 pub struct NodeLifecycleController {
@@ -43,7 +45,7 @@ pub struct NodeLifecycleController {
     period: Duration,
     /// Each node with its last heartbeat, timed on a [monotonic clock](Clock::steady) so that a wall clock jump does
     /// not look like missed heartbeats.
-    heartbeats: Mutex<HashMap<String, (Arc<Node>, health::ObservedHeartbeat)>>,
+    heartbeats: Arc<Mutex<HeartbeatsByNode>>,
     eviction_limiter: Mutex<EvictionLimiter>,
 }
 
@@ -89,7 +91,7 @@ impl NodeLifecycleController {
                 startup: config.node_startup_grace,
             },
             period: config.node_monitor_period,
-            heartbeats: Mutex::default(),
+            heartbeats: Arc::default(),
             eviction_limiter: Mutex::default(),
         }
     }
@@ -102,6 +104,8 @@ impl NodeLifecycleController {
 
     /// Records a node's latest heartbeat, and returns it with whether the node is seen for the first time.
     fn record_heartbeat(&self, node: &Arc<Node>, name: &str) -> (health::ObservedHeartbeat, bool) {
+        // The lock is taken first, so that a renewal that the watch records is not replaced by an older one.
+        let mut heartbeats = self.heartbeats.lock();
         let key = Key::new(NODE_LEASE_NAMESPACE, name);
         // A Lease that fails to decode may still have a valid `renewTime`.
         let undecodable = self.leases.unreadable().into_iter().find(|lease| lease.key() == key);
@@ -109,13 +113,27 @@ impl NodeLifecycleController {
             Some(lease) => lease.part::<LeaseSpec>("spec").renew_time,
             None => self.leases.get(&key).and_then(|lease| lease.spec.as_ref()?.renew_time.clone()),
         };
-        let mut heartbeats = self.heartbeats.lock();
         let step = self.clock.step();
         let previous = heartbeats.get(name).map(|(_, previous)| previous.shifted(step));
         let now = self.clock.steady().saturating_add(step).unwrap_or(Timestamp::MAX);
         let heartbeat = health::observe_heartbeat(previous.as_ref(), node, renewed, now);
         let is_new = heartbeats.insert(name.to_owned(), (node.clone(), heartbeat.shifted(-step))).is_none();
         (heartbeat, is_new)
+    }
+
+    /// Records the time of each Lease renewal as it arrives, so that ready nodes need not be polled.
+    fn watch_leases(&self) {
+        let heartbeats = self.heartbeats.clone();
+        let clock = self.clock;
+        self.leases.on_change(move |change| {
+            let Some(key) = change.latest().map(|lease| Key::of(lease.as_ref())) else { return };
+            if key.namespace == NODE_LEASE_NAMESPACE
+                && let Some((node, heartbeat)) = heartbeats.lock().get_mut(&key.name)
+            {
+                let renewed = change.new.as_ref().and_then(|lease| lease.spec.as_ref()?.renew_time.clone());
+                *heartbeat = health::observe_heartbeat(Some(heartbeat), node, renewed, clock.steady());
+            }
+        });
     }
 
     fn forget_node(&self, name: &str) -> Option<NodeLifecycleReconcileInput> {
@@ -167,6 +185,7 @@ impl Reconcile for NodeLifecycleController {
         // Pods are checked once a period. Reacting to each change would be a hot loop with a live kubelet, which
         // restores the Ready condition at once.
         wiring.primary::<Node>();
+        self.watch_leases();
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<NodeLifecycleReconcileInput>> {
@@ -205,7 +224,8 @@ impl Reconcile for NodeLifecycleController {
     }
 
     fn plan(&self, view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
-        plan::plan(view, now).again_after(self.period)
+        let quiet = health::remaining_ready_time(&view.node, &view.heartbeat, view.grace, now);
+        plan::plan(view, now).again_after(quiet.saturating_add(self.period))
     }
 
     fn count(

@@ -1,6 +1,8 @@
 use super::eviction_limiter::{EvictionDecision, EvictionLimiter, EvictionRates};
 use super::health::{self, observe_heartbeat};
 use super::taints::{NoExecuteTaintUpdate, desired_taints};
+use crate::runner::{Informers, Key, Reconcile};
+use crate::{Clock, Config};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -201,4 +203,27 @@ fn node_zone_prefers_beta_labels() {
     let labels = json!({"failure-domain.beta.kubernetes.io/zone": "z", "topology.kubernetes.io/region": "r"});
     let node = serde_json::from_value(json!({"metadata": {"labels": labels}})).unwrap();
     assert_eq!(super::zone_key(&node), "r:\0:z");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ready_node_is_next_checked_after_its_last_lease_renewal_expires() {
+    let informers = Informers::unresponsive();
+    let config = Config { clock: Clock::anchored(at("00:10:00")), ..Config::default() };
+    let controller = super::NodeLifecycleController::new(&informers, &config);
+    controller.watch_leases();
+    let seconds_to_next_check = async |ready: &str| {
+        controller.nodes.apply(node(&[("Ready", ready)], json!([])));
+        let view = controller.observe(&Key::cluster("n")).await.unwrap().unwrap();
+        controller.plan(&view, config.clock.now()).requeue.unwrap().as_secs()
+    };
+    assert_eq!(seconds_to_next_check("True").await, 45);
+
+    for namespace in ["kube-node-lease", "other"] {
+        tokio::time::advance(Duration::from_secs(10)).await;
+        let spec = json!({"renewTime": MicroTime(config.clock.now())});
+        let lease = json!({"metadata": {"namespace": namespace, "name": "n"}, "spec": spec});
+        controller.leases.apply(serde_json::from_value(lease).unwrap());
+    }
+    assert_eq!(seconds_to_next_check("True").await, 35);
+    assert_eq!(seconds_to_next_check("False").await, 5);
 }

@@ -3,7 +3,7 @@
 mod plan;
 
 use crate::metrics::MetricSample;
-use crate::pods::{self, Pod};
+use crate::pods::{self, BY_NODE, Pod};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::{Clock, Config, Result};
 use jiff::{SignedDuration, Timestamp};
@@ -48,6 +48,7 @@ pub type View = PodGcReconcileInput;
 impl PodGcController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+        informers.get::<Pod>().index(BY_NODE, pods::node_index_keys);
         Self {
             informers: informers.clone(),
             pods: informers.get(),
@@ -59,13 +60,13 @@ impl PodGcController {
     }
 
     /// Returns the nodes of bound pods that have been absent from the cache for the whole quarantine period.
-    fn nodes_past_quarantine(&self, pods: &[Arc<Pod>]) -> Vec<String> {
+    fn nodes_past_quarantine(&self) -> Vec<String> {
         let now = self.clock.steady();
-        let bound: BTreeSet<&str> =
-            pods.iter().map(|pod| pods::node_name(pod)).filter(|node| !node.is_empty()).collect();
+        let one_per_node = self.pods.first_per_index_key(BY_NODE, |_| true);
         let undecodable: BTreeSet<Key> = self.nodes.unreadable().iter().map(|node| node.key()).collect();
         let is_absent = |key: Key| self.nodes.get(&key).is_none() && !undecodable.contains(&key);
-        let absent = bound.into_iter().filter(|node| is_absent(Key::cluster(*node)));
+        let absent =
+            one_per_node.iter().map(|pod| pods::node_name(pod)).filter(|node| is_absent(Key::cluster(*node)));
         let mut missing = self.missing_since.lock();
         let before = std::mem::take(&mut *missing);
         for node in absent {
@@ -75,10 +76,10 @@ impl PodGcController {
         overdue.map(|(node, _)| node.clone()).collect()
     }
 
-    async fn find_deleted_nodes(&self, pods: &[Arc<Pod>]) -> Result<BTreeSet<String>> {
+    async fn find_deleted_nodes(&self) -> Result<BTreeSet<String>> {
         let nodes: Api<Node> = Api::all(self.informers.client());
         let mut deleted_nodes = BTreeSet::new();
-        for name in self.nodes_past_quarantine(pods) {
+        for name in self.nodes_past_quarantine() {
             if nodes.get_metadata_opt(&name).await?.is_none() {
                 deleted_nodes.insert(name);
             }
@@ -104,7 +105,7 @@ impl Reconcile for PodGcController {
 
     async fn observe(&self, _: &Key) -> Result<Option<PodGcReconcileInput>> {
         let pods = self.pods.list();
-        let deleted_nodes = self.find_deleted_nodes(&pods).await?;
+        let deleted_nodes = self.find_deleted_nodes().await?;
         let out =
             |node: &Arc<Node>| plan::is_out_of_service(node).then(|| node.metadata.name.clone()).flatten();
         let out_of_service = self.nodes.list().iter().filter_map(out).collect();
