@@ -178,7 +178,7 @@ async fn write_burst(events: impl IntoIterator<Item = EventRecord>, throttled: u
     let (recorder, writer) = Recorder::new(Client::new(service, "default"), Clock::starting_at(at(1)));
     events.into_iter().for_each(|event| recorder.record(event));
     drop(recorder);
-    writer.run(CancellationToken::new()).await;
+    tokio::spawn(writer.run(CancellationToken::new())).await.unwrap();
     bodies.lock().clone()
 }
 
