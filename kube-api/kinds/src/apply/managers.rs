@@ -276,12 +276,16 @@ impl FieldManagers {
         });
     }
 
-    /// Adds fields to those that `manager` owns.
-    pub(super) fn add_owned(&mut self, manager: &FieldManager<'_>, mut fields: FieldSet) {
+    /// Gives `manager` the added and modified fields, and takes the removed ones from it.
+    pub(super) fn update_owned(&mut self, manager: &FieldManager<'_>, changes: FieldChanges) {
+        let mut fields = FieldSet::default();
         // Upstream can store two entries for one manager.
         for entry in self.0.iter().filter(|entry| entry.belongs_to(manager)) {
             fields.union_with(entry.fields());
         }
+
+        fields.subtract(&changes.removed);
+        fields.union_with(changes.added_or_modified);
         self.set_owned(manager, &fields);
     }
 

@@ -101,6 +101,16 @@ fn containers(items: Value) -> Value {
 }
 
 #[test]
+fn update_adds_and_removes_fields_of_its_own_manager() {
+    let mut object = ApplyFixture::new("", "configmaps");
+    object.update("a", config_map(json!({"kept": "1", "changed": "1", "removed": "1"})));
+    object.update("a", config_map(json!({"kept": "1", "changed": "2", "added": "1"})));
+
+    let fields = json!({"f:data": {".": {}, "f:added": {}, "f:changed": {}, "f:kept": {}}});
+    object.assert_managed_fields(&[("a Update", fields)]);
+}
+
+#[test]
 fn field_set_round_trips_and_supports_set_operations() {
     let read = |value: Value| FieldSet::parse(&value.to_string()).unwrap();
     let all = json!({"f:a": {".": {}, "f:b": {}, "k:{\"x\":1}": {}}, "f:c": {"v:\"d\"": {}}});

@@ -3,6 +3,7 @@
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
+use super::compare::FieldChanges;
 use super::cross_version::ApiVersions;
 use super::managers::{FieldManager, FieldManagers, ObjectChange};
 use super::scope::ManagedFieldsScope;
@@ -23,7 +24,7 @@ pub fn managed_fields_after_create(
     }
 
     managers.0.retain_mut(|entry| entry.release(&[&fields]));
-    managers.add_owned(manager, fields);
+    managers.update_owned(manager, FieldChanges { added_or_modified: fields, ..FieldChanges::default() });
     managers.cap_update_managers();
     managers.into_json()
 }
@@ -64,10 +65,13 @@ pub fn managed_fields_after_update(
     let mut managers = FieldManagers::parse(managers);
     managers.follow_schema_changes(versions);
     let change = ObjectChange { old, new, version: &manager.api_version, changes, versions };
-    managers.release_changed(&change, None);
-    if !change.changes.added_or_modified.is_empty() {
-        managers.add_owned(manager, change.changes.added_or_modified);
+    if change.changes.added_or_modified.is_empty() {
+        managers.release_changed(&change, None);
+    } else {
+        managers.release_changed(&change, Some(manager));
+        managers.update_owned(manager, change.changes);
     }
+
     managers.cap_update_managers();
     managers.into_json()
 }
