@@ -16,6 +16,18 @@ pub trait Lookup: Send + Sync {
     async fn get(&self, group: &str, plural: &str, namespace: &str, name: &str)
     -> Result<Option<Arc<Value>>>;
 
+    /// Like [`Lookup::get`], for an object that is rarely read twice. Its `managedFields` may be missing.
+    #[doc(hidden)]
+    async fn get_once(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<Value>>> {
+        self.get(group, plural, namespace, name).await
+    }
+
     /// Lists the objects of a resource in one namespace, or in all namespaces if `namespace` is empty.
     async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>>;
 

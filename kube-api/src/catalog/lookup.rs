@@ -117,6 +117,26 @@ impl Lookup for ApiStateReader {
         self.get_cached(group, plural, namespace, name).await
     }
 
+    /// Keeps the object out of the decode cache, where it would displace those that every write needs.
+    async fn get_once(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<Value>>> {
+        let decoded = self.catalog().resource(group, plural).and_then(|kind| {
+            let cached =
+                self.verbatim_cache(&kind)?.get_with_own_writes(&keys::key(&kind, namespace, name))?;
+            Some(StoredObject::from(cached).live(&kind).ok()?.object)
+        });
+
+        match decoded.filter(|object| !is_deleting(object)) {
+            Some(decoded) => Ok(Some(Arc::new(decoded))),
+            None => self.lookup(group, plural, namespace, name).await,
+        }
+    }
+
     /// Reads an object's labels from the watch cache, or from the store if the cache has not seen the object yet.
     async fn labels(
         &self,

@@ -8,6 +8,7 @@ use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta, set_meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::SubresourceResponse;
@@ -32,8 +33,9 @@ pub(super) async fn issue(
 ) -> Result<SubresourceResponse> {
     let unavailable = || Error::Unavailable("this server has no key to sign tokens".to_owned());
     let tokens = authenticator.tokens.as_ref().filter(|tokens| tokens.can_sign()).ok_or_else(unavailable)?;
-    let account = registry.get(subject).await?.value(&subject.kind)?;
-    let uid = meta(&account, "uid");
+    let account = registry.get(subject).await?;
+    let account: ClaimSource = serde_json::from_slice(&account.bytes).map_err(Error::internal)?;
+    let uid = account.uid();
     check_uid(subject, meta(&request, "uid"), uid)?;
     let review = subject.review(Operation::Create, options.dry_run);
     registry
@@ -174,8 +176,8 @@ async fn bind_to_object(
         }
     };
     let missing = || Error::NotFound(Target::new("", plural, name));
-    let object = registry.lookup("", plural, namespace, name).await?.ok_or_else(missing)?;
-    let account = text(&object, "/spec/serviceAccountName");
+    let object = ClaimSource::read(registry, plural, namespace, name).await?.ok_or_else(missing)?;
+    let account = object.spec.service_account_name.as_deref().unwrap_or_default();
     if kind == "Pod" && account != subject.name {
         let message = format!(
             "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
@@ -184,7 +186,7 @@ async fn bind_to_object(
         return Err(Error::bad_request(message));
     }
     let expected = text(reference, "/uid");
-    let uid = meta(&object, "uid");
+    let uid = object.uid();
     if !expected.is_empty() && expected != uid {
         let detail = format!(
             "the UID in the bound object reference ({expected}) does not match the UID in record. The object might have been deleted and then recreated"
@@ -195,7 +197,7 @@ async fn bind_to_object(
     match kind {
         "Pod" => {
             claims.pod = bound;
-            claims.node = node_claim(registry, text(&object, "/spec/nodeName")).await?;
+            claims.node = node_claim(registry, object.spec.node_name.as_deref().unwrap_or_default()).await?;
         }
         "Secret" => claims.secret = bound,
         _ => claims.node = bound,
@@ -208,7 +210,44 @@ async fn node_claim(registry: &Registry, name: &str) -> Result<Option<BoundObjec
     if name.is_empty() {
         return Ok(None);
     }
-    let node = registry.lookup("", "nodes", "", name).await?;
-    let uid = node.map(|node| meta(&node, "uid").to_owned()).unwrap_or_default();
+    let node = ClaimSource::read(registry, "nodes", "", name).await?;
+    let uid = node.map(|node| node.uid().to_owned()).unwrap_or_default();
     Ok(Some(BoundObjectRef { name: name.to_owned(), uid }))
+}
+
+/// The fields of a ServiceAccount, pod, Secret or Node that a token's claims need.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ClaimSource {
+    metadata: ClaimSourceMetadata,
+    spec: ClaimSourceSpec,
+}
+
+#[derive(Default, Deserialize)]
+struct ClaimSourceMetadata {
+    uid: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ClaimSourceSpec {
+    service_account_name: Option<String>,
+    node_name: Option<String>,
+}
+
+impl ClaimSource {
+    /// Reads an object of the core group from the store. An undecodable object counts as empty.
+    async fn read(registry: &Registry, plural: &str, namespace: &str, name: &str) -> Result<Option<Self>> {
+        let Some(kind) = registry.catalog().resource("", plural) else { return Ok(None) };
+        let Some(stored) = registry.find(&kind, namespace, name).await? else { return Ok(None) };
+
+        Ok(Some(serde_json::from_slice(&stored.bytes).unwrap_or_else(|error| {
+            tracing::error!(plural, namespace, name, %error, "failed to decode stored object, treating it as empty");
+            Self::default()
+        })))
+    }
+
+    fn uid(&self) -> &str {
+        self.metadata.uid.as_deref().unwrap_or_default()
+    }
 }

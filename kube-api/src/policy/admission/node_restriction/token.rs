@@ -21,7 +21,7 @@ impl KubeletWriteRequest<'_> {
         if uid.is_empty() {
             return self.forbid("node requested token with a pod binding without a uid");
         }
-        let pod = self.lookup.get("", "pods", self.review.namespace, name).await?;
+        let pod = self.lookup.get_once("", "pods", self.review.namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
         if meta(&pod, "uid") != uid {
             return self.forbid(format!(
