@@ -8,7 +8,9 @@ use kube_api::{ApiServer, Builder, Result, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
+use crate::hooks::{FakeWebhookServer, patch_response};
 use crate::raw::{AdminFixture, admin};
+use crate::webhooks::register_webhooks;
 
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -103,6 +105,22 @@ async fn admission_plugins_can_be_enabled_and_disabled() {
     for (enable, disable) in [("Priority", "Priority"), ("PodNodeSelector", ""), ("", "NoEscalation")] {
         assert!(config(enable, disable).validate().is_err(), "{enable} {disable}");
     }
+}
+
+#[tokio::test]
+async fn disabled_admission_plugins_do_not_change_what_webhooks_see() {
+    let settings = config("", "LimitRanger Priority");
+    let admin = build_server(|builder| builder.admission_config(settings)).await.unwrap();
+    let patch = json!([{"op": "add", "path": "/data", "value": {"a": "b"}}]);
+    let hooks = FakeWebhookServer::start(move |_, _| Some(patch_response(&patch))).await;
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("a", json!({}))]).await;
+
+    let map = json!({"metadata": {"name": "a"}, "data": {"c": "d"}});
+    admin.post(&format!("{NAMESPACE}/configmaps"), map).await.ok();
+
+    let metadata = hooks.calls.lock().unwrap().last().unwrap().1["object"]["metadata"].clone();
+    assert_eq!(metadata.get("uid"), None);
+    assert!(metadata["managedFields"].is_array(), "{metadata}");
 }
 
 #[tokio::test]

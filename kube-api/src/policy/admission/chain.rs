@@ -1,7 +1,6 @@
 //! The admission chain, and the setup of its dynamic plugins: webhooks and admission policies.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -64,7 +63,7 @@ pub(crate) async fn add_dynamic_plugins(
         Arc::new(validating_policies),
         Arc::new(validating),
     ];
-    chain.dynamic_plugins = chain.plugins.len()..chain.plugins.len() + plugins.len();
+    chain.dynamic_plugins = plugins.to_vec();
     chain.plugins.extend(plugins);
     Ok(())
 }
@@ -73,8 +72,8 @@ pub(crate) async fn add_dynamic_plugins(
 #[derive(Debug)]
 pub(crate) struct AdmissionChain {
     pub(crate) plugins: Vec<Arc<dyn Admission>>,
-    /// The index range of the webhook and policy plugins in the chain.
-    dynamic_plugins: Range<usize>,
+    /// The webhook and policy plugins. Their positions change when other plugins are inserted or disabled.
+    dynamic_plugins: Vec<Arc<dyn Admission>>,
     /// Whether ResourceQuotas are enforced.
     pub(crate) has_quotas: bool,
     pub(crate) timings: AdmissionTimings,
@@ -85,7 +84,7 @@ impl AdmissionChain {
     pub(crate) fn new(plugins: Vec<Arc<dyn Admission>>) -> Self {
         Self {
             plugins,
-            dynamic_plugins: 0..0,
+            dynamic_plugins: Vec::new(),
             has_quotas: true,
             timings: AdmissionTimings::default(),
             manifest_reloads: Vec::new(),
@@ -95,6 +94,10 @@ impl AdmissionChain {
     /// Returns the plugins that handle a request, with their indexes.
     fn plugins(&self, review: &Review<'_>) -> impl Iterator<Item = (usize, &Arc<dyn Admission>)> {
         self.plugins.iter().enumerate().filter(move |(_, plugin)| plugin.handles(review))
+    }
+
+    fn is_dynamic(&self, plugin: &Arc<dyn Admission>) -> bool {
+        self.dynamic_plugins.iter().any(|dynamic| Arc::ptr_eq(dynamic, plugin))
     }
 
     /// Runs admission for a `CONNECT` request, which any plugin may reject.
@@ -148,7 +151,7 @@ impl AdmissionChain {
     ) -> Result<()> {
         let mut timer = self.timings.start_phase(AdmissionPhase::Admit, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
-            let outcome = match self.dynamic_plugins.contains(&index) {
+            let outcome = match self.is_dynamic(plugin) {
                 true => Box::pin(shown.admit(&**plugin, review, (object, old), lookup)).await,
                 false => plugin.admit(review, object, old, lookup).await,
             };
@@ -177,7 +180,7 @@ impl AdmissionChain {
 
         let mut timer = self.timings.start_phase(AdmissionPhase::Validate, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
-            let outcome = match self.dynamic_plugins.contains(&index) {
+            let outcome = match self.is_dynamic(plugin) {
                 true => Box::pin(shown.validate(&**plugin, review, (object, old), lookup)).await,
                 false => plugin.validate(review, object, old, lookup).await,
             };
