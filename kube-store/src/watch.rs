@@ -166,17 +166,32 @@ impl fmt::Debug for WatchStream {
 /// Requests a progress notification: an empty response with the store's current revision, sent once the watcher has
 /// delivered everything up to it. Several requests may be answered by one notification.
 #[derive(Clone)]
-pub struct WatchProgress(Arc<dyn Fn() + Send + Sync>);
+pub struct WatchProgress {
+    request: Arc<dyn Fn() + Send + Sync>,
+    is_exact: bool,
+}
 
 impl WatchProgress {
     /// Wraps an implementation's progress request callback.
     pub fn new(request: impl Fn() + Send + Sync + 'static) -> Self {
-        Self(Arc::new(request))
+        Self { request: Arc::new(request), is_exact: true }
+    }
+
+    /// Marks the notifications as not [exact](Self::is_exact).
+    #[must_use]
+    pub fn inexact(self) -> Self {
+        Self { is_exact: false, ..self }
+    }
+
+    /// Whether a notification follows all earlier events. With etcd before 3.4.31 and 3.5.13, it can overtake those
+    /// of a key that was created and deleted again. The watch fails when they arrive.
+    pub fn is_exact(&self) -> bool {
+        self.is_exact
     }
 
     /// Requests a progress notification. Does nothing if the stream has been dropped.
     pub fn request(&self) {
-        (self.0)();
+        (self.request)();
     }
 }
 
