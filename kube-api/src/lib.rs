@@ -63,8 +63,8 @@
 //!   writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
 //!   four times that while events keep coming, and 800 ms at most.
 //! - A watch can start from the events of the last five to ten minutes, within [`Config::watch_ring_bytes`]. Watches
-//!   survive a lost connection to the store, unless it has compacted their revision meanwhile or is restored from a
-//!   backup.
+//!   survive a lost connection to the store and can resume after a restart, unless the store has compacted their
+//!   revision meanwhile or is restored from a backup.
 //! - `meta.k8s.io/v1beta1` is not served as protobuf.
 //! - A URL has at most 65,534 bytes, and an HTTP/1.1 request at most 2,000 headers. An object nests at most 120 levels deep, including its `managedFields`,
 //!   which record a field 5 levels below its actual depth. A deeper object is rejected with 400, unless it is
@@ -83,6 +83,8 @@
 //!   so a test needs no controller.
 //! - A client error gets a 400 or 422 with its cause even where upstream returns 500 or gives no cause, and decoding
 //!   errors omit Go's types. A patch with another object's UID is a conflict.
+//! - A watch from a `resourceVersion` that the store has not reached gets 410. Upstream waits for that revision, which
+//!   after a restore hides all changes until then.
 //! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
 //! - List items include their `kind` unless [`Config::omit_list_item_kinds`] is set. Responses to review requests,
 //!   such as a TokenReview, have no `managedFields`.

@@ -103,7 +103,7 @@ impl ApiServerState {
     fn health_checks(&self, endpoint: &str, store_failure: Option<&'static str>) -> Vec<HealthCheckResult> {
         let failure = |fails: bool, reason| fails.then_some(reason);
         let catalog = self.registry.catalog();
-        let is_unsynced = catalog.caches().any(|(.., cache)| cache.stats().revision == 0);
+        let is_unsynced = catalog.caches().any(|(.., cache)| cache.revision() == 0);
         let mut checks: Vec<HealthCheckResult> = [("ping", None), ("log", None), ("etcd", store_failure)]
             .map(|(name, failure)| (name.to_owned(), failure))
             .into();

@@ -59,7 +59,7 @@ pub(super) struct WatchCacheInner {
     pub(super) history_bytes: usize,
     pub(super) replay_bytes: usize,
     pub(super) field_watch_replays: Arc<Semaphore>,
-    queue_limits: WatchQueueLimits,
+    pub(super) queue_limits: WatchQueueLimits,
     pub(super) bookmark_interval: Duration,
     read_wait_seconds: AtomicHistogram,
     pub(super) activity: WatchCacheActivity,
@@ -100,6 +100,11 @@ impl WatchCache {
     /// Returns whether the cache keeps only recent changes and no objects, so that reads must go to the store.
     pub fn is_history_only(&self) -> bool {
         self.0.is_history_only
+    }
+
+    /// Returns the cache's revision, which is 0 before the initial list.
+    pub fn revision(&self) -> Revision {
+        *self.0.revision.borrow()
     }
 
     /// Returns whether both handles refer to the same cache.

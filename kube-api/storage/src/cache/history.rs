@@ -1,19 +1,28 @@
 //! The recent changes of a resource, which let a watch start from a past resourceVersion.
 
+mod field_changes;
+
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_store::Revision;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::change::ObjectChange;
+use super::filter::ObjectFilter;
+pub(super) use field_changes::FieldChangeIndex;
 
 /// The minimum time that a change is kept if the byte limit allows. Matches how long a store keeps revisions
 /// before compaction.
 const MIN_RETENTION: Duration = Duration::from_secs(300);
 /// The number of most recent changes that are kept regardless of age, as upstream.
 const MIN_CHANGES: usize = 100;
+/// A watch that is behind by up to this many changes scans them instead of using an index.
+const MAX_SCANNED_CHANGES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct ChangeHistory {
@@ -24,12 +33,25 @@ pub(super) struct ChangeHistory {
     /// A point in time and the latest revision at that time, used to determine which changes are old enough
     /// to evict.
     checkpoint: Option<(Instant, Revision)>,
+    /// The revision of the list with which this history began.
+    pub(super) listed_at: Revision,
+    /// One index for each field that a resumed watch has selected by.
+    indexes: Vec<FieldChangeIndex>,
+    /// Locked for the duration of a backfill.
+    pub(super) backfill_failures: Arc<Mutex<BackfillFailures>>,
+}
+
+/// The latest revisions from which a backfill has failed. It is not tried again from these or earlier ones.
+#[derive(Debug, Default)]
+pub(super) struct BackfillFailures {
+    pub(super) index: Revision,
+    pub(super) changes: Revision,
 }
 
 impl ChangeHistory {
     /// Creates an empty history that starts after `revision`.
     pub(super) fn starting_after(revision: Revision) -> Self {
-        Self { evicted_through: revision, ..Self::default() }
+        Self { evicted_through: revision, listed_at: revision, ..Self::default() }
     }
 
     /// Appends a change, and passes the changes that are evicted to stay within `budget` to `on_evict`.
@@ -39,6 +61,9 @@ impl ChangeHistory {
         budget: usize,
         mut on_evict: impl FnMut(ObjectChange),
     ) {
+        self.indexes.retain(|index| !index.is_oversized());
+        self.indexes.iter_mut().for_each(|index| index.record(&change));
+
         self.bytes += change.entry.size();
         self.changes.push_back(change);
         while self.bytes > budget && self.changes.len() > 1 {
@@ -46,23 +71,52 @@ impl ChangeHistory {
         }
     }
 
-    /// Extends the history back to `after`, if it then stays within `budget`. `changes` must be all changes after
-    /// that revision, up to one in the history.
-    pub(super) fn backfill(&mut self, after: Revision, mut changes: Vec<ObjectChange>, budget: usize) {
-        let gap_end = self.evicted_through;
+    /// Extends the history back to `after` if it then stays within `budget`, and returns whether it did. `changes`
+    /// must be all changes after that revision, up to the history's start.
+    pub(super) fn backfill(&mut self, after: Revision, changes: Vec<ObjectChange>, budget: usize) -> bool {
         // Of a revision with several changes, only some may have been evicted.
-        let is_partly_evicted = self.changes.front().is_some_and(|first| first.revision <= gap_end);
-        if after >= gap_end || is_partly_evicted || changes.last().is_none_or(|last| last.revision < gap_end)
-        {
-            return;
-        }
-        changes.retain(|change| change.revision <= gap_end);
+        let is_partly_evicted =
+            self.changes.front().is_some_and(|first| first.revision <= self.evicted_through);
         let bytes = self.bytes + changes.iter().map(|change| change.entry.size()).sum::<usize>();
-        if bytes <= budget {
-            changes.into_iter().rev().for_each(|change| self.changes.push_front(change));
-            self.bytes = bytes;
-            self.evicted_through = after;
+        if after >= self.evicted_through || is_partly_evicted || bytes > budget {
+            return false;
         }
+
+        changes.into_iter().rev().for_each(|change| self.changes.push_front(change));
+        self.bytes = bytes;
+        self.evicted_through = after;
+
+        // An index that now covers less than the history is rebuilt on its next use.
+        self.indexes.retain(|index| index.start <= after);
+        true
+    }
+
+    /// Returns a revision from which a watch gets the same events as from `after`: the history's end if an index
+    /// shows that it has missed nothing, or else `after`.
+    pub(super) fn skip_unrelated(&mut self, filter: &ObjectFilter, after: Revision) -> Revision {
+        let Some((field, value)) = filter.exact_field() else { return after };
+        if self.since(after).is_ok_and(|mut missed| missed.nth(MAX_SCANNED_CHANGES).is_none()) {
+            return after;
+        }
+
+        if self.field_index(&filter.kind, field).is_unchanged(value, after) { self.end() } else { after }
+    }
+
+    /// Returns whether a watch can start after a revision without reading the store.
+    pub(super) fn can_resume(&mut self, filter: &ObjectFilter, after: Revision) -> bool {
+        self.skip_unrelated(filter, after) >= self.evicted_through
+    }
+
+    /// Returns the index of a field, which is built on first use.
+    pub(super) fn field_index(&mut self, kind: &Arc<Kind>, field: &str) -> &mut FieldChangeIndex {
+        let existing = self.indexes.iter().position(|index| index.field == field);
+        let at = existing.unwrap_or_else(|| {
+            let mut index = FieldChangeIndex::new(kind, field, self.evicted_through);
+            self.changes.iter().for_each(|change| index.record(change));
+            self.indexes.push(index);
+            self.indexes.len() - 1
+        });
+        &mut self.indexes[at]
     }
 
     /// Evicts expired changes from the history. Otherwise the last changes of a burst of writes would keep
@@ -80,6 +134,16 @@ impl ChangeHistory {
             self.changes.shrink_to(2 * self.changes.len());
         }
         self.checkpoint = self.changes.back().map(|last| (now, last.revision));
+    }
+
+    /// Returns the revision after which the history holds all changes.
+    pub(super) fn start(&self) -> Revision {
+        self.evicted_through
+    }
+
+    /// Returns a revision after which the cache has seen no change.
+    pub(super) fn end(&self) -> Revision {
+        self.last_revision().unwrap_or(self.evicted_through)
     }
 
     /// Returns the revision of the latest change.

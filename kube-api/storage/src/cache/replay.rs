@@ -1,5 +1,8 @@
 //! Replays changes from the store, for a watch that starts before the cache's in-memory history.
 
+mod backfill;
+mod store_changes;
+
 #[cfg(test)]
 mod tests;
 
@@ -7,12 +10,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use kube_api_schema::error::{Error, Result};
-use kube_store::{RangeRequest, Revision, WatchRequest};
+use kube_store::Revision;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::change::ObjectChange;
 use super::filter::ObjectFilter;
 use super::handle::{READY_TIMEOUT, WatchCache};
 use super::state::WatchStart;
@@ -33,36 +34,81 @@ const FULL_COOLDOWN_REVISIONS: f64 = 500_000.0;
 
 impl WatchCache {
     /// Starts a watch after a revision, replaying from the store any changes that the cache no longer holds.
+    /// Fails with `Expired` if the watch might miss a change.
     pub async fn watch_after(
         &self,
         filter: ObjectFilter,
         after: Revision,
         bookmarks: bool,
     ) -> Result<CacheWatcher> {
-        let expired = match self.watch(filter.clone(), WatchStart::After(after), bookmarks) {
-            Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
-            other => return other,
-        };
-        if let Some(watcher) = self.watch_if_unchanged(&filter, after, bookmarks).await {
-            return Ok(watcher);
+        self.reject_future_revision(after).await?;
+
+        match self.watch_from_memory(&filter, after, bookmarks) {
+            Err(expired @ Error::Expired(_)) if self.0.source.is_none() => {
+                let lists = self.0.state.lock().list_count();
+                let watcher = Box::pin(self.watch_from_store(&filter, after, bookmarks)).await;
+
+                // After a relist, the store may be a restored one.
+                watcher.filter(|_| self.0.state.lock().list_count() == lists).ok_or(expired)
+            }
+            other => other,
         }
-        let Some((budget, permit)) = self.replay_budget(&filter) else { return Err(expired) };
-        let mut watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks)?;
-        // Replay only up to the revision of the last cached change, because the store's watch reports no
-        // other revision unless asked. The watcher receives later changes from the cache.
-        let last = self.0.state.lock().history.last_revision();
-        let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
-        let mut remaining = budget;
-        let replayed =
-            tokio::time::timeout(READY_TIMEOUT, self.replay(&filter, after, last, &mut remaining)).await;
-        if let Some(permit) = permit {
-            let scanned = ((last - after) as f64 / FULL_COOLDOWN_REVISIONS).min(1.0);
-            release_after_cooldown(permit, scanned.max(1.0 - remaining as f64 / budget as f64));
+    }
+
+    /// Fails if the store has not reached a revision, as after a restore that has not raised its revision.
+    /// Waiting for it, as upstream does, would hide all changes until then from the client.
+    async fn reject_future_revision(&self, after: Revision) -> Result<()> {
+        if after <= self.revision() {
+            return Ok(());
         }
-        let mut missed = replayed.ok().flatten().ok_or(expired)?;
-        missed.retain(|delivery| delivery.revision() <= watcher.revision);
-        watcher.set_initial(missed);
-        Ok(watcher)
+
+        match tokio::time::timeout(READY_TIMEOUT, self.check_revision(after)).await {
+            Ok(Ok(()) | Err(kube_store::Error::Compacted { .. })) => Ok(()),
+            Ok(Err(kube_store::Error::FutureRevision { .. })) => {
+                Err(Error::Expired(format!("resource version {after} is newer than the store's")))
+            }
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) => Err(Error::Unavailable("the store does not respond".to_owned())),
+        }
+    }
+
+    fn watch_from_memory(
+        &self,
+        filter: &ObjectFilter,
+        after: Revision,
+        bookmarks: bool,
+    ) -> Result<CacheWatcher> {
+        let mut state = self.0.state.lock();
+        let start = WatchStart::After(state.history.skip_unrelated(filter, after));
+        state.watch(filter.clone(), start, bookmarks, self.0.queue_limits)
+    }
+
+    /// Starts a watch from before the history, in the cheapest way that applies.
+    async fn watch_from_store(
+        &self,
+        filter: &ObjectFilter,
+        after: Revision,
+        bookmarks: bool,
+    ) -> Option<CacheWatcher> {
+        let precedes_list = after < self.0.state.lock().history.listed_at;
+        let has_relisted = self.0.state.lock().list_count() > 1;
+        let may_read = if precedes_list { !has_relisted } else { self.0.replay_bytes > 0 };
+        if !may_read {
+            return None;
+        }
+
+        if let Some(watcher) = self.watch_if_unchanged(filter, after, bookmarks).await {
+            return Some(watcher);
+        }
+
+        if precedes_list {
+            self.backfill(filter, after).await;
+            if let Ok(watcher) = self.watch_from_memory(filter, after, bookmarks) {
+                return Some(watcher);
+            }
+        }
+
+        self.watch_with_replay(filter, after, bookmarks).await
     }
 
     /// Starts a watch on a single object if it has not changed since `after`. This covers most kubelet
@@ -80,13 +126,17 @@ impl WatchCache {
         self.entry(&key).filter(|entry| entry.revision() <= after)?;
         // Check that the start revision is not compacted. After a restore from backup, the store compacts the
         // revisions at which the client may have seen different data.
-        self.0.store.range(RangeRequest::key(key).at_revision(after).count_only()).await.ok()?;
+        self.check_revision(after).await.ok()?;
         Some(watcher)
     }
 
     /// Returns the byte limit for replaying changes from the store, with a concurrency permit if one is
     /// needed, or `None` if a relist is cheaper.
     fn replay_budget(&self, filter: &ObjectFilter) -> Option<(usize, Option<OwnedSemaphorePermit>)> {
+        if self.0.replay_bytes == 0 {
+            return None;
+        }
+
         let (held, history_bytes) = {
             let state = self.0.state.lock();
             (state.cached_bytes(), state.history.bytes)
@@ -100,52 +150,33 @@ impl WatchCache {
         Some((budget, Some(Arc::clone(&self.0.field_watch_replays).try_acquire_owned().ok()?)))
     }
 
-    /// Reads the changes after `after` up to `last` from the store. Returns `None` if they are
-    /// compacted or exceed `budget` bytes. If they fit, they also extend the in-memory history, because after a
-    /// restart thousands of watches resume from about the same revision.
-    async fn replay(
+    /// Starts a watch whose missed changes are read from the store for it alone.
+    async fn watch_with_replay(
         &self,
         filter: &ObjectFilter,
         after: Revision,
-        last: Revision,
-        budget: &mut usize,
-    ) -> Option<VecDeque<WatchMessage>> {
-        let (lists, history_budget) = {
-            let state = self.0.state.lock();
-            (state.list_count(), state.history_budget(self.0.history_bytes))
-        };
-        let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
-        let mut stream = self.0.store.watch(request).await.ok()?;
+        bookmarks: bool,
+    ) -> Option<CacheWatcher> {
+        let (budget, permit) = self.replay_budget(filter)?;
+        let mut watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks).ok()?;
+        let through = self.0.state.lock().history.end().min(watcher.revision);
+
         let mut missed = VecDeque::new();
-        let mut revision = after;
-        let mut all = Some(Vec::new());
-        let mut all_bytes = 0;
-        while revision < last {
-            // A built-in store always has its history ready, so nothing else would yield during a long replay.
-            tokio::task::coop::consume_budget().await;
-            let response = stream.next().await?.ok()?;
-            revision = response.revision;
-            for event in response.events {
-                *budget = budget
-                    .checked_sub(event.prev.as_ref().unwrap_or(&event.kv).bytes().max(event.kv.bytes()))?;
-                let change =
-                    ObjectChange::from_event_with_prev(event, revision, |kv| self.intern_entry(kv)).ok()?;
-                let Some(change) = change else { continue };
-                let watch_event = filter.event_type(&change).map(|view| change.to_watch_event(view));
-                missed.extend(watch_event.map(WatchMessage::Change));
-                all_bytes += change.entry.size();
-                match &mut all {
-                    Some(all) if all_bytes <= history_budget => all.push(change),
-                    _ => all = None,
-                }
-            }
+        let mut remaining = budget;
+        let read = self.read_changes(after, through, &mut remaining, |change| {
+            let event = filter.event_type(&change).map(|view| change.to_watch_event(view));
+            missed.extend(event.map(WatchMessage::Change));
+        });
+        let result = tokio::time::timeout(READY_TIMEOUT, read).await;
+
+        if let Some(permit) = permit {
+            let scanned = ((through - after) as f64 / FULL_COOLDOWN_REVISIONS).min(1.0);
+            release_after_cooldown(permit, scanned.max(1.0 - remaining as f64 / budget as f64));
         }
-        let mut state = self.0.state.lock();
-        // After a relist, the store may be a restored one.
-        if let Some(all) = all.filter(|_| state.list_count() == lists) {
-            state.history.backfill(after, all, history_budget);
-        }
-        Some(missed)
+
+        result.ok()??;
+        watcher.set_initial(missed);
+        Some(watcher)
     }
 }
 

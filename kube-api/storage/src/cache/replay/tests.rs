@@ -44,7 +44,7 @@ async fn churn(store: &MemoryStore, rng: &mut fastrand::Rng, changes: usize) -> 
     store.revision().await.unwrap()
 }
 
-fn drain_events(watcher: &mut CacheWatcher) -> Vec<(WatchEventType, Bytes)> {
+pub(super) fn drain_events(watcher: &mut CacheWatcher) -> Vec<(WatchEventType, Bytes)> {
     let all = std::iter::from_fn(|| watcher.next_initial().or_else(|| watcher.try_next().ok()));
     let change =
         |one| if let WatchMessage::Change(told) = one { Some((told.kind, told.entry.bytes())) } else { None };
@@ -125,14 +125,26 @@ async fn watch_of_unchanged_object_resumes_after_restart() {
             .watch_after(ObjectFilter { fields, labels: <_>::default(), ..wide.clone() }, seen, false)
             .await
     };
-    for name in ["changed", "absent"] {
-        assert!(matches!(watch(name).await, Err(Error::Expired(_))), "{name}");
-    }
     let mut same = watch("same").await.unwrap();
     store.compact(changed).await.unwrap();
-    assert!(matches!(watch("same").await, Err(Error::Expired(_))), "as after a restore");
+    for name in ["same", "changed", "absent"] {
+        assert!(matches!(watch(name).await, Err(Error::Expired(_))), "{name}, as after a restore");
+    }
     restarted.wait_for(put("same").await).await.unwrap();
     assert!(matches!(drain_events(&mut same)[..], [(WatchEventType::Modified, _)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_of_changed_object_gets_its_change_after_restart() {
+    let store = Arc::new(MemoryStore::new());
+    let object = r#"{"metadata":{"name":"a","labels":{"a":""}}}"#;
+    let seen = store.put("/x/a", object).await.unwrap();
+    store.put("/x/a", object).await.unwrap();
+
+    let (restarted, wide) = cache(&store, REPLAYING_CACHES[1], 64 << 10).await;
+    let narrow = ObjectFilter { fields: FieldSelector::parse("metadata.name=a").unwrap(), ..wide };
+    let mut watcher = restarted.watch_after(narrow, seen, false).await.unwrap();
+    assert!(matches!(drain_events(&mut watcher)[..], [(WatchEventType::Modified, _)]));
 }
 
 #[tokio::test(start_paused = true)]

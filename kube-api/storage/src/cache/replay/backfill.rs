@@ -1,0 +1,83 @@
+//! Extends the history to before the cache's first list. After a restart, thousands of watches resume from about
+//! the same revision, so they share one read of the store.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube_store::Revision;
+use tokio::time::timeout;
+
+use crate::cache::filter::ObjectFilter;
+use crate::cache::handle::{READY_TIMEOUT, WatchCache};
+use crate::cache::history::{BackfillFailures, FieldChangeIndex};
+
+/// The time limit of a backfill. It may outlast the watch that started it, because later ones need it too.
+const BACKFILL_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl WatchCache {
+    /// Tries to load what a watch needs to resume from memory. One backfill runs at a time.
+    pub(super) async fn backfill(&self, filter: &ObjectFilter, after: Revision) {
+        let cache = self.clone();
+        let filter = filter.clone();
+        let failures = Arc::clone(&self.0.state.lock().history.backfill_failures);
+
+        // An in-process client may stop polling, so a task holds the lock.
+        let task = tokio::spawn(async move {
+            if let Ok(mut failures) = timeout(READY_TIMEOUT, failures.lock()).await {
+                cache.backfill_locked(&filter, after, &mut failures).await;
+            }
+        });
+        _ = timeout(READY_TIMEOUT, task).await;
+    }
+
+    async fn backfill_locked(&self, filter: &ObjectFilter, after: Revision, failures: &mut BackfillFailures) {
+        let is_needed = || !self.0.state.lock().history.can_resume(filter, after);
+
+        if let Some((field, _)) = filter.exact_field()
+            && after > failures.index
+            && is_needed()
+            && self.backfill_index(filter, field, after).await.is_none()
+        {
+            failures.index = after;
+        }
+
+        if after > failures.changes && is_needed() && self.backfill_changes(after).await.is_none() {
+            failures.changes = after;
+        }
+    }
+
+    /// Extends a field's index, which keeps no objects and so can reach back further than the changes.
+    async fn backfill_index(&self, filter: &ObjectFilter, field: &str, after: Revision) -> Option<()> {
+        let through = self.0.state.lock().history.field_index(&filter.kind, field).start;
+        if through <= after {
+            return Some(());
+        }
+
+        let list_bytes = self.0.state.lock().cached_bytes();
+        let mut budget = list_bytes.max(self.0.replay_bytes).max(self.0.history_bytes);
+        let mut earlier = FieldChangeIndex::new(&filter.kind, field, after);
+        let read = self.read_changes(after, through, &mut budget, |change| earlier.record(&change));
+        timeout(BACKFILL_TIMEOUT, read).await.ok()??;
+
+        let mut state = self.0.state.lock();
+        (state.list_count() == 1)
+            .then(|| state.history.field_index(&filter.kind, field).prepend(earlier, through))
+    }
+
+    async fn backfill_changes(&self, after: Revision) -> Option<()> {
+        let through = self.0.state.lock().history.start();
+        let budget = self.0.state.lock().history_budget(self.0.history_bytes);
+        let mut free = budget.checked_sub(self.0.state.lock().history.bytes)?;
+
+        let mut changes = Vec::new();
+        let read = self.read_changes(after, through, &mut free, |change| changes.push(change));
+        timeout(BACKFILL_TIMEOUT, read).await.ok()??;
+
+        let mut state = self.0.state.lock();
+        let is_adjacent = state.list_count() == 1 && state.history.start() == through;
+        (is_adjacent && state.history.backfill(after, changes, budget)).then_some(())
+    }
+}
