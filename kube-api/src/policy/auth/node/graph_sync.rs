@@ -13,13 +13,17 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::cached_pods::CachedPods;
 use super::graph::{NodeGraph, NodeGraphVertex, decode_edges, fingerprint};
 use crate::catalog::ApiStateReader;
 use crate::catalog::view::{ReflectorEvent, StaticGroupResource, follow};
 
+const PODS: StaticGroupResource = ("", "pods");
+const SCHEDULED: &str = "fieldSelector=spec.nodeName!%3D";
+
 /// The watched kinds with their selectors. Unscheduled pods are skipped, because they grant no node any access.
 const WATCHED_KINDS: [(StaticGroupResource, &str); 5] = [
-    (("", "pods"), "fieldSelector=spec.nodeName!%3D"),
+    (PODS, SCHEDULED),
     (("", "persistentvolumes"), ""),
     (("storage.k8s.io", "volumeattachments"), ""),
     (("resource.k8s.io", "resourceslices"), ""),
@@ -43,6 +47,7 @@ const MIN_BLOCKING_LIST_LEN: usize = 2_000;
 #[derive(Debug)]
 pub(super) struct SyncedGraph {
     graph: RwLock<NodeGraph>,
+    cached_pods: Option<CachedPods>,
     /// The fingerprint of each processed object, by storage key.
     fingerprints: Mutex<HashMap<Bytes, u64>>,
     hasher: RandomState,
@@ -59,7 +64,9 @@ pub(super) struct SyncedGraph {
 impl SyncedGraph {
     /// Starts syncing the graph, until the registry is dropped.
     pub(super) fn start(reader: &ApiStateReader) -> Arc<Self> {
+        let pods = reader.filtered_watch_source(PODS, "", SCHEDULED);
         let synced = Arc::new(Self {
+            cached_pods: pods.map(|(cache, scheduled)| CachedPods { cache, scheduled }),
             graph: RwLock::default(),
             fingerprints: Mutex::default(),
             hasher: RandomState::new(),
@@ -151,6 +158,12 @@ impl SyncedGraph {
         if self.graph.read().has_path(node, object) {
             return true;
         }
+
+        let lacks_pods = self.unlisted.borrow().contains(&PODS.1);
+        if lacks_pods && self.cached_pods.as_ref().is_some_and(|pods| pods.has_path(node, object)) {
+            return true;
+        }
+
         let mut unlisted = self.unlisted.subscribe();
         let mut changed = self.changed.subscribe();
         let deadline = *self.sync_deadline.get_or_init(|| Instant::now() + INITIAL_SYNC_TIMEOUT);
@@ -174,12 +187,16 @@ impl SyncedGraph {
 #[cfg(test)]
 mod tests {
     use kube_api_kinds::kinds::Kinds;
+    use kube_api_schema::selector::FieldSelector;
+    use kube_api_storage::cache::{ObjectFilter, WatchCache};
+    use kube_store::{MemoryStore, StoreExt};
 
     use super::super::VertexType;
     use super::*;
 
     fn graph_without_pods() -> Arc<SyncedGraph> {
         Arc::new(SyncedGraph {
+            cached_pods: None,
             graph: RwLock::default(),
             fingerprints: Mutex::default(),
             hasher: RandomState::new(),
@@ -199,6 +216,35 @@ mod tests {
             Arc::new(CacheEntry::new(kind, format!("/pods/{name:04}").into(), pod.into(), 2).unwrap())
         });
         synced.apply_event("pods", &"/pods/".into(), ReflectorEvent::Replace(entries.collect())).await;
+    }
+
+    async fn cache_with_pod(pod: &'static str) -> CachedPods {
+        let store = Arc::new(MemoryStore::new());
+        store.put("/pods/n/p", pod).await.unwrap();
+
+        let kind = Arc::clone(Kinds::builtin().find("", "v1", "pods").unwrap());
+        let cache = WatchCache::start(kind.clone(), "/pods/".into(), store, &<_>::default(), <_>::default());
+        cache.wait_ready().await.unwrap();
+
+        let fields = FieldSelector::parse("spec.nodeName!=").unwrap();
+        let scheduled = ObjectFilter { kind, prefix: "/pods/".into(), labels: <_>::default(), fields };
+        CachedPods { cache, scheduled }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn node_authorizer_uses_cached_pods_until_they_are_in_graph() {
+        let pod = r#"{"metadata":{"namespace":"n","name":"p"},
+            "spec":{"nodeName":"one","imagePullSecrets":[{"name":"pull"}]}}"#;
+        let mut synced = Arc::into_inner(graph_without_pods()).unwrap();
+        synced.cached_pods = Some(cache_with_pod(pod).await);
+
+        let may_read = async |node: &str, namespace: &str, name: &str| {
+            synced.wait_for_path(node, &NodeGraphVertex::new(VertexType::Secret, namespace, name)).await
+        };
+        assert!(may_read("one", "n", "pull").await);
+        assert!(!may_read("two", "n", "pull").await);
+        assert!(!may_read("one", "other", "pull").await);
+        assert!(!may_read("one", "n", "p").await);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

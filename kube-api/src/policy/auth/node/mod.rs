@@ -3,6 +3,7 @@
 //! The authorizer sees only a request's path and selectors. The [`NodeRestriction`](crate::policy::admission)
 //! admission plugin checks the objects that a node writes.
 
+mod cached_pods;
 mod graph;
 mod graph_sync;
 mod references;

@@ -1,0 +1,42 @@
+//! Finds a node's references in the watch cache, while the graph is being built.
+
+use kube_api_storage::cache::{CacheEntry, ObjectFilter, WatchCache};
+
+use super::graph::{NodeGraph, NodeGraphVertex, decode_edges};
+
+/// The scheduled pods in the watch cache.
+///
+/// Adding all pods of a large cluster to the graph takes many seconds. Requests that waited for it would hold all
+/// seats of their priority level, and the nodes' other requests would be rejected.
+#[derive(Debug)]
+pub(super) struct CachedPods {
+    pub(super) cache: WatchCache,
+    /// The filter of the graph's watch, whose only requirement is on `spec.nodeName`.
+    pub(super) scheduled: ObjectFilter,
+}
+
+impl CachedPods {
+    /// Returns true only if a pod of `node` grants access to `object`. Indirect references are not found.
+    pub(super) fn has_path(&self, node: &str, object: &NodeGraphVertex) -> bool {
+        let mut filter = self.scheduled.clone();
+        filter.prefix = [&filter.prefix[..], object.namespace.as_bytes(), b"/"].concat().into();
+        for requirement in &mut filter.fields.requirements {
+            requirement.equal = true;
+            requirement.value = node.to_owned();
+        }
+
+        self.cache.list(&filter, 0).entries.iter().any(|pod| grants(pod, node, object))
+    }
+}
+
+fn grants(pod: &CacheEntry, node: &str, object: &NodeGraphVertex) -> bool {
+    // A substring search rules out most pods without decoding them.
+    let stored = pod.object().stored;
+    if !std::str::from_utf8(&stored).is_ok_and(|json| json.contains(&*object.name)) {
+        return false;
+    }
+
+    let mut graph = NodeGraph::default();
+    graph.set(&pod.key, decode_edges("pods", &stored).ok().flatten());
+    graph.has_path(node, object)
+}
