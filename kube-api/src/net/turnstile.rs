@@ -9,6 +9,8 @@ use tokio_util::task::AbortOnDropHandle;
 /// The length from which the global queue holds a backlog, rather than a few tasks that other threads have just
 /// woken. A worker whose own queue overflows moves 128 tasks there.
 const MIN_GLOBAL_BACKLOG: usize = 64;
+/// The number of further rounds for which a turn gives way to more urgent work, so that it is never starved.
+const MAX_DEFERRED_ROUNDS: usize = 7;
 
 /// Lets a fixed number of tasks proceed per round of the run queue, and holds back the others in FIFO order.
 ///
@@ -25,8 +27,19 @@ impl Turnstile {
 
     /// Waits for a turn. The future must be polled until it completes or is dropped, or it blocks others.
     pub(crate) async fn pass(&self) {
+        self.pass_deferring(|| false).await;
+    }
+
+    /// Waits like [`Self::pass`], and for a few more rounds while `has_urgent_work` returns true.
+    pub(crate) async fn pass_deferring(&self, has_urgent_work: impl Fn() -> bool) {
         let _turn = self.0.acquire().await;
-        next_round().await;
+
+        for _ in 0..=MAX_DEFERRED_ROUNDS {
+            next_round().await;
+            if !has_urgent_work() {
+                break;
+            }
+        }
     }
 
     /// Waits for a turn in a task of its own, for a caller that may stop polling.

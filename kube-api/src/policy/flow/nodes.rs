@@ -18,8 +18,11 @@ use super::plan::CompiledFlowSchema;
 use crate::net::turnstile::Turnstile;
 use crate::policy::auth::node_identity;
 
-/// The number of Lease renewals that may run in addition to the seats of their priority level.
-const SPARE_LEASE_SEATS: usize = 64;
+/// The number of Lease renewals that may run in addition to the seats of their priority level. 5,000 nodes
+/// send 500 per second, so none is queued while a write takes less than a second.
+const SPARE_LEASE_SEATS: usize = 512;
+/// The number of occupied spare seats from which lists and watches give way to Lease renewals.
+const URGENT_LEASE_RENEWALS: usize = 64;
 /// The default FlowSchema of node Leases. Renewals that an administrator classifies otherwise get no spare seats.
 const LEASE_SCHEMA: &str = "system-node-high";
 /// The number of lists and watches that start per round of the run queue.
@@ -128,8 +131,14 @@ impl NodeRequestPacer {
             NodeRequest::Resync => &self.resyncs,
             NodeRequest::Read => &self.reads,
         };
-        self.turnstile.pass().await;
+        self.turnstile.pass_deferring(|| self.has_urgent_renewals()).await;
         gate.pass(flow, level).await;
+    }
+
+    fn has_urgent_renewals(&self) -> bool {
+        let mut seats = self.spare_lease_seats.lock();
+        seats.retain(|(_, seat)| seat.strong_count() > 0);
+        seats.len() >= URGENT_LEASE_RENEWALS
     }
 }
 

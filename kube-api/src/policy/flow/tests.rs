@@ -294,9 +294,30 @@ async fn apf_backlog_gives_each_node_one_spare_lease_seat() {
     let held = seat("a").unwrap();
     assert!(seat("a").is_none());
     let others: Vec<_> = (0..1000).filter_map(|node| seat(&node.to_string())).collect();
-    assert_eq!(others.len(), 63);
+    assert_eq!(others.len(), 511);
     drop(held);
     assert!(seat("a").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_node_reads_give_way_to_many_lease_renewals() {
+    let schema = node_schema();
+    let pacer = NodeRequestPacer::new();
+    let _backlog = backlog(&schema).await;
+    let rounds_for_read = async || {
+        let mut read = Box::pin(pacer.wait(NodeRequest::Read, 0, &schema.level));
+        let mut rounds = 0;
+        while rounds < 100 && futures::poll!(read.as_mut()).is_pending() {
+            rounds += 1;
+        }
+        rounds
+    };
+
+    let renewals: Vec<_> = (0..64).map(|node| pacer.spare_lease_seat(&schema, &node.to_string())).collect();
+    assert_eq!(rounds_for_read().await, 8);
+
+    drop(renewals);
+    assert_eq!(rounds_for_read().await, 1);
 }
 
 #[tokio::test(start_paused = true)]
