@@ -80,6 +80,21 @@ async fn watch_from_resource_version_misses_no_events() {
 }
 
 #[tokio::test]
+async fn watch_resumes_after_restart() {
+    let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+    let admin = AdminFixture::with_store(store.clone(), kube_api::Config::default()).await;
+    let seen = admin.post(MAPS, config_map("a", "1")).await.ok();
+    admin.delete(&format!("{MAPS}/a")).await.ok();
+    drop(admin);
+
+    let admin = AdminFixture::with_store(store, kube_api::Config::default()).await;
+    let version = seen["metadata"]["resourceVersion"].as_str().unwrap();
+    let mut watch = WatchReader::start(&admin, &format!("resourceVersion={version}&timeoutSeconds=60")).await;
+    admin.post(MAPS, config_map("b", "1")).await.ok();
+    assert_eq!([watch.event().await, watch.event().await], [event("DELETED", "a"), event("ADDED", "b")]);
+}
+
+#[tokio::test]
 async fn watch_sends_deleted_when_object_leaves_selector() {
     let admin = admin().await;
     let mut watch = WatchReader::start(&admin, "labelSelector=l%3Din").await;
