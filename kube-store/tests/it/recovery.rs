@@ -1,6 +1,8 @@
 //! Disaster recovery tests: forcing a new cluster after quorum loss, and offline snapshot save and restore.
 
 use std::fs::File;
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use kube_store::engine::{Batch, Engine, LogEngine, MemoryEngine};
@@ -9,8 +11,11 @@ use kube_store::raft::{
     force_new_cluster_and_bump_revision,
 };
 use kube_store::{
-    Config, EmbeddedStore, Error, RangeRequest, SnapshotCheck, Store, StoreExt, WatchRequest, snapshot,
+    Config, EmbeddedStore, Error, EtcdConfig, EtcdServer, LeaseRequest, Member, PutRequest, RangeRequest,
+    SnapshotCheck, Store, StoreExt, TxnRequest, WatchRequest, snapshot,
 };
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 
 async fn open(network: &LocalNetwork, disk: &MemoryEngine, config: RaftConfig) -> RaftStore {
     let id = config.id;
@@ -187,4 +192,40 @@ async fn multi_page_snapshot_preserves_all_versions() {
     snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
     EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
     assert_eq!(versions(&EmbeddedStore::open(&restored, Config::default()).await.unwrap()).await, written);
+}
+
+#[tokio::test]
+async fn snapshot_without_history_keeps_keys_leases_and_records() {
+    let dir = tempfile::tempdir().unwrap();
+    let [running, stopped] = ["running", "stopped"].map(|name| dir.path().join(name));
+    let disk = MemoryEngine::default();
+    let store = Arc::new(EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap());
+    let hour = Duration::from_secs(3600);
+
+    store.lease(LeaseRequest::Grant { id: 7, ttl: hour }).await.unwrap();
+    store.put("color", "outdated").await.unwrap();
+    let puts = [PutRequest::new("gone", "outdated"), PutRequest::new("color", "red").with_lease(7)];
+    store.txn(TxnRequest::of(puts.map(Into::into))).await.unwrap();
+    store.put("large", vec![1; 100_000]).await.unwrap();
+    store.delete("gone").await.unwrap();
+    let records = store.records(vec![("auth/note".into(), Some("1".into()))]).await.unwrap();
+    let current = store.list("").await.unwrap();
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = EtcdConfig::new([format!("http://{}", listener.local_addr().unwrap())]);
+    tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, CancellationToken::new()));
+    let timeout = Duration::from_secs(60);
+    snapshot::download_without_history(&server, File::create_new(&running).unwrap(), timeout).await.unwrap();
+    snapshot::save_without_history(disk, File::create_new(&stopped).unwrap()).await.unwrap();
+
+    for file in [running, stopped] {
+        assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains("outdated"));
+
+        let restored = file.with_extension("restored");
+        EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
+        let store = EmbeddedStore::open(&restored, Config::default()).await.unwrap();
+        assert_eq!(store.list("").await.unwrap(), current);
+        assert_eq!(store.records(Vec::new()).await.unwrap(), records);
+        store.lease(LeaseRequest::TimeToLive { id: 7 }).await.unwrap();
+    }
 }

@@ -10,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use ring::digest::{Context, SHA256};
+use ring::digest::{Context, SHA256, digest};
 
 use super::encryption::AgeIdentity;
 use super::manifest::{FORMAT_VERSION, MANIFEST_FILE, SNAPSHOT_FILE};
@@ -18,6 +18,8 @@ use super::{Error, Manifest, Result, encryption};
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
+/// The size of reads. With small ones, gzip spends much of its time on copying its window.
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// Returns whether a file starts with the gzip or age magic bytes of a backup.
 ///
@@ -29,7 +31,8 @@ pub fn is_backup(path: &Path) -> Result<bool> {
     Ok(head.starts_with(GZIP_MAGIC) || head.starts_with(encryption::AGE_MAGIC))
 }
 
-/// Writes `files` and the snapshot to the archive, followed by the manifest with their hashes.
+/// Writes `files` and the snapshot to the archive, followed by the manifest with their hashes. The manifest
+/// already has that of the snapshot.
 pub(super) fn pack<W: Write>(
     out: W,
     files: &BTreeMap<String, Vec<u8>>,
@@ -40,19 +43,21 @@ pub(super) fn pack<W: Write>(
     let created = manifest.created.as_second().unsigned_abs();
     let mut append = |name: &str, size: u64, content: &mut dyn Read| {
         let mut header = tar::Header::new_gnu();
-        let mut content = HashingReader::new(content);
         header.set_size(size);
         header.set_mode(0o600);
         header.set_mtime(created);
-        tar.append_data(&mut header, name, &mut content).map(|()| content.into_hex_digest())
+        tar.append_data(&mut header, name, content)
     };
+
     for (name, content) in files {
-        manifest.files.insert(name.clone(), append(name, content.len() as u64, &mut &content[..])?);
+        append(name, content.len() as u64, &mut &content[..])?;
+        manifest.files.insert(name.clone(), hex::encode(digest(&SHA256, content)));
     }
-    let mut snapshot = File::open(snapshot)?;
-    manifest
-        .files
-        .insert(SNAPSHOT_FILE.into(), append(SNAPSHOT_FILE, snapshot.metadata()?.len(), &mut snapshot)?);
+
+    let snapshot = File::open(snapshot)?;
+    let size = snapshot.metadata()?.len();
+    append(SNAPSHOT_FILE, size, &mut BufReader::with_capacity(BUFFER_BYTES, snapshot))?;
+
     let text = serde_json::to_vec_pretty(manifest)?;
     append(MANIFEST_FILE, text.len() as u64, &mut &text[..])?;
     tar.into_inner()?.finish()
@@ -91,7 +96,7 @@ fn read_entries(
     plaintext: impl Read,
     dest_dir: Option<&Path>,
 ) -> io::Result<(Vec<u8>, BTreeMap<String, String>)> {
-    let mut tar = tar::Archive::new(GzDecoder::new(plaintext));
+    let mut tar = tar::Archive::new(BufReader::with_capacity(BUFFER_BYTES, GzDecoder::new(plaintext)));
     let mut manifest = Vec::new();
     let mut hashes = BTreeMap::new();
     for entry in tar.entries()? {
@@ -115,7 +120,7 @@ fn read_entries(
     // Reads to the end, because gzip and age verify integrity only at the end of the stream.
     let mut gzip = tar.into_inner();
     io::copy(&mut gzip, &mut io::sink())?;
-    io::copy(&mut gzip.into_inner(), &mut io::sink())?;
+    io::copy(&mut gzip.into_inner().into_inner(), &mut io::sink())?;
     Ok((manifest, hashes))
 }
 

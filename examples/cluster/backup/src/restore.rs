@@ -2,8 +2,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use kube_store::engine::LogEngine;
-use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, Store, StoreExt, snapshot};
+use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, Store, StoreExt};
 
 use super::manifest::SNAPSHOT_FILE;
 use super::staging_dir::{StagingDir, StagingKind};
@@ -70,17 +69,14 @@ impl Restore {
                 error => error.into(),
             },
         )?;
+
+        let store = EmbeddedStore::open(store, Config::default()).await?;
         let Some(current) = cluster_revision(&store).await? else {
             return Err(Error::refused(file, "holds no Kubernetes cluster below /registry"));
         };
-        let increment = revision_bump(current, config.now);
-        let bump = move || {
-            Ok(snapshot::bump_revision(
-                &mut LogEngine::open(&store).map_err(Error::io_at(&store))?,
-                increment,
-            )?)
-        };
-        let revision = run_blocking(file, bump).await?;
+        let revision = current.saturating_add_unsigned(revision_bump(current, config.now));
+        store.raise_revision(revision).await?;
+
         Ok(Self {
             staged,
             data_dir: data_dir.to_owned(),
@@ -210,8 +206,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 /// Returns the store's revision, or `None` if it holds no cluster.
-async fn cluster_revision(store: &Path) -> Result<Option<Revision>> {
-    let store = EmbeddedStore::open(store, Config::default()).await?;
+async fn cluster_revision(store: &EmbeddedStore) -> Result<Option<Revision>> {
     let namespace =
         store.get(DEFAULT_NAMESPACE_KEYS[0]).await?.or(store.get(DEFAULT_NAMESPACE_KEYS[1]).await?);
     Ok(namespace.and(Some(store.status().await?.revision)))

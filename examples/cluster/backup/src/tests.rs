@@ -145,3 +145,17 @@ async fn restore_removes_only_abandoned_staging_directories() {
     Restore::stage(&snapshot, &dir, &RestoreConfig::new(now())).await.unwrap();
     assert!(running.dir().exists() && !dir.join(".restore-killed").exists());
 }
+
+#[tokio::test]
+async fn backup_refuses_corrupt_snapshot() {
+    let temp = tempfile::tempdir().unwrap();
+    let [dir, file] = ["data", "backup"].map(|name| temp.path().join(name));
+    let snapshot = create_data_dir(&dir, DEFAULT_NAMESPACE_KEY, "first").await;
+    let mut bytes = fs::read(&snapshot).unwrap();
+    bytes[5000] ^= 1;
+    fs::write(&snapshot, bytes).unwrap();
+
+    let written = Backup::new(&dir, "one", now()).write(&snapshot, &file);
+    assert!(matches!(written, Err(Error::Refused { .. })), "{written:?}");
+    assert!(!file.exists());
+}

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use super::manifest::FORMAT_VERSION;
+use super::manifest::{FORMAT_VERSION, SNAPSHOT_FILE};
 use super::{Error, Manifest, PartialFile, Recipient, Result, archive, encryption};
 
 /// The entries of a data directory that hold cluster settings. Machine-specific files are not backed up.
@@ -41,10 +41,10 @@ impl Backup {
     /// Returns [`Error::Io`] if I/O fails or the file already exists, and [`Error::Refused`] if the snapshot
     /// is corrupt.
     pub fn write(&self, snapshot: &Path, to: &Path) -> Result<Manifest> {
-        kube_store::snapshot::verify(snapshot)
+        let snapshot_hash = kube_store::snapshot::verified_sha256(snapshot)
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
         let files = self.read_files()?;
-        let mut manifest = self.manifest();
+        let mut manifest = self.manifest(snapshot_hash);
         let io_error = Error::io_at(to);
         let parent_dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let partial = PartialFile::create(parent_dir).map_err(io_error)?;
@@ -65,13 +65,13 @@ impl Backup {
         Ok(manifest)
     }
 
-    fn manifest(&self) -> Manifest {
+    fn manifest(&self, snapshot_hash: String) -> Manifest {
         Manifest {
             format: FORMAT_VERSION,
             created: self.created,
             node: self.node.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            files: BTreeMap::new(),
+            files: BTreeMap::from([(SNAPSHOT_FILE.into(), snapshot_hash)]),
         }
     }
 

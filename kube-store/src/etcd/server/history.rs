@@ -40,6 +40,17 @@ const PAGE_SIZE: usize = 1024;
 /// How often a read of the current keys starts over after a compaction has overtaken it.
 const MAX_RESTARTS: usize = 5;
 
+/// The gRPC metadata key with which a Snapshot request asks for [`History::Omitted`]. etcd ignores it.
+pub(super) const OMIT_HISTORY_KEY: &str = "kube-store-omit-history";
+
+/// Whether a snapshot has the overwritten and deleted versions of keys.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum History {
+    Included,
+    /// The snapshot is as if the store had just been compacted. It has only the leases that have keys.
+    Omitted,
+}
+
 /// The retained history up to one revision, with compressed values.
 #[derive(Debug)]
 pub(super) struct MvccHistorySnapshot {
@@ -54,6 +65,21 @@ pub(super) struct MvccHistorySnapshot {
 type KeyVersion = (Bytes, StoredKeyVersion);
 
 impl MvccHistorySnapshot {
+    /// Reads the keys and the leases for a snapshot at the current revision.
+    pub(super) async fn read_with_leases(
+        store: &dyn Store,
+        history: History,
+    ) -> Result<(Self, Vec<pb::LeaseRecord>)> {
+        match history {
+            History::Included => Ok((Self::read(store, None).await?, leases(store).await?)),
+            History::Omitted => {
+                let current = Self::read_current(store).await?;
+                let leases = current.attached_leases(store).await?;
+                Ok((current, leases))
+            }
+        }
+    }
+
     /// Reads the history up to `revision`, or up to the current revision if `None`.
     pub(super) async fn read(store: &dyn Store, revision: Option<Revision>) -> Result<Self> {
         loop {
@@ -68,7 +94,7 @@ impl MvccHistorySnapshot {
     }
 
     /// Reads the keys at the current revision, without history.
-    pub(super) async fn read_current(store: &dyn Store) -> Result<Self> {
+    async fn read_current(store: &dyn Store) -> Result<Self> {
         let mut restarts = 0;
         loop {
             // A read is linearizable, whereas the status may come from a member that lags.
@@ -81,7 +107,7 @@ impl MvccHistorySnapshot {
     }
 
     /// Reads the leases of the keys that existed at the compaction revision.
-    pub(super) async fn attached_leases(&self, store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
+    async fn attached_leases(&self, store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
         let mut ids = BTreeSet::from_iter(self.base.iter().map(|(_, version)| version.lease));
         ids.remove(&0);
 
@@ -245,7 +271,7 @@ pub(super) fn revision_key(main: Revision, sub: i64) -> Vec<u8> {
 }
 
 /// Returns all leases as etcd's lease records.
-pub(super) async fn leases(store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
+async fn leases(store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
     let LeaseResponse::Leases(ids) = store.lease(LeaseRequest::List).await? else { return Ok(Vec::new()) };
     let mut leases = Vec::with_capacity(ids.len());
     for id in ids {

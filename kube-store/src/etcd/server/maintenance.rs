@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::convert;
 use super::etcd_server::{EtcdServer, RpcResult, VERSION};
 use super::group::ResponseHeaderFields;
-use super::history::{self, MvccHistorySnapshot};
+use super::history::{History, MvccHistorySnapshot, OMIT_HISTORY_KEY};
 use super::metrics::GaugeGuard;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Error, Revision};
@@ -68,7 +68,7 @@ fn send_snapshot(
         // Stop if the client has disconnected.
         sender.blocking_send(Ok(response)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
     };
-    let mut hash = Sha256::new();
+    let mut hash = Context::new(&SHA256);
     while remaining > 0 {
         let mut chunk =
             vec![0; SNAPSHOT_CHUNK_BYTES.min(usize::try_from(remaining).unwrap_or(SNAPSHOT_CHUNK_BYTES))];
@@ -77,7 +77,7 @@ fn send_snapshot(
         remaining -= chunk.len() as u64;
         send(chunk.into(), remaining)?;
     }
-    send(hash.finalize().to_vec().into(), 0)
+    send(Bytes::copy_from_slice(hash.finish().as_ref()), 0)
 }
 
 #[async_trait]
@@ -167,11 +167,16 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
     type SnapshotStream = ReceiverStream<SnapshotChunk>;
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> RpcResult<Self::SnapshotStream> {
+        let requested = if request.metadata().contains_key(OMIT_HISTORY_KEY) {
+            History::Omitted
+        } else {
+            History::Included
+        };
         self.authorize_admin(request).await?;
         let start = Instant::now();
         let store = self.group.local_store(&*self.store).await;
-        let history = MvccHistorySnapshot::read(store, None).await.map_err(convert::status)?;
-        let leases = history::leases(store).await.map_err(convert::status)?;
+        let (history, leases) =
+            MvccHistorySnapshot::read_with_leases(store, requested).await.map_err(convert::status)?;
         let records = store.records(Vec::new()).await.map_err(convert::status)?;
         let (sender, receiver) = mpsc::channel(SNAPSHOT_QUEUE_LEN);
         let header_fields = self.group.header_fields();

@@ -5,11 +5,14 @@ mod alarm;
 mod auth;
 mod bolt;
 mod check;
+mod checksum;
 mod client_identity;
 mod cluster;
 mod convert;
 #[cfg(any(test, feature = "testing"))]
 mod decode;
+#[cfg(feature = "etcd")]
+mod download;
 mod election;
 mod etcd_server;
 mod gateway;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufReader, Read, Seek, SeekFrom};
+use std::io::{BufReader, Read, Seek};
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::bolt::read::BoltReader;
+use super::checksum;
 use super::history::{FINISHED_COMPACT_KEY, KEY_BUCKET, LEASE_BUCKET, META_BUCKET, SCHEDULED_COMPACT_KEY};
 use crate::engine::{Batch, Engine};
 use crate::etcd::r#gen::etcdserverpb as pb;
@@ -36,8 +36,8 @@ pub enum SnapshotCheck {
 
 /// Restores `snapshot` into an empty engine and returns its revision.
 pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn Engine) -> Result<Revision> {
-    let mut file = File::open(snapshot).map_err(Error::storage)?;
-    let length = checked_length(&mut file, check)?;
+    let file = File::open(snapshot).map_err(Error::storage)?;
+    let length = checked_length(&file, check)?;
     let mut empty = true;
     let found = engine.scan(&[], &mut |_, _| {
         empty = false;
@@ -55,36 +55,12 @@ pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn En
     MvccState::load(engine, Instant::now()).map(|state| state.head())
 }
 
-/// Verifies the snapshot's SHA-256 if required, and returns the database's length without it.
-pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u64> {
-    /// The smallest bbolt page size. The database's length is a multiple of it, so any remaining bytes of a
-    /// snapshot file are the checksum.
-    const MIN_PAGE_SIZE: u64 = 512;
-    let length = file.metadata().map_err(Error::storage)?.len();
-    let sum_length = length % MIN_PAGE_SIZE;
-    if sum_length != 32 {
-        return match check {
-            SnapshotCheck::Required => Err(Error::corrupt("the snapshot has no checksum")),
-            SnapshotCheck::Skipped => Ok(length),
-        };
+/// Verifies the snapshot's SHA-256 if required, and returns the file's length.
+fn checked_length(file: &File, check: SnapshotCheck) -> Result<u64> {
+    if check == SnapshotCheck::Required {
+        checksum::verify(file)?;
     }
-    let length = length - sum_length;
-    let mut hash = Sha256::new();
-    let mut buffer = vec![0; 1 << 16];
-    let mut rest = file.by_ref().take(length);
-    loop {
-        match rest.read(&mut buffer).map_err(Error::storage)? {
-            0 => break,
-            read => hash.update(buffer.get(..read).unwrap_or_default()),
-        }
-    }
-    let mut sum = [0; 32];
-    file.read_exact(&mut sum).map_err(Error::storage)?;
-    if check == SnapshotCheck::Required && hash.finalize().as_slice() != sum {
-        return Err(Error::corrupt("snapshot checksum mismatch"));
-    }
-    file.seek(SeekFrom::Start(0)).map_err(Error::storage)?;
-    Ok(length)
+    Ok(file.metadata().map_err(Error::storage)?.len())
 }
 
 /// Returns the current values of a snapshot's keys that start with one of `prefixes`, without loading the others.
@@ -116,8 +92,8 @@ pub fn read_prefixes(snapshot: &Path, prefixes: &[&str]) -> Result<BTreeMap<Byte
 /// Reads all entries of a snapshot by bucket. Fails if the checksum is wrong.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn snapshot_entries(snapshot: &Path) -> Result<BTreeMap<Vec<u8>, BucketEntries>> {
-    let mut file = File::open(snapshot).map_err(Error::storage)?;
-    let length = checked_length(&mut file, SnapshotCheck::Required)?;
+    let file = File::open(snapshot).map_err(Error::storage)?;
+    let length = checked_length(&file, SnapshotCheck::Required)?;
     let mut reader = BoltReader::open(BufReader::new(file), length)?;
     let mut all = BTreeMap::new();
     for bucket in reader.buckets()? {

@@ -1,23 +1,24 @@
-//! Snapshots in etcd's format, taken without an etcd server.
+//! Snapshots in etcd's format.
 //! [`EmbeddedStore::restore`](crate::EmbeddedStore::restore) restores them.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use std::io::BufWriter;
 use std::path::Path;
 
 use bytes::Bytes;
-use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::history::{self, MvccHistorySnapshot};
-use super::restore::checked_length;
+use super::checksum;
+use super::history::{History, MvccHistorySnapshot};
 use crate::driver::MvccDriver;
 use crate::engine::{Batch, Engine, has_prefix};
 use crate::etcd::r#gen::etcdserverpb::LeaseRecord;
 use crate::mvcc::{MvccChange, MvccState};
-use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
+use crate::{Config, Error, Result, Revision, Store};
 
+#[cfg(feature = "etcd")]
+pub use super::download::download_without_history;
 pub use super::restore::read_prefixes;
 
 /// Writes a snapshot of `engine`, which holds a standalone store or a Raft member's data, to an empty file
@@ -25,6 +26,15 @@ pub use super::restore::read_prefixes;
 ///
 /// A member's snapshot includes every write in its Raft log, because any of them may have been acknowledged.
 pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
+    save_engine(engine, file, History::Included).await
+}
+
+/// Like [`save`], but leaves out overwritten and deleted versions, and leases without keys.
+pub async fn save_without_history(engine: impl Engine, file: File) -> Result<Revision> {
+    save_engine(engine, file, History::Omitted).await
+}
+
+async fn save_engine(engine: impl Engine, file: File, history: History) -> Result<Revision> {
     let now = Instant::now();
     let load = move || match has_prefix(&engine, b"rs") {
         true => {
@@ -41,8 +51,7 @@ pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
     };
     let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
     let store = MvccDriver::start(state, Config::default());
-    let history = MvccHistorySnapshot::read(&store, None).await?;
-    let leases = history::leases(&store).await?;
+    let (history, leases) = MvccHistorySnapshot::read_with_leases(&store, history).await?;
     let records = store.records(Vec::new()).await?;
     write_file(file, history, leases, records).await
 }
@@ -53,8 +62,7 @@ pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
 /// # Errors
 /// [`Error::Compacted`] if compactions keep overtaking the read, which starts over five times.
 pub async fn save_current(store: &dyn Store, file: File) -> Result<Revision> {
-    let current = MvccHistorySnapshot::read_current(store).await?;
-    let leases = current.attached_leases(store).await?;
+    let (current, leases) = MvccHistorySnapshot::read_with_leases(store, History::Omitted).await?;
     write_file(file, current, leases, BTreeMap::new()).await
 }
 
@@ -66,22 +74,9 @@ async fn write_file(
 ) -> Result<Revision> {
     let revision = history.revision;
     let write =
-        move || append_checksum(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
+        move || checksum::append(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
     tokio::task::spawn_blocking(write).await.map_err(|_| Error::closed())?.map_err(Error::storage)?;
     Ok(revision)
-}
-
-/// Appends the file's SHA-256 to it and syncs it.
-fn append_checksum(mut file: File) -> io::Result<()> {
-    file.rewind()?;
-    let mut hash = Sha256::new();
-    let mut reader = BufReader::new(&file);
-    let mut buffer = vec![0; 1 << 16];
-    while let read @ 1.. = reader.read(&mut buffer)? {
-        hash.update(buffer.get(..read).unwrap_or_default());
-    }
-    file.write_all(&hash.finalize())?;
-    file.sync_all()
 }
 
 /// Verifies the SHA-256 at the end of a snapshot. Blocks.
@@ -89,7 +84,12 @@ fn append_checksum(mut file: File) -> io::Result<()> {
 /// # Errors
 /// [`Error::Corrupt`] if the file is truncated, corrupt or not a snapshot.
 pub fn verify(file: &Path) -> Result<()> {
-    checked_length(&mut File::open(file).map_err(Error::storage)?, SnapshotCheck::Required).map(drop)
+    verified_sha256(file).map(drop)
+}
+
+/// Like [`verify`], but also returns the SHA-256 of the whole file in hexadecimal, from the same pass.
+pub fn verified_sha256(file: &Path) -> Result<String> {
+    checksum::verify(&File::open(file).map_err(Error::storage)?).map(hex::encode)
 }
 
 /// Raises the revision of a restored store by `by` and marks all history as compacted, so that watchers of

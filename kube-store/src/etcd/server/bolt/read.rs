@@ -110,7 +110,10 @@ impl<R: Read + Seek> BoltReader<R> {
         let mut head = [0; HEADER_LEN];
         let at = id.checked_mul(self.page_size).filter(|_| id < self.pages);
         let at = at.ok_or_else(|| corrupt_file("an out-of-bounds page"))?;
-        self.source.seek(SeekFrom::Start(at)).map_err(Error::storage)?;
+        // Most pages follow the last one, and a seek would discard the source's buffer.
+        if self.source.stream_position().map_err(Error::storage)? != at {
+            self.source.seek(SeekFrom::Start(at)).map_err(Error::storage)?;
+        }
         self.source.read_exact(&mut head).map_err(Error::storage)?;
         let pages = u64::from(u32_at(&head, 12).unwrap_or(0)) + 1;
         if u64_at(&head, 0) != Some(id) || pages > self.pages - id {

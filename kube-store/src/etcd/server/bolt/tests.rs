@@ -45,6 +45,15 @@ fn bolt_buckets_of_all_sizes_round_trip() {
 }
 
 #[test]
+fn bolt_file_of_page_sized_values_has_little_padding() {
+    let entries: KeyValuePairs = (0..700u32).map(|n| (n.to_be_bytes().to_vec(), vec![1; 4100])).collect();
+    let file = write(&[("key", entries.clone())]);
+
+    assert!(file.len() < 700 * 5000, "{}", file.len());
+    assert_eq!(read(&file, "key").unwrap().unwrap(), entries);
+}
+
+#[test]
 fn bolt_reader_rejects_cyclic_tree() {
     let many: KeyValuePairs = (0..1000u32).map(|n| (n.to_be_bytes().to_vec(), vec![0; 40])).collect();
     let mut file = write(&[("many", many)]);
@@ -58,8 +67,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn bolt_reader_never_panics_on_corruption_or_truncation(at in 0usize..30_000, flip in 1u8.., cut in 0usize..30_000) {
-        let entries: KeyValuePairs = (0..300u32).map(|n| (n.to_be_bytes().to_vec(), vec![1; 40])).collect();
+    fn bolt_reader_never_panics_on_corruption_or_truncation(at in 0usize..58_000, flip in 1u8.., cut in 0usize..58_000) {
+        let entries: KeyValuePairs = (0..600u32).map(|n| (n.to_be_bytes().to_vec(), vec![1; 40])).collect();
         let mut file = write(&[("key", entries)]);
         if let Some(byte) = file.get_mut(at) {
             *byte ^= flip;

@@ -7,6 +7,9 @@ use super::{
 };
 
 const PAGE_SIZE: usize = 4096;
+/// The size up to which a leaf is filled, with overflow pages. Values are often about as large as a page, so leaves of
+/// one page would be up to half padding.
+const LEAF_SIZE: usize = 8 * PAGE_SIZE;
 
 /// A streaming writer of a bbolt database file.
 #[derive(Debug)]
@@ -40,9 +43,8 @@ struct UnwrittenPageElement {
 }
 
 impl PageBuilder {
-    fn fits(&self, key: &[u8], value: &[u8]) -> bool {
-        self.elements.is_empty()
-            || HEADER_LEN + self.bytes + HEADER_LEN + key.len() + value.len() <= PAGE_SIZE
+    fn fits(&self, key: &[u8], value: &[u8], size: usize) -> bool {
+        self.elements.is_empty() || HEADER_LEN + self.bytes + HEADER_LEN + key.len() + value.len() <= size
     }
 
     fn push(&mut self, link: u64, key: &[u8], value: &[u8]) {
@@ -57,7 +59,7 @@ impl PageBuilder {
     fn encode(&self, id: u64, kind: u16) -> Vec<u8> {
         let length = (HEADER_LEN + self.bytes).next_multiple_of(PAGE_SIZE);
         let mut page = Vec::with_capacity(length);
-        // At most one element exceeds the page size, so the element count fits in a `u16` and the overflow
+        // At most one element exceeds `LEAF_SIZE`, so the element count fits in a `u16` and the overflow
         // page count in a `u32`.
         write_page_header(&mut page, id, kind, self.elements.len() as u16, (length / PAGE_SIZE - 1) as u32);
         let mut data = HEADER_LEN * self.elements.len();
@@ -75,7 +77,10 @@ impl PageBuilder {
             }
             data += element.key.len() + element.value.len();
         }
-        self.elements.iter().for_each(|e| page.extend(e.key.iter().chain(&e.value)));
+        for element in &self.elements {
+            page.extend_from_slice(&element.key);
+            page.extend_from_slice(&element.value);
+        }
         page.resize(length, 0);
         page
     }
@@ -103,7 +108,7 @@ impl<W: Write + Seek> BoltWriter<W> {
         key: &[u8],
         value: &[u8],
     ) -> io::Result<()> {
-        if !bucket.page.fits(key, value) {
+        if !bucket.page.fits(key, value, LEAF_SIZE) {
             self.finish_page(bucket, LEAF)?;
         }
         bucket.page.push(0, key, value);
@@ -127,7 +132,7 @@ impl<W: Write + Seek> BoltWriter<W> {
         let mut buckets = BucketBuilder::default();
         for (name, root) in std::mem::take(&mut self.buckets) {
             let value = [root.to_le_bytes(), 0u64.to_le_bytes()].concat();
-            if !buckets.page.fits(&name, &value) {
+            if !buckets.page.fits(&name, &value, PAGE_SIZE) {
                 self.finish_page(&mut buckets, LEAF)?;
             }
             buckets.page.push(IS_BUCKET.into(), &name, &value);
@@ -165,7 +170,7 @@ impl<W: Write + Seek> BoltWriter<W> {
                 [(_, root)] => return Ok(*root),
                 children => {
                     for (key, id) in children {
-                        if !bucket.page.fits(key, &[]) {
+                        if !bucket.page.fits(key, &[], PAGE_SIZE) {
                             self.finish_page(&mut bucket, BRANCH)?;
                         }
                         bucket.page.push(*id, key, &[]);

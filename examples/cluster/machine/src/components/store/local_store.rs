@@ -11,7 +11,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcdctl::EndpointClient;
 use kube_store::engine::{Engine, Format, LogEngine};
-use kube_store::snapshot;
+use kube_store::{EtcdConfig, snapshot};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -87,13 +87,14 @@ pub(crate) async fn has_quorum(dir: &Path) -> bool {
     call(dir, "cluster/member/list", json!({"linearizable": true})).await.is_ok()
 }
 
-/// Saves a snapshot of the store, whether or not it is running.
+/// Saves a snapshot of the store, whether or not it is running. It has no history, which a restore would discard.
 pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     if let Some(socket) = StoreSocket::open_if_served(dir).await {
         if let Some(engine) = read_member_without_quorum(dir).await {
-            return Ok(snapshot::save(engine, file).await.map(drop)?);
+            return Ok(snapshot::save_without_history(engine, file).await.map(drop)?);
         }
-        let saved = EndpointClient::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_TIMEOUT).await;
+        let server = EtcdConfig::new([socket.url()]);
+        let saved = snapshot::download_without_history(&server, file, SNAPSHOT_TIMEOUT).await;
         return saved.map_err(|error| format!("failed to save the etcd snapshot: {error}").into());
     }
 
@@ -109,11 +110,11 @@ pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
             let explain = |error: Failure| corruption::explain(error, &path, corruption::RESTORE);
             let engine =
                 kube_store::engine::RocksDbEngine::open(&path).map_err(|error| explain(error.into()))?;
-            snapshot::save(engine, file).await.map_err(|error| explain(error.into()))?
+            snapshot::save_without_history(engine, file).await.map_err(|error| explain(error.into()))?
         }
         #[cfg(not(feature = "rocksdb"))]
         true => return Err("the store is damaged, or of RocksDB, which this build lacks".into()),
-        false => snapshot::save(open(dir).await?, file).await?,
+        false => snapshot::save_without_history(open(dir).await?, file).await?,
     };
     Ok(())
 }
