@@ -7,13 +7,13 @@ mod tests;
 
 use crate::Result;
 use crate::discovery::DiscoveredResource;
-use crate::pods::Pod;
+use crate::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring, metadata};
 use futures::future::join_all;
 use grace_period::GracePeriods;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::ListParams;
+use kube::api::{ListParams, ObjectMeta};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,6 +27,7 @@ const FIRST_PAGE_SIZE: u32 = 16;
 pub struct NamespaceController {
     informers: Arc<Informers>,
     namespaces: Informer<Namespace>,
+    pods: Informer<Pod>,
     grace_periods: GracePeriods,
 }
 
@@ -69,6 +70,7 @@ impl NamespaceController {
         Self {
             informers: informers.clone(),
             namespaces: informers.get(),
+            pods: informers.get(),
             grace_periods: GracePeriods::default(),
         }
     }
@@ -79,6 +81,7 @@ impl NamespaceController {
         resource: DiscoveredResource,
     ) -> Result<RemainingResourceObjects> {
         let client = self.informers.client();
+        let is_pods = resource.resource.group.is_empty() && resource.resource.plural == "pods";
         let mut items = Vec::new();
         let mut unlisted = 0;
         let mut params = ListParams::default().limit(FIRST_PAGE_SIZE);
@@ -89,19 +92,23 @@ impl NamespaceController {
                 Err(error) if error.is_not_found() => break,
                 Err(error) => return Err(error),
             };
-            items.extend(page.items.iter().map(|object| RemainingObject {
-                key: Key::of(object),
-                uid: object.metadata.uid.clone().unwrap_or_default(),
-                finalizers: object.metadata.finalizers.clone().unwrap_or_default(),
-                deleting: object.metadata.deletion_timestamp.is_some(),
-            }));
+            items.extend(page.items.iter().map(|object| RemainingObject::new(&object.metadata)));
+
+            let more = page.metadata.remaining_item_count.and_then(|more| usize::try_from(more).ok());
+            if let Some(more) = more.filter(|_| is_pods && items.iter().all(|item| item.deleting))
+                && let Some(cached) =
+                    terminating_pods(&self.pods.in_namespace(namespace), items.len().saturating_add(more))
+            {
+                items = cached;
+                break;
+            }
+
             match page.metadata.continue_.filter(|token| !token.is_empty()) {
                 Some(_)
                     if resource.supports(&["deletecollection"])
                         && items.iter().all(|item| !item.deleting) =>
                 {
-                    unlisted =
-                        page.metadata.remaining_item_count.and_then(|more| more.try_into().ok()).unwrap_or(0);
+                    unlisted = more.unwrap_or(0);
                     break;
                 }
                 Some(token) => params = ListParams::default().limit(500).continue_token(&token),
@@ -110,6 +117,13 @@ impl NamespaceController {
         }
         Ok(RemainingResourceObjects { resource, items, unlisted })
     }
+}
+
+/// Returns the cached pods if they account for the `count` that the API server reports, and all are terminating. The
+/// controller then only waits, which is not worth listing thousands of pods for in every pass.
+fn terminating_pods(cached: &[Arc<Pod>], count: usize) -> Option<Vec<RemainingObject>> {
+    let is_usable = cached.len() >= count && cached.iter().all(|pod| pods::is_terminating(pod));
+    is_usable.then(|| cached.iter().map(|pod| RemainingObject::new(&pod.metadata)).collect())
 }
 
 fn is_finalized(namespace: &Namespace) -> bool {
@@ -131,7 +145,7 @@ impl Reconcile for NamespaceController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Namespace>();
         let namespaces = self.namespaces.clone();
-        let pods = self.informers.get::<Pod>();
+        let pods = self.pods.clone();
         // Enqueue a terminating namespace only when its last pod is gone, since the remaining content is
         // deleted after the pods.
         wiring.watch::<Pod>(move |change| {
@@ -195,6 +209,15 @@ impl Reconcile for NamespaceController {
 }
 
 impl RemainingObject {
+    fn new(metadata: &ObjectMeta) -> Self {
+        Self {
+            key: metadata.into(),
+            uid: metadata.uid.clone().unwrap_or_default(),
+            finalizers: metadata.finalizers.clone().unwrap_or_default(),
+            deleting: metadata.deletion_timestamp.is_some(),
+        }
+    }
+
     fn is_blocked_by_finalizers(&self) -> bool {
         self.deleting && !self.finalizers.is_empty()
     }

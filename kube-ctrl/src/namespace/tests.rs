@@ -1,5 +1,5 @@
 use super::plan::{plan, report};
-use super::{NamespaceReconcileInput, RemainingObject, RemainingResourceObjects};
+use super::{NamespaceReconcileInput, RemainingObject, RemainingResourceObjects, terminating_pods};
 use crate::Error;
 use crate::discovery::DiscoveredResource;
 use crate::runner::{Action, Key, Object};
@@ -140,4 +140,15 @@ fn namespace_conditions_report_remaining_content_and_failures() {
         "Failed to delete all resource types, 1 remaining: no",
     );
     assert_eq!(conditions(&view, refused), [failed, remaining, finalizers_remaining]);
+}
+
+#[test]
+fn namespace_deletion_uses_cached_pods_only_if_complete_and_terminating() {
+    let pod = |metadata: Value| Arc::new(serde_json::from_value(json!({"metadata": metadata})).unwrap());
+    let cached =
+        [pod(json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y"]})), pod(json!({}))];
+
+    assert!(terminating_pods(&cached[..1], 1).unwrap()[0].is_blocked_by_finalizers());
+    assert!(terminating_pods(&cached[..1], 2).is_none());
+    assert!(terminating_pods(&cached, 2).is_none());
 }
