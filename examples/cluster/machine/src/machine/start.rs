@@ -125,7 +125,13 @@ async fn start(
     if is_first_start && machine.has_demo {
         self_check::run(&machine, &admin, progress).await;
     }
-    progress.say(&summary::summary(&machine, &admin).await?);
+
+    // Clients may already have overloaded the API server, which is no reason to stop it.
+    match summary::summary(&machine, &admin).await {
+        Ok(summary) => progress.say(&summary),
+        Err(error) => tracing::warn!(%error, "failed to read the startup summary"),
+    }
+
     let stop_message = format!("stopping{}", summary::shutdown_note(&machine));
     Ok(RunningMachine { machine, assembly: control_plane.assembly, stop_message })
 }
