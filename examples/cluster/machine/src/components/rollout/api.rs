@@ -118,10 +118,12 @@ impl RolloutApi {
     }
 }
 
-pub(super) async fn bounded<T, E: Into<Failure>>(
+pub(super) fn bounded<T, E: Into<Failure>>(
     request: impl Future<Output = Result<T, E>>,
-) -> Result<T, Failure> {
-    within(TIMEOUT, async { request.await.map_err(Into::into) }).await
+) -> impl Future<Output = Result<T, Failure>> {
+    // Each async wrapper doubles the size of an unboxed future, which can overflow the stack of a debug build.
+    let request = Box::pin(request);
+    within(TIMEOUT, async { request.await.map_err(Into::into) })
 }
 
 fn facts(node: &DynamicObject) -> NodeFacts {
