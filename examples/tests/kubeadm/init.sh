@@ -52,6 +52,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt"]
   conf_dir = "/etc/cni/net.d"
 TOML
     containerd --config containerd.toml >containerd.log 2>&1 &
+    timeout 2m sh -c 'until ctr version; do sleep 0.2; done' >/dev/null
 }
 
 # import_image NAME PROGRAM...: adds the programs and their libraries to the directory NAME, and imports it under a tag for each.

@@ -35,8 +35,14 @@ hide_kernel_settings() {
     done
 }
 
+# ctr waits for a missing socket, but fails on one that is bound and not yet listening.
 start_containerd() {
     containerd --config containerd.toml >containerd.log 2>&1 &
+    until ctr version &>/dev/null; do
+        kill -0 $! || { tail -n 3 containerd.log >&2; exit 1; }
+        sleep 0.2
+    done
+
     ctr --connect-timeout 2m --namespace k8s.io images import images.tar >&2
 }
 
