@@ -16,7 +16,6 @@ from .runner import run_on_pair
 from .scenario import Outcome, Scenario
 
 BATCH_SIZE = 100  # bounds the cost of what finished scenarios leave behind
-BATCH_FAILED = "its batch failed"
 MAX_RETRIES = 6  # more failures than this are not put down to load
 
 
@@ -35,6 +34,7 @@ def batches(scenarios: list[Scenario]) -> Iterator[list[Scenario]]:
 def run_batch(context: Context, report: Report, scenarios: list[Scenario]) -> None:
     area = all_areas()[scenarios[0].area]
     runner = area.runner or run_on_pair
+    unfinished = {scenario.name: scenario for scenario in scenarios}
     begun = time.monotonic()
 
     try:
@@ -43,8 +43,10 @@ def run_batch(context: Context, report: Report, scenarios: list[Scenario]) -> No
                 return
 
             report.add(outcome)
+            unfinished.pop(outcome.scenario.name, None)
     except Exception:  # the other batches still run
-        report.add(Outcome(scenarios[0], "error", f"{BATCH_FAILED}: {traceback.format_exc()}"))
+        for scenario in unfinished.values() or scenarios[:1]:
+            report.add(Outcome(scenario, "error", f"its batch failed: {traceback.format_exc()}"))
 
     names = ", ".join(sorted({scenario.area for scenario in scenarios}))
     print(f"-- {len(scenarios)} scenarios of {names} took {time.monotonic() - begun:.0f}s", flush=True)
@@ -57,9 +59,6 @@ def retry_alone(context: Context, report: Report, scenarios: list[Scenario]) -> 
         return
 
     for first in failed:
-        if first.note.startswith(BATCH_FAILED):
-            continue
-
         scenario = next(each for each in scenarios if each.name == first.scenario.name)
         retry = Report(1, None)
         run_batch(replace(context, home=context.home / f"retry-{scenario.name}"), retry, [scenario])
