@@ -35,11 +35,13 @@ pub(crate) struct CompareOptions {
 
 /// Prints each count of the new binary, that of the old one and their ratio, and fails if one has risen.
 pub(crate) async fn run(options: CompareOptions) -> Result<(), Failure> {
-    let old = run_side(options.old).await?;
-    let new = run_side(options.new).await?;
+    let mut figures = run_round(&options).await?;
+    if figures.iter().any(|figure| describe_rise(figure).is_some()) {
+        progress::step("a count has risen: measuring again");
+        figures = figures.into_iter().zip(run_round(&options).await?).map(lowest).collect();
+    }
 
     progress::step("comparing");
-    let figures = pair(new, &old);
     crate::print(&figures);
 
     let rises = Vec::from_iter(figures.iter().filter_map(describe_rise));
@@ -49,11 +51,23 @@ pub(crate) async fn run(options: CompareOptions) -> Result<(), Failure> {
     Ok(())
 }
 
+async fn run_round(options: &CompareOptions) -> Result<Vec<Measurement>, Failure> {
+    let old = run_side(&options.old).await?;
+    let new = run_side(&options.new).await?;
+    Ok(pair(new, &old))
+}
+
+/// Keeps each side's lower count, since periodic work and other load only add to one.
+fn lowest((first, second): (Measurement, Measurement)) -> Measurement {
+    let peer = first.peer.into_iter().chain(second.peer).reduce(f64::min);
+    Measurement { ours: first.ours.min(second.ours), peer, ..first }
+}
+
 /// Runs the workload twice, because scraping the metrics under callgrind would take longer than the workload.
-async fn run_side(program: PathBuf) -> Result<Vec<Measurement>, Failure> {
+async fn run_side(program: &Path) -> Result<Vec<Measurement>, Failure> {
     let mut figures = Vec::new();
     for callgrind in [Some(Callgrind::new()?), None] {
-        let program = program.clone();
+        let program = program.to_owned();
         figures.extend(isolated(async move || guard(measure(&program, callgrind)).await).await?);
     }
     Ok(figures)
@@ -89,5 +103,11 @@ mod tests {
         assert_eq!(rise(100.0, 106.0).unwrap(), "  get-store-writes from 100.0 to 106.0");
         assert!(rise(0.0, 1.0).is_some());
         assert_eq!([rise(100.0, 105.0), rise(100.0, 50.0), rise(0.0, 0.1)], [None, None, None]);
+    }
+
+    #[test]
+    fn compare_keeps_lower_count_of_each_side() {
+        let count = |old, new| Measurement::new("get-instructions", new).with_peer(old);
+        assert_eq!(lowest((count(100.0, 108.0), count(107.0, 101.0))), count(100.0, 101.0));
     }
 }
