@@ -24,6 +24,8 @@ const FLAGS: [&str; 3] = [
 /// The cluster is idle if no thread is busy in this many consecutive polls.
 const IDLE_POLLS: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Longer than the ReplicaSet controller postpones a status update.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The resources that a pod's life writes. Others, such as Leases, change with time.
 const RESOURCES: [&str; 6] = ["pods", "events", "deployments", "replicasets", "endpoints", "endpointslices"];
 
@@ -69,9 +71,9 @@ impl Meter {
             return Ok(vec![Measurement::new(format!("{name}-instructions"), work.await? as f64)]);
         }
 
-        let before = self.counters().await?;
+        let before = self.settled_counters().await?;
         work.await?;
-        let after = self.counters().await?;
+        let after = self.settled_counters().await?;
 
         let store_writes = (after.store_writes - before.store_writes) / SAMPLES as f64;
         let watch_bytes = (after.watch_bytes - before.watch_bytes) / SAMPLES as f64;
@@ -106,6 +108,20 @@ impl Meter {
         self.wait_until_idle().await?;
         let Some(callgrind) = &self.callgrind else { return Ok(0) };
         callgrind.instructions(self.cluster.pid()?).await
+    }
+
+    /// Waits for writes that a controller has postponed, so that they count for the request that caused them.
+    async fn settled_counters(&self) -> Result<Counters, Failure> {
+        let mut previous = self.counters().await?;
+        loop {
+            sleep(SETTLE_TIME).await;
+
+            let current = self.counters().await?;
+            if current == previous {
+                return Ok(current);
+            }
+            previous = current;
+        }
     }
 
     async fn counters(&self) -> Result<Counters, Failure> {
