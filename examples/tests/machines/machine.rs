@@ -1,4 +1,4 @@
-//! A machine with its own network, processes, mounts and cgroups. Dropping it cuts the power, which only
+//! A machine with its own network, host name, processes, mounts and cgroups. Dropping it cuts the power, which only
 //! its directory survives.
 
 use std::fs;
@@ -6,9 +6,10 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::network::{Network, address, host_number};
-use super::shell::{Output, eventually, shell};
+use super::shell::{Output, eventually, shell, sleep};
 
 const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/isolated");
 
@@ -39,7 +40,7 @@ impl Machine {
         let dir = PathBuf::from(network.dir()).join(name);
         fs::create_dir_all(&dir).unwrap();
         let mut init = Command::new("nsenter");
-        init.args([&format!("--net=/run/netns/{namespace}"), ISOLATED, "bash"]);
+        init.args([&format!("--net=/run/netns/{namespace}"), "unshare", "--uts", ISOLATED, "bash"]);
         let init = init.current_dir(&dir).stdin(Stdio::piped()).spawn().unwrap();
 
         let machine = Self { name, dir, network: network.clone(), init };
@@ -73,6 +74,14 @@ impl Machine {
     #[track_caller]
     pub(crate) fn wait(&self, job: &str) -> u8 {
         eventually(|| self.exit_code(job).ok_or(format!("{job}.sh still runs on {}", self.name)))
+    }
+
+    /// Waits for a job that has a timeout of its own, longer than that of `eventually`.
+    pub(crate) fn wait_without_timeout(&self, job: &str) -> u8 {
+        while self.exit_code(job).is_none() {
+            sleep(Duration::from_millis(500));
+        }
+        self.wait(job)
     }
 
     #[track_caller]

@@ -4,6 +4,7 @@
 mod cluster;
 mod machine;
 mod network;
+mod page;
 mod scenarios;
 mod shell;
 mod writer;

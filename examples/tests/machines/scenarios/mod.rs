@@ -8,6 +8,6 @@ mod rollout;
 mod scrape_targets;
 mod status;
 mod store;
-mod volumes;
-
+mod tutorials;
 mod unattended;
+mod volumes;

@@ -1,13 +1,11 @@
 //! Rollouts of settings and binaries. Each machine runs the binary that is installed in its own directory.
 
-use std::time::Duration;
-
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
 use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
 use crate::network::{CONTROL_PLANES, MACHINES, address, except};
-use crate::shell::{Output, assert_refused, ensure, eventually, progress, sleep};
+use crate::shell::{Output, assert_refused, ensure, eventually, progress};
 
 const THRESHOLD: &str = "nodefs.available<20Mi";
 /// Passes the checks, and puts any node under pressure.
@@ -211,12 +209,7 @@ fn kill_upgrade_at(cluster: &Cluster, step: &str) {
     );
     let machine = cluster.machine("one");
     machine.spawn("upgrade", &script);
-
-    // The command has its own timeout, which is longer than that of `eventually`.
-    while machine.exit_code("upgrade").is_none() {
-        sleep(Duration::from_millis(500));
-    }
-    assert_eq!(machine.wait("upgrade"), 0);
+    assert_eq!(machine.wait_without_timeout("upgrade"), 0);
 }
 
 fn start_workload(cluster: &Cluster, machines: &[&str]) -> Vec<String> {

@@ -8,6 +8,7 @@ use test_support::{require_programs, require_root};
 use crate::cluster::STOCK;
 use crate::machine::Machine;
 use crate::network::Network;
+use crate::page;
 use crate::shell::{Output, assert_refused, ensure, eventually, progress, shell};
 
 const GUIDE: &str = include_str!("../../../docs/volume-backup.md");
@@ -196,8 +197,7 @@ fn uninstall(worker: &Machine) {
 /// Returns the code blocks of a section.
 fn guide(heading: &str) -> Vec<&'static str> {
     progress(heading);
-    let section = GUIDE.split("\n## ").find(|section| section.lines().next() == Some(heading)).unwrap();
-    section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect()
+    page::steps(page::section(GUIDE, heading)).iter().map(|step| step.commands).collect()
 }
 
 /// Runs a script with the guide's variables.
