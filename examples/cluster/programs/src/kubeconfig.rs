@@ -25,9 +25,16 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// the file and any new directories belong to that user.
 ///
 /// # Errors
-/// Fails if the file is not a kubeconfig, is locked, or cannot be written. The file is then unchanged.
+/// Fails if the file is not a kubeconfig, or if it needs other values and is locked or cannot be written. The file
+/// is then unchanged.
 pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Result<(), Failure> {
-    edit(path, |existing| Ok(Some(merge_kubeconfig(existing, server, ca_pem, identity, user)?)))
+    let merge = |existing: &str| merge_kubeconfig(existing, server, ca_pem, identity, user);
+    let Err(error) = edit(path, |existing| Ok(Some(merge(existing)?))) else { return Ok(()) };
+
+    // kubectl and `change_server_name` order the keys differently, which must not fail a start on a full disk.
+    let existing = read(path)?;
+    let is_current = merge(&existing).is_ok_and(|merged| has_same_values(&existing, &merged));
+    if is_current { Ok(()) } else { Err(error) }
 }
 
 /// Updates the credentials that [`add`] wrote, and leaves the current context as it is.
@@ -116,6 +123,12 @@ pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure
     let _lock = KubeconfigLock::acquire(&path)?;
     let Some(text) = changed_text()? else { return Ok(()) };
     replace_as(&path, &text, owner).map_err(|error| failed(&error))
+}
+
+/// Returns whether two YAML documents differ at most in their formatting.
+fn has_same_values(left: &str, right: &str) -> bool {
+    let parse = |text: &str| kube_api_compat::yaml::from_str::<Value>(text).ok();
+    parse(left).is_some_and(|left| Some(left) == parse(right))
 }
 
 /// Follows symlinks, even to a missing file, so that the target is replaced instead of the link.
@@ -231,6 +244,23 @@ mod tests {
         );
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left behind");
+    }
+
+    #[test]
+    fn unwritable_kubeconfig_is_accepted_only_with_current_values() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("config");
+        add_to(&file).unwrap();
+        change_server_name(&file, "ca", |_| Some("restored".into())).unwrap();
+        let text = fs::read_to_string(&file).unwrap();
+
+        // A lock that cannot be removed fails every write, even for root.
+        fs::create_dir(dir.path().join("config.lock")).unwrap();
+        add_to(&file).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), text);
+
+        fs::write(&file, text.replace(":6443", ":7443")).unwrap();
+        add_to(&file).unwrap_err();
     }
 
     #[test]
