@@ -37,14 +37,12 @@
 //! `k8s-openapi`. A controller whose kind is not served waits until it is. Pod template fields that the
 //! compiled types lack are still copied to the pods, and changing them starts a rollout.
 //!
-//! Upstream's controllers for `StorageVersion`s and PodGroups are not implemented. As upstream,
-//! `selinux-warning-controller` runs only if [`Config::controllers`] names it.
+//! All controllers, including the garbage collector, share one cache per kind. The pod cache holds only the fields
+//! that the built-in controllers read; custom controllers that need pods share a second cache and watch with full
+//! objects. At startup each controller begins as soon as the caches of its own kinds have synced. Among Deployments,
+//! only those with the `Recreate` strategy wait for the pod cache.
 //!
-//! All controllers, including the garbage collector, share one cache per kind. A cached pod takes less than 6 KB,
-//! indexes included, measured by `tests/memory.rs` as the growth of a process that receives 20,000 typical pods. That
-//! cache holds only the fields that the built-in controllers read; custom controllers that need pods share a second
-//! cache and watch with full objects. At startup each controller begins as soon as the caches of its own kinds have
-//! synced. Only Deployments with the `Recreate` strategy wait for the pod cache.
+//! The `testing` feature adds the contract suite for cloud providers.
 //!
 //! | module | purpose |
 //! |---|---|

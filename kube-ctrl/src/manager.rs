@@ -23,6 +23,33 @@ use tokio_util::task::TaskTracker;
 /// Each controller starts as soon as its own informers have synced. If the API server does not serve a kind that a
 /// controller watches, a warning is logged, the other controllers are unaffected, and it starts once the kind is
 /// served.
+///
+/// # Example
+/// This runs one built-in controller. [`Reconcile`] shows how to add your own.
+///
+/// ```
+/// use k8s_openapi::api::core::v1::ServiceAccount;
+/// use kube::{Api, runtime::wait::await_condition};
+/// use kube_ctrl::{Config, ControllerManager, Metrics};
+/// use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+/// # let server = kube_api::ApiServer::builder(store).build().await?;
+/// # let client = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
+/// let metrics = Metrics::default();
+/// let config = Config { controllers: vec!["serviceaccount-controller".into()], ..Config::default() };
+/// let manager = ControllerManager::new(client.clone(), config).counting(metrics.clone());
+/// tokio::spawn(manager.run(CancellationToken::new()));
+///
+/// let exists = |account: Option<&ServiceAccount>| account.is_some();
+/// let created = await_condition(Api::default_namespaced(client), "default", exists);
+/// # let created = async { tokio::time::timeout(std::time::Duration::from_secs(60), created).await.unwrap() };
+/// assert!(created.await?.is_some());
+/// # Ok(())
+/// # }
+/// ```
 pub struct ControllerManager {
     client: Client,
     config: Config,

@@ -1,4 +1,6 @@
-//! The contract suite for [`CloudProvider`] (feature `testing`).
+//! The contract suite for [`CloudProvider`].
+//!
+//! Requires the `testing` feature.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -34,6 +34,52 @@ pub struct SyncStats {
 /// - Calls do not overlap: an implementation serialises them.
 /// - Where the implementation supports it, rules stay in force when the dataplane is dropped, since a proxy
 ///   restart must not interrupt traffic. [`cleanup`](Dataplane::cleanup) removes all of them.
+///
+/// # Example
+/// A lookup table for a proxy in the same process. For brevity, every change rebuilds it.
+///
+/// ```
+/// use kube_netproxy::{Config, Dataplane, Frontend, FrontendKey, Result, Ruleset, SyncStats, compile};
+/// # use std::{collections::BTreeMap, sync::Arc};
+/// # use tokio::sync::Mutex;
+///
+/// #[derive(Debug, Default)]
+/// struct Table(Mutex<BTreeMap<FrontendKey, Arc<Frontend>>>);
+///
+/// #[kube_netproxy::async_trait]
+/// impl Dataplane for Table {
+///     async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
+///         let desired = BTreeMap::from_iter(ruleset.frontends().map(|(key, rule)| (*key, rule.clone())));
+///         let mut table = self.0.lock().await;
+///         if *table == desired {
+///             return Ok(SyncStats::default());
+///         }
+///
+///         let stats = SyncStats { rebuilt: true, added: desired.len(), removed: table.len() };
+///         *table = desired;
+///         Ok(stats)
+///     }
+///
+///     async fn cleanup(&self) -> Result<()> {
+///         self.0.lock().await.clear();
+///         Ok(())
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let service = serde_json::from_str(
+///     r#"{"metadata": {"name": "web", "namespace": "shop"},
+///         "spec": {"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}}"#,
+/// )?;
+/// let ruleset = compile([&service], [], &Config::default());
+///
+/// let table = Table::default();
+/// assert_eq!(table.apply(&ruleset).await?.added, 1);
+/// assert_eq!(table.apply(&ruleset).await?.added, 0);
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias = "Proxier")]
 #[async_trait]
 pub trait Dataplane: Debug + Send + Sync {

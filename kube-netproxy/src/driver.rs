@@ -67,7 +67,8 @@ impl ProxySyncStatus {
 ///
 /// let config = Config { node_name: "node-1".into(), ..Config::default() };
 /// let dataplane = Arc::new(Nftables::new(config.clone())?);
-/// Proxy::new(client, dataplane, config).run(CancellationToken::new()).await
+/// let proxy = Proxy::new(client, dataplane, config).with_node().with_service_cidrs();
+/// proxy.run(CancellationToken::new()).await
 /// # }
 /// ```
 #[doc(alias = "kube-proxy")]

@@ -162,6 +162,23 @@ pub struct Config {
 }
 
 /// Validates a static pod. The error message is reported as a node event.
+///
+/// # Example
+/// ```
+/// use k8s_openapi::api::core::v1::Pod;
+/// use kube::ResourceExt;
+/// use kube_node::Config;
+///
+/// fn require_team(pod: &Pod) -> Result<(), String> {
+///     match pod.labels().get("team") {
+///         Some(_) => Ok(()),
+///         None => Err("the label `team` is required".into()),
+///     }
+/// }
+///
+/// let config = Config { static_pod_validator: Some(require_team), ..Config::default() };
+/// assert!(require_team(&Pod::default()).is_err());
+/// ```
 pub type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
 
 /// Whether the kubelet writes files for pods.

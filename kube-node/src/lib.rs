@@ -28,7 +28,7 @@
 //! let running = tokio::spawn(agent.run(shutdown.clone()));
 //! ready.wait_for(|ready| *ready).await?;
 //!
-//! // With controllers in the cluster they make it.
+//! // This cluster has no controller to create the default ServiceAccount.
 //! let account = serde_json::from_value(serde_json::json!({"metadata": {"name": "default"}}))?;
 //! Api::<ServiceAccount>::default_namespaced(client.clone()).create(&PostParams::default(), &account).await?;
 //! let pods = Api::<Pod>::default_namespaced(client);
@@ -48,61 +48,20 @@
 //! # }
 //! ```
 //!
-//! # Node isolation
-//! ConfigMap, Secret, projected and downward API volumes are always read-only in containers, regardless of
-//! the mount's settings. In volumes that containers can write to, the kubelet trusts no file name, symlink or
-//! file type. [`Config::root_dir`] is inaccessible to other users of the host.
+//! The manual describes what pods can use, and the limits: `nodes.md`, `node-resources.md` and `storage.md` in
+//! the repository's `examples/docs`.
 //!
-//! # What the kubelet removes
-//! The kubelet removes only what it created, and records its pods in `owners/` under [`Config::root_dir`]. It
-//! leaves alone another kubelet's directories, logs and sockets, and its sandboxes in a
-//! [shared](seam::Isolation::shared) runtime.
-//!
-//! # Static pods
-//! Manifests in [`Config::static_pod_path`] and pods from [`Kubelet::with_static_pods`] run with or without an
-//! API server, where each appears as a mirror pod. Changing a manifest replaces its pods, and removing it
-//! terminates them. An invalid manifest leaves its pods unchanged and is reported as a node event. Deleting a
-//! mirror pod does not stop the static pod. A restarted kubelet keeps a mirror pod's readiness until a probe
-//! reports otherwise.
-//!
-//! # Releasing a pod's resources
-//! A pod's host ports, devices, CPU and memory are released when its containers have exited, even if the pod
-//! was force-deleted from the API server earlier. The next pod waits for them, and an event reports the wait.
-//! If a pod's worker panics, it is restarted after 10 s without affecting the containers.
-//!
-//! # When pod status is reported
-//! Status changes are reported immediately, with one exception: while a pod is starting, or stopping after
-//! its deletion, updates are held back for half a second unless an error occurs. A pod that starts quickly
-//! therefore never appears as `ContainerCreating`, and costs one write instead of two.
-//!
-//! The Node status is checked every [`Config::status_check`], and restored if another client has changed it.
-//!
-//! # Graceful node shutdown
-//! A node shutdown kills the pods, unless [`Config::shutdown_grace`] gives them a grace period and the
-//! kubelet has a shutdown source ([`Kubelet::with_shutdown_source`]): either the application's own trigger
-//! ([`ShutdownSwitch`]) or systemd-logind (feature `logind`). The node then reports NotReady, rejects new
-//! pods and terminates its pods in priority order, and the shutdown is delayed until the API server has their
-//! final status. Static pods run again after the reboot.
-//!
-//! # Limits
-//! - The supported volumes are those populated from API objects, `emptyDir`, `hostPath`, `image`, `nfs`,
-//!   `csi` and PVCs. Any other type, such as an inline `iscsi` volume, keeps the pod from starting.
-//! - If the driver's CSIDriver object requires attachment, a volume is mounted only after the Node status
-//!   lists it as in use and attached. Without a CSIDriver object, the kubelet does not wait.
-//! - In-place resize of CPU and memory works if the runtime supports it ([`seam::Runtime::update_container`]).
-//! - Devices come from device plugins (`v1beta1`) and, for `resourceClaims` and extended resources, from DRA
-//!   drivers (`v1`, `v1beta1`). Static pods get no devices. The pod status reports device health only for
-//!   device plugins.
-//! - The [embedded runtime](runtime::embedded) applies these parts of CDI (Container Device Interface) specs:
-//!   environment variables, device nodes, mounts, groups, and `createContainer` and `startContainer` hooks. A
-//!   container whose device requires anything else is not started.
-//! - A pod with ResourceClaims is neither reported as terminated nor deleted until the DRA drivers have
-//!   unprepared the claims.
+//! # Features
+//! - `embedded` (default): the embedded container runtime, with its image store and pod network.
+//! - `logind`: graceful node shutdown through systemd-logind. With the cgroup driver `systemd`, it also makes
+//!   the limits of slices survive a reload of systemd.
+//! - `testing`: the contract suites of the traits, and an in-memory network and storage driver.
 //!
 //! # Map
 //! - [`Kubelet`] is the kubelet. [`Config`] holds its settings, such as [`EvictionHard`], and [`Settings`]
 //!   reads them from a `KubeletConfiguration` file. [`Clock`] is its time source and [`Error`] its error
 //!   type. [`KubeletServer`] ([`server`]) serves logs, exec, port forwarding and metrics to the API server.
+//! - [`csi`] is a CSI client and server, and [`LocalVolumes`] a driver for the node's own disk.
 //! - [`identity`] bootstraps and rotates the node's certificates.
 //! - [`seam`] defines the pluggable traits and their data types: [`seam::Runtime`], [`seam::ImageService`],
 //!   [`seam::NetworkPlugin`], [`seam::StoragePlugin`], [`seam::ShutdownSource`].
@@ -119,8 +78,6 @@
 //! - `volumes`, `env`, `dns` and `objects` prepare a container's volumes, environment and DNS, and
 //!   [`VolumeFolders`] holds the node's local persistent volumes. `probe` runs container probes. [`log`]
 //!   reads container logs, and `container_files` removes them.
-//! - `testing` (feature) has the contract test suites that every trait implementation must pass, with an
-//!   in-memory network and storage driver.
 //! - `cgroups` sets the CPU weights and limits of the node allocatable, QoS and pod cgroups.
 //!   `resource_managers` pins containers to CPUs and NUMA nodes as the [`ResourcePolicies`] say, and
 //!   `host_memory` reads the huge page pools and the swap space.

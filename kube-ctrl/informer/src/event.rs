@@ -43,6 +43,32 @@ pub enum Event<T> {
 }
 
 /// A decoded object that exposes its resourceVersion, from which an interrupted watch resumes.
+///
+/// # Example
+/// Every `kube::Resource` implements it. Implement it for a type of your own that
+/// [`Source::events`] is to decode:
+///
+/// ```
+/// use kube_ctrl_informer::{Versioned, decode};
+///
+/// /// A Secret without its data.
+/// #[derive(serde::Deserialize)]
+/// struct SecretSummary {
+///     metadata: kube::api::ObjectMeta,
+///     r#type: String,
+/// }
+///
+/// impl Versioned for SecretSummary {
+///     fn version(&self) -> Option<&str> {
+///         self.metadata.resource_version.as_deref()
+///     }
+/// }
+///
+/// let json = r#"{"metadata": {"resourceVersion": "8"}, "type": "Opaque", "data": {"a": "Yg=="}}"#;
+/// let secret: SecretSummary = decode(serde_json::from_str(json)?)?;
+/// assert_eq!(secret.version(), Some("8"));
+/// # Ok::<(), kube_ctrl_informer::ReadError>(())
+/// ```
 pub trait Versioned {
     /// Returns the object's resourceVersion.
     fn version(&self) -> Option<&str>;

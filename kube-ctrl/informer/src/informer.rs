@@ -58,6 +58,32 @@ pub type IndexFn<K> = fn(&K) -> Vec<String>;
 /// cached until it can be decoded again or is deleted; its stale resource version prevents writing it back. An object
 /// that could never be decoded is absent, so code that treats absence as deletion must also check
 /// [`Informer::unreadable`].
+///
+/// # Example
+/// ```
+/// use k8s_openapi::api::core::v1::Pod;
+/// use kube_ctrl_informer::{Informer, Source, decode};
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let list = r#"{"metadata": {"resourceVersion": "9"}, "items": [{"spec": {"nodeName": "n1", "containers": []},
+/// #     "metadata": {"namespace": "shop", "name": "web", "resourceVersion": "8"}}]}"#;
+/// # let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+/// #     if request.uri().to_string().contains("watch=") { std::future::pending::<()>().await; }
+/// #     http::Response::builder().body(kube::client::Body::from(list.as_bytes().to_vec()))
+/// # });
+/// # let client = kube::Client::new(server, "default");
+/// let pods = Informer::<Pod>::default();
+/// pods.index("node", |pod| pod.spec.iter().filter_map(|spec| spec.node_name.clone()).collect());
+///
+/// let writer = pods.clone();
+/// tokio::spawn(async move { writer.follow(Source::all::<Pod>(client, 7), decode).await });
+/// # tokio::time::timeout(std::time::Duration::from_secs(60), pods.synced()).await?;
+/// pods.synced().await;
+/// assert_eq!(pods.by_index("node", "n1")[0].metadata.name.as_deref(), Some("web"));
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias("SharedInformer", "reflector", "Store"))]
 pub struct Informer<K> {
     cache: Arc<SharedInformerCache>,

@@ -47,7 +47,7 @@
 //!   has from an earlier list or a write response, and for deleted objects. It decodes several pages of a list in
 //!   parallel if threads are available ([`Source::decoded_on`]).
 //! - Retries use exponential backoff from 50 ms to 30 s, with jitter of up to 100 %. After an expired resourceVersion,
-//!   the relist waits at least one second.
+//!   the relist waits at least one second. While the server is unreachable, the backoff is at most 2 s.
 //! - A kind that the server does not serve is not an error: it yields [`Event::Absent`] and is retried with the same
 //!   backoff. So does an alpha or beta kind that the client is forbidden to read, because the server authorizes a
 //!   request before it checks that the kind exists.

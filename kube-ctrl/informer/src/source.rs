@@ -33,13 +33,27 @@ pub fn seed_for(name: &str) -> u64 {
 
 /// The objects of one resource to list and watch.
 ///
+/// # Example
 /// ```
 /// use k8s_openapi::api::core::v1::Pod;
-/// use kube_ctrl_informer::Source;
+/// use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 ///
-/// # fn example(client: kube::Client) {
-/// let of_a_node = Source::all::<Pod>(client.clone(), 7).fields("spec.nodeName=n1");
-/// let of_a_namespace = Source::new(client, "/api/v1/namespaces/default/pods", 7).labels("app=web").metadata_only();
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let list = r#"{"metadata": {"resourceVersion": "9"}, "items": [{"spec": {"nodeName": "n1", "containers": []},
+/// #     "metadata": {"namespace": "shop", "name": "web", "resourceVersion": "8"}}]}"#;
+/// # let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+/// #     if request.uri().to_string().contains("watch=") { std::future::pending::<()>().await; }
+/// #     http::Response::builder().body(kube::client::Body::from(list.as_bytes().to_vec()))
+/// # });
+/// # let client = kube::Client::new(server, "default");
+/// let source = Source::all::<Pod>(client, seed_for("dashboard-1"))
+///     .labels("app=web")
+///     .fields("status.phase=Running");
+///
+/// let mut nodes = WatchedMap::of(source, |pod: &Pod| pod.spec.as_ref()?.node_name.clone());
+/// assert_eq!(nodes.changed(None).await["shop/web"], "n1");
+/// # Ok(())
 /// # }
 /// ```
 #[doc(alias("ListWatch", "ListerWatcher"))]

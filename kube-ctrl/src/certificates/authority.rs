@@ -26,6 +26,26 @@ const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
 const SUBJECT_ALT_NAME_OID: [u64; 4] = [2, 5, 29, 17];
 
 /// A certificate authority (CA) with its private key. Cheap to clone; the key is never logged.
+///
+/// # Example
+/// ```
+/// use std::time::Duration;
+/// use kube_ctrl::{Config, ControllerManager, certificates::Authority};
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+/// # let server = kube_api::ApiServer::builder(store).build().await?;
+/// # let client = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
+/// # let ca = rcgen::generate_simple_self_signed(["ca".to_owned()])?;
+/// # let cert_pem = ca.cert.pem();
+/// # let key_pem = ca.signing_key.serialize_pem();
+/// let authority = Authority::new(&cert_pem, &key_pem)?.for_at_most(Duration::from_secs(24 * 3600));
+/// let manager = ControllerManager::new(client, Config::default());
+/// assert!(manager.signing_for("kubernetes.io/kubelet-serving", authority).is_ok());
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias("CA", "CertificateAuthority"))]
 #[derive(Clone)]
 pub struct Authority {

@@ -31,6 +31,28 @@ use x509_parser::prelude::FromDer;
 /// certificate is signed by the cluster CA, so it must not allow impersonation: a CSR that names the API server, a
 /// Service, its load balancer or a [reserved](Self::reserving) name, or that comes from the API server's machine, needs manual approval, as does any other
 /// that does not match.
+///
+/// # Example
+/// ```
+/// use kube_ctrl::{Config, ControllerManager, certificates::ServingApprover};
+/// use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+/// # let server = kube_api::ApiServer::builder(store).build().await?;
+/// # let client = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
+/// let config = Config { controllers: Vec::new(), ..Config::default() };
+/// let manager = ControllerManager::new(client, config)
+///     .with(|informers| ServingApprover::new(informers).reserving(["api.example.com", "192.0.2.10"]));
+///
+/// let mut ready = manager.ready();
+/// tokio::spawn(manager.run(CancellationToken::new()));
+/// # tokio::time::timeout(std::time::Duration::from_secs(60), ready.wait_for(|ready| *ready)).await??;
+/// assert!(ready.wait_for(|ready| *ready).await.is_ok());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct ServingApprover {
     informers: Arc<Informers>,

@@ -9,6 +9,37 @@ use std::fmt::Debug;
 ///
 /// Creating and removing a directory must both be idempotent: they may be called again after success or
 /// failure. An error is a message for the user.
+///
+/// # Example
+/// A wrapper that keeps the data of deleted volumes. On a real node, delegate to `kube-node`'s `VolumeFolders`.
+///
+/// ```
+/// use kube_ctrl::localpath::{MemoryFolders, VolumeDirectories};
+///
+/// #[derive(Debug)]
+/// struct KeepData<D>(D);
+///
+/// #[kube_ctrl::async_trait]
+/// impl<D: VolumeDirectories> VolumeDirectories for KeepData<D> {
+///     async fn make(&self, volume: &str) -> Result<String, String> {
+///         self.0.make(volume).await
+///     }
+///
+///     async fn remove(&self, volume: &str) -> Result<(), String> {
+///         tracing::info!(volume, "leaving the directory to the archiver");
+///         Ok(())
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let directories = KeepData(MemoryFolders::default());
+/// directories.make("pvc-1").await?;
+/// directories.remove_from("n1", "pvc-1").await?;
+/// assert_eq!(directories.0.volumes(), ["pvc-1"]);
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait VolumeDirectories: Debug + Send + Sync + 'static {
     /// Creates an empty, world-writable directory unless it exists, and returns its path on the node.

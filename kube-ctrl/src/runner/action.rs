@@ -145,6 +145,19 @@ pub struct SuccessFailureEvents {
 }
 
 /// The actions and the requeue delay that a controller has planned for one key.
+///
+/// # Example
+/// ```
+/// use std::time::Duration;
+/// use kube_ctrl::runner::{EventToRecord, Plan};
+///
+/// # let pod = k8s_openapi::api::core::v1::Pod::default();
+/// let event = EventToRecord::warning(&pod, "BackupFailed", "the bucket is unreachable");
+/// let retry = Duration::from_secs(30);
+/// let resync = Duration::from_secs(3600);
+/// let plan = Plan::of(vec![event.into()]).again_after(retry).again_after(resync);
+/// assert_eq!(plan.requeue, Some(retry));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// The actions, in execution order.

@@ -50,6 +50,9 @@ use std::sync::Arc;
 ///         Api::namespaced(client, namespace)
 ///     }
 /// }
+///
+/// let object = Widget::default().into_object();
+/// assert_eq!(object.get::<Widget>(), Some(&Widget::default()));
 /// ```
 pub trait Kind:
     Resource<DynamicType = ()> + Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static

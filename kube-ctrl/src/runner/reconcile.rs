@@ -18,6 +18,60 @@ use std::time::Duration;
 /// reads the informer caches, and the API server only for data that is not cached; `plan` and `report` are
 /// pure. A failed action or observation requeues the key with backoff; a change to a watched object enqueues
 /// it immediately.
+///
+/// # Example
+/// A controller that deletes a ConfigMap at the time in its annotation. Testing `plan` needs no cluster.
+///
+/// ```
+/// use k8s_openapi::api::core::v1::ConfigMap;
+/// use kube_ctrl::ControllerManager;
+/// use kube_ctrl::runner::{Action, Delete, Informer, Key, Plan, Reconcile, Target, Wiring};
+/// # use {jiff::Timestamp, kube::ResourceExt, std::sync::Arc, std::time::Duration};
+///
+/// struct Expiry(Informer<ConfigMap>);
+///
+/// impl Reconcile for Expiry {
+///     type View = Arc<ConfigMap>;
+///
+///     fn name(&self) -> &'static str {
+///         "expiry-controller"
+///     }
+///
+///     fn wire(&self, wiring: &Wiring) {
+///         wiring.primary::<ConfigMap>();
+///     }
+///
+///     async fn observe(&self, key: &Key) -> kube_ctrl::Result<Option<Self::View>> {
+///         Ok(self.0.get(key))
+///     }
+///
+///     fn plan(&self, map: &Self::View, now: Timestamp) -> Plan {
+///         let expiry = map.annotations().get("expires").and_then(|time| time.parse::<Timestamp>().ok());
+///         if expiry.is_none_or(|expiry| expiry > now) {
+///             return Plan::nothing().again_at(expiry, now);
+///         }
+///
+///         // The precondition protects a ConfigMap whose expiry has just been extended.
+///         let mut delete = Delete::of(Target::of(map.as_ref()));
+///         delete.resource_version = map.resource_version();
+///         Plan::of(vec![delete.into()])
+///     }
+/// }
+///
+/// fn register(manager: ControllerManager) -> ControllerManager {
+///     manager.with(|informers| Expiry(informers.get()))
+/// }
+///
+/// let controller = Expiry(Informer::default());
+/// let json = r#"{"metadata": {"name": "preview", "annotations": {"expires": "2030-01-01T12:00:00Z"}}}"#;
+/// let map = Arc::new(serde_json::from_str(json)?);
+///
+/// let early = controller.plan(&map, "2030-01-01T11:59:00Z".parse()?);
+/// assert_eq!(early.requeue, Some(Duration::from_secs(60)));
+/// let due = controller.plan(&map, "2030-01-01T12:00:00Z".parse()?);
+/// assert!(matches!(due.actions[..], [Action::Delete(_)]));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[doc(alias("Controller", "Reconciler"))]
 pub trait Reconcile: Send + Sync + 'static {
     /// The observed cluster state from which the reconcile's actions are computed.

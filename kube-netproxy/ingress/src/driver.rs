@@ -25,6 +25,40 @@ use crate::problems::WarningEventReporter;
 use crate::{Config, Error, Metrics, Peers};
 
 /// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
+///
+/// # Example
+/// A replica that is not the leader, in a cluster without Ingresses:
+///
+/// ```
+/// use kube_netproxy_ingress::{Config, IngressProxy, Peers};
+/// use tokio::io::{AsyncReadExt, AsyncWriteExt};
+/// use tokio::net::{TcpListener, TcpStream};
+/// use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let list = r#"{"metadata": {"resourceVersion": "1"}, "items": []}"#;
+/// # let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+/// #     if request.uri().to_string().contains("watch=") { std::future::pending::<()>().await; }
+/// #     http::Response::builder().body(kube::client::Body::from(list.as_bytes().to_vec()))
+/// # });
+/// # let client = kube::Client::new(server, "default");
+/// let peers = tokio::sync::watch::Sender::new(Peers::default());
+/// let proxy = IngressProxy::new(client, Config::default())?.with_peers(peers.subscribe());
+/// let listener = TcpListener::bind("127.0.0.1:0").await?;
+/// let address = listener.local_addr()?;
+/// # let mut ready = proxy.ready();
+/// tokio::spawn(proxy.run(Some(listener), None, CancellationToken::new()));
+/// # tokio::time::timeout(std::time::Duration::from_secs(60), ready.wait_for(|ready| *ready)).await??;
+///
+/// let mut stream = TcpStream::connect(address).await?;
+/// stream.write_all(b"GET / HTTP/1.1\r\nHost: shop.example\r\nConnection: close\r\n\r\n").await?;
+/// let mut response = String::new();
+/// stream.read_to_string(&mut response).await?;
+/// assert!(response.starts_with("HTTP/1.1 404"));
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias = "IngressController")]
 pub struct IngressProxy {
     client: Client,

@@ -22,6 +22,12 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 pub type ServiceWithSlices = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 
 /// The routes of all Ingresses that this proxy serves.
+///
+/// - An Ingress is served if its class names [`Config::controller`]; one without a class only with
+///   [`Config::classless`].
+/// - An exact host takes precedence over a wildcard (`*.example.com`, matching one label), and a wildcard over a rule
+///   without a host. Then the longest path wins, and `Exact` wins over `Prefix`. `ImplementationSpecific` is treated as
+///   `Prefix`. If two Ingresses have the same rule, the older one wins.
 #[derive(Debug, Default)]
 pub struct Routes {
     /// Routes by host. A wildcard is keyed without its `*`, and rules without a host by the empty string.

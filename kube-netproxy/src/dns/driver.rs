@@ -30,6 +30,32 @@ const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_REFRESH_PAUSE: Duration = Duration::from_millis(500);
 
 /// The cluster DNS server.
+///
+/// # Example
+/// ```
+/// use kube_netproxy::dns::{Config, Dns};
+/// use tokio::net::{TcpListener, UdpSocket};
+/// use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let list = r#"{"metadata": {"resourceVersion": "1"}, "items": []}"#;
+/// # let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+/// #     if request.uri().to_string().contains("watch=") { std::future::pending::<()>().await; }
+/// #     http::Response::builder().body(kube::client::Body::from(list.as_bytes().to_vec()))
+/// # });
+/// # let client = kube::Client::new(server, "default");
+/// let dns = Dns::new(client, Config::default())?.with_pods_of("n1").with_config_map("kube-system", "dns");
+/// let mut ready = dns.ready();
+///
+/// let udp = UdpSocket::bind("127.0.0.1:0").await?;
+/// let tcp = TcpListener::bind("127.0.0.1:0").await?;
+/// tokio::spawn(dns.run(udp, tcp, CancellationToken::new()));
+/// # tokio::time::timeout(std::time::Duration::from_secs(60), ready.wait_for(|ready| *ready)).await??;
+/// assert!(ready.wait_for(|ready| *ready).await.is_ok());
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias("CoreDNS", "kube-dns"))]
 pub struct Dns {
     client: Client,

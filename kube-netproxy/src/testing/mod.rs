@@ -1,4 +1,6 @@
-//! An in-memory dataplane and the dataplane conformance suite (feature `testing`).
+//! An in-memory dataplane and the dataplane conformance suite.
+//!
+//! Requires the `testing` feature.
 
 mod fake;
 mod suite;

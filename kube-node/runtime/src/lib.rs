@@ -1,7 +1,21 @@
 //! A Linux container runtime as a library, which needs no daemon, runc or CNI binaries.
 //!
-//! This crate implements the traits of `kube-node-seam` and does not depend on the Kubernetes API.
-//! `kube-node` re-exports it under the `embedded` feature.
+//! This crate implements the traits of `kube-node-seam`. Only [`network::mesh`], which watches Nodes, talks to
+//! an API server. `kube-node` re-exports the crate under the `embedded` feature.
+//!
+//! ```no_run
+//! use std::{path::PathBuf, sync::Arc};
+//! use kube_node_runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
+//! use kube_node_seam::{NetworkPlugin, Result, Runtime};
+//!
+//! // `main` must call `kube_node_runtime::shim::maybe_run()` first.
+//! async fn start(network: Arc<dyn NetworkPlugin>) -> Result<EmbeddedRuntime> {
+//!     let config = EmbeddedConfig::new(PathBuf::from("/var/lib/my-node"), network);
+//!     let runtime = EmbeddedRuntime::open(config).await?;
+//!     runtime.images().pull("busybox", None).await?;
+//!     Ok(runtime)
+//! }
+//! ```
 //!
 //! - [`embedded`] implements the [`Runtime`](kube_node_seam::Runtime) trait.
 //! - [`shim`] is the per-pod supervisor process, which starts the pod's containers and survives kubelet restarts.

@@ -9,6 +9,53 @@ use super::ImageRef;
 use crate::Result;
 
 /// Lists, pulls and removes images (CRI `ImageService`).
+///
+/// # Example
+/// A fixed set of images, for a device without a registry. [`Runtime::images`](crate::Runtime::images) would
+/// return it.
+///
+/// ```
+/// use kube_node_seam::*;
+///
+/// struct Preloaded(Vec<ImageStatus>);
+///
+/// #[async_trait]
+/// impl ImageService for Preloaded {
+///     async fn list(&self) -> Result<Vec<ImageStatus>> {
+///         Ok(self.0.clone())
+///     }
+///
+///     async fn status(&self, image: &str) -> Result<Option<ImageStatus>> {
+///         let name = image.to_owned();
+///         Ok(self.0.iter().find(|status| status.id == name || status.repo_tags.contains(&name)).cloned())
+///     }
+///
+///     async fn pull(&self, image: &str, _: Option<&RegistryAuth>) -> Result<ImageRef> {
+///         match self.status(image).await? {
+///             Some(status) => Ok(status.id),
+///             None => Err(Error::Failed(format!("{image} is not preloaded"))),
+///         }
+///     }
+///
+///     async fn remove(&self, _: &str) -> Result<()> {
+///         Err(Error::Unsupported("removing a preloaded image"))
+///     }
+///
+///     async fn usage(&self) -> Result<FsUsage> {
+///         Ok(FsUsage { used_bytes: self.0.iter().map(|status| status.size).sum(), inodes_used: 0 })
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let repo_tags = vec!["example.com/app:1".into()];
+/// let app = ImageStatus { id: "sha256:4f2a".into(), repo_tags, pinned: true, ..Default::default() };
+/// let images = Preloaded(vec![app]);
+/// assert_eq!(images.pull("example.com/app:1", None).await?, "sha256:4f2a");
+/// assert!(images.pull("example.com/app:2", None).await.is_err());
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait ImageService: Send + Sync {
     /// Lists all images that are fully present on the node.

@@ -11,6 +11,46 @@ use crate::Result;
 
 /// Sets up networking in a sandbox's network namespace, with the semantics of CNI's ADD, DEL, CHECK, STATUS
 /// and GC. The general rules are in [the module's documentation](super).
+///
+/// # Example
+/// A wrapper that refuses host ports. The repository's example `custom_network` has another plugin.
+///
+/// ```
+/// use kube_node_seam::*;
+///
+/// struct NoHostPorts<N>(N);
+///
+/// #[async_trait]
+/// impl<N: NetworkPlugin> NetworkPlugin for NoHostPorts<N> {
+///     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus> {
+///         if !pod.port_mappings.is_empty() {
+///             return Err(Error::Unsupported("a host port"));
+///         }
+///         self.0.add(pod).await
+///     }
+///
+///     // `configure`, `remove`, `check`, `ready` and `gc` delegate to `self.0`.
+/// #   async fn configure(&self, cidrs: &[ipnet::IpNet]) -> Result<()> { self.0.configure(cidrs).await }
+/// #   async fn remove(&self, pod: &PodNetwork) -> Result<()> { self.0.remove(pod).await }
+/// #   async fn check(&self, pod: &PodNetwork) -> Result<()> { self.0.check(pod).await }
+/// #   async fn ready(&self) -> Result<NetworkReady> { self.0.ready().await }
+/// #   async fn gc(&self, valid: &[SandboxId]) -> Result<()> { self.0.gc(valid).await }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # #[cfg(feature = "testing")] {
+/// // The fake network requires the `testing` feature.
+/// let network = NoHostPorts(testing::FakeNetwork::default());
+/// network.configure(&["10.244.0.0/24".parse()?]).await?;
+/// assert_eq!(network.add(&PodNetwork::default()).await?.ips.len(), 1);
+///
+/// let port_mappings = vec![PortMapping { host_port: 80, ..Default::default() }];
+/// assert!(network.add(&PodNetwork { port_mappings, ..Default::default() }).await.is_err());
+/// # }
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait NetworkPlugin: Send + Sync {
     /// Sets the node's pod CIDRs, at startup and whenever they change. Allocated addresses stay allocated.

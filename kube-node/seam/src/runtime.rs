@@ -19,6 +19,75 @@ use crate::{Error, Probe, Result, defaults};
 /// The general rules are in [the module's documentation](super). A runtime's state outlives the kubelet:
 /// after the kubelet process is killed, a new instance with the same state lists the same sandboxes and
 /// containers, still running, with their labels, attempts, timestamps and exit codes.
+///
+/// # Example
+/// The sandbox methods of an in-memory runtime. The repository's example `custom_runtime` is a complete runtime
+/// that passes the contract suite.
+///
+/// ```
+/// use kube_node_seam::*;
+/// # use std::{collections::BTreeMap, time::Duration};
+/// # use tokio::sync::Mutex;
+///
+/// #[derive(Default)]
+/// struct MemoryRuntime(Mutex<BTreeMap<SandboxId, SandboxStatus>>);
+///
+/// #[async_trait]
+/// impl Runtime for MemoryRuntime {
+///     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
+///         let id = SandboxId(format!("{}-{}", config.pod.uid, config.attempt));
+///         let mut sandboxes = self.0.lock().await;
+///         if sandboxes.contains_key(&id) {
+///             return Err(Error::Conflict(format!("sandbox {id} exists")));
+///         }
+///
+///         let status = SandboxStatus {
+///             id: id.clone(),
+///             pod: config.pod.clone(),
+///             attempt: config.attempt,
+///             state: SandboxState::Ready,
+///             created_at: jiff::Timestamp::now(),
+///             ips: Vec::new(),
+///             labels: config.labels.clone(),
+///             annotations: config.annotations.clone(),
+///         };
+///         sandboxes.insert(id.clone(), status);
+///         Ok(id)
+///     }
+///
+///     async fn stop_sandbox(&self, id: &SandboxId) -> Result<()> {
+///         if let Some(sandbox) = self.0.lock().await.get_mut(id) {
+///             sandbox.state = SandboxState::NotReady;
+///         }
+///         Ok(())
+///     }
+///
+///     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
+///         self.0.lock().await.remove(id);
+///         Ok(())
+///     }
+///
+///     async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>> {
+///         Ok(self.0.lock().await.values().filter(|status| filter.matches(status)).cloned().collect())
+///     }
+///
+///     // The four container methods follow the same pattern.
+/// #   async fn create_container(&self, _: &SandboxId, _: &ContainerConfig, _: &SandboxConfig)
+/// #       -> Result<ContainerId> { Err(Error::Unsupported("a container")) }
+/// #   async fn stop_container(&self, _: &ContainerId, _: Duration, _: Option<&str>) -> Result<()> { Ok(()) }
+/// #   async fn remove_container(&self, _: &ContainerId) -> Result<()> { Ok(()) }
+/// #   async fn containers(&self, _: &ContainerFilter) -> Result<Vec<ContainerStatus>> { Ok(Vec::new()) }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let runtime = MemoryRuntime::default();
+/// let id = runtime.run_sandbox(&SandboxConfig::default()).await?;
+/// runtime.stop_sandbox(&id).await?;
+/// assert_eq!(runtime.sandboxes(&SandboxFilter::default()).await?[0].state, SandboxState::NotReady);
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait Runtime: Send + Sync {
     /// Returns the runtime's name, version and readiness. Called every few seconds, so it must be cheap. An

@@ -8,6 +8,38 @@ use futures::stream::BoxStream;
 use crate::Result;
 
 /// Reports a node shutdown, and delays it while pods terminate.
+///
+/// # Example
+/// A cloud's preemption notice, which cannot be delayed:
+///
+/// ```
+/// use futures::stream::{self, BoxStream, StreamExt};
+/// use kube_node_seam::{Result, ShutdownEvent, ShutdownHold, ShutdownSource, async_trait};
+/// # use std::{sync::Arc, time::Duration};
+/// # use tokio::sync::Notify;
+///
+/// struct Preemption(Arc<Notify>);
+///
+/// #[async_trait]
+/// impl ShutdownSource for Preemption {
+///     async fn follow(&self, _needed: Duration) -> Result<BoxStream<'static, ShutdownEvent>> {
+///         let events = stream::unfold(self.0.clone(), |notice| async move {
+///             notice.notified().await;
+///             Some((ShutdownEvent::Begins(ShutdownHold::default()), notice))
+///         });
+///         Ok(events.boxed())
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let notice = Arc::new(Notify::new());
+/// let mut events = Preemption(notice.clone()).follow(Duration::from_secs(30)).await?;
+/// notice.notify_one();
+/// assert!(matches!(events.next().await, Some(ShutdownEvent::Begins(_))));
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait ShutdownSource: Send + Sync {
     /// Subscribes to node shutdown events. The host should wait up to `needed` for a [`ShutdownHold`]; events

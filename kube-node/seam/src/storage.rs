@@ -12,6 +12,57 @@ use crate::{Error, ExpandVolume, NodeInfo, Result, VolumeOptions};
 ///
 /// The call order for a volume is: `stage` once per node, `publish` once per pod, `unpublish` once per pod,
 /// and `unstage` after the last `unpublish`. All calls are idempotent.
+///
+/// A plugin that is passed to the kubelet needs no CSIDriver object. Without one, the kubelet does not wait for
+/// its volumes to be attached.
+///
+/// # Example
+/// A driver that gives each pod a scratch directory:
+///
+/// ```
+/// use std::{io::ErrorKind, path::Path};
+/// use kube_node_seam::*;
+///
+/// struct Scratch;
+///
+/// #[async_trait]
+/// impl StoragePlugin for Scratch {
+///     fn name(&self) -> &str {
+///         "scratch.example.com"
+///     }
+///
+///     fn applies_group(&self) -> bool {
+///         false
+///     }
+///
+///     async fn publish(&self, request: &PublishVolume) -> Result<()> {
+///         tokio::fs::create_dir_all(&request.target_path).await.map_err(Error::io("create the volume"))
+///     }
+///
+///     async fn unpublish(&self, _: &VolumeRef, target_path: &Path) -> Result<()> {
+///         match tokio::fs::remove_dir_all(target_path).await {
+///             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+///             result => result.map_err(Error::io("remove the volume")),
+///         }
+///     }
+///
+///     async fn stats(&self, _: &VolumeRef, _: &Path) -> Result<VolumeStats> {
+///         Err(Error::Unsupported("volume usage"))
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let target_path = std::env::temp_dir().join(format!("kube-node-doc-scratch-{}", std::process::id()));
+/// let request = PublishVolume { target_path, ..Default::default() };
+/// Scratch.publish(&request).await?;
+/// assert!(request.target_path.is_dir());
+///
+/// Scratch.unpublish(&request.volume, &request.target_path).await?;
+/// assert!(!request.target_path.exists());
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait StoragePlugin: Send + Sync {
     /// Returns the driver name, as in `spec.csi.driver`.

@@ -8,6 +8,44 @@ use crate::{Result, VolumeRef};
 
 /// Creates and deletes the volumes of a [`StoragePlugin`](crate::StoragePlugin), with the semantics of CSI v1's `Controller` service. A
 /// volume's name is its ID. All methods are idempotent.
+///
+/// # Example
+/// ```
+/// use kube_node_seam::{Error, NewVolume, Result, VolumeProvisioner, async_trait};
+/// # use std::collections::BTreeMap;
+/// # use tokio::sync::Mutex;
+///
+/// #[derive(Default)]
+/// struct Pool(Mutex<BTreeMap<String, u64>>);
+///
+/// #[async_trait]
+/// impl VolumeProvisioner for Pool {
+///     async fn create(&self, volume: &NewVolume) -> Result<u64> {
+///         let bytes = *self.0.lock().await.entry(volume.name.clone()).or_insert(volume.bytes);
+///         if bytes < volume.bytes {
+///             return Err(Error::Conflict(format!("{} exists and is too small", volume.name)));
+///         }
+///         Ok(bytes)
+///     }
+///
+///     async fn delete(&self, name: &str) -> Result<()> {
+///         self.0.lock().await.remove(name);
+///         Ok(())
+///     }
+///
+///     async fn capacity(&self, name: &str) -> Result<u64> {
+///         self.0.lock().await.get(name).copied().ok_or_else(|| Error::not_found("volume", name))
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let pool = Pool::default();
+/// assert_eq!(pool.create(&NewVolume::new("data", 1 << 30)).await?, 1 << 30);
+/// assert!(matches!(pool.create(&NewVolume::new("data", 2 << 30)).await, Err(Error::Conflict(_))));
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait VolumeProvisioner: Send + Sync {
     /// Creates a volume if it does not exist, and returns its capacity like [`capacity`](Self::capacity).

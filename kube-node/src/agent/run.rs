@@ -56,6 +56,72 @@ macro_rules! together {
 ///
 /// The kubelet registers the Node, maintains its status and Lease, and runs one worker per pod. Dropping it
 /// or shutting it down leaves containers running, and the next kubelet on the same runtime adopts them.
+///
+/// # Example
+/// A simulated node with a static pod:
+///
+/// ```
+/// use std::sync::Arc;
+/// use kube_node::seam::Runtime;
+/// use kube_node::{Clock, Config, Kubelet, PodFilesMode, runtime::fake::FakeRuntime};
+/// # use futures::StreamExt;
+/// # use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+/// # let server = kube_api::ApiServer::builder(store).build().await?;
+/// # let client = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
+/// let clock = Clock::system();
+/// let runtime = Arc::new(FakeRuntime::new(clock, vec!["10.1.0.0/24".parse()?]));
+/// let config = Config { node_name: "n1".into(), files: PodFilesMode::Skip, ..Config::default() };
+/// let pod = serde_json::from_str(
+///     r#"{"metadata": {"name": "web"}, "spec": {"containers": [{"name": "web", "image": "nginx"}]}}"#,
+/// )?;
+/// let kubelet = Kubelet::new(client, runtime.clone(), Vec::new(), clock, config)?.with_static_pods([pod])?;
+///
+/// let mut events = runtime.events();
+/// tokio::spawn(kubelet.run(CancellationToken::new()));
+/// tokio::time::timeout(std::time::Duration::from_secs(60), events.next()).await?;
+/// assert_eq!(runtime.sandboxes(&Default::default()).await?[0].pod.name, "web-n1");
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Node isolation
+/// ConfigMap, Secret, projected and downward API volumes are always read-only in containers, regardless of
+/// the mount's settings. In volumes that containers can write to, the kubelet trusts no file name, symlink or
+/// file type. [`Config::root_dir`] is inaccessible to other users of the host.
+///
+/// # What the kubelet removes
+/// The kubelet removes only what it created, and records its pods in `owners/` under [`Config::root_dir`]. It
+/// leaves alone another kubelet's directories, logs and sockets, and its sandboxes in a
+/// [shared](crate::seam::Isolation::shared) runtime.
+///
+/// # Static pods
+/// Manifests in [`Config::static_pod_path`] and pods from [`Kubelet::with_static_pods`] run with or without an
+/// API server, where each appears as a mirror pod. Changing a manifest replaces its pods, and removing it
+/// terminates them. An invalid manifest leaves its pods unchanged and is reported as a node event. Deleting a
+/// mirror pod does not stop the static pod. A restarted kubelet keeps a mirror pod's readiness until a probe
+/// reports otherwise.
+///
+/// # Releasing a pod's resources
+/// A pod's host ports, devices, CPU and memory are released when its containers have exited, even if the pod
+/// was force-deleted from the API server earlier. The next pod waits for them, and an event reports the wait.
+/// If a pod's worker panics, it is restarted with backoff, without affecting the containers.
+///
+/// # When pod status is reported
+/// Status changes are reported immediately, with one exception: while a pod is starting, or stopping after
+/// its deletion, updates are held back for half a second unless an error occurs. A pod that starts quickly
+/// therefore never appears as `ContainerCreating`, and costs one write instead of two.
+///
+/// The Node status is checked every [`Config::status_check`], and restored if another client has changed it.
+///
+/// # Graceful node shutdown
+/// A node shutdown kills the pods, unless [`Config::shutdown_grace`] gives them a grace period and the
+/// kubelet has a shutdown source ([`Kubelet::with_shutdown_source`]): either the application's own trigger
+/// ([`ShutdownSwitch`](crate::ShutdownSwitch)) or systemd-logind. The shutdown is then delayed until the API
+/// server has the pods' final status. Static pods run again after the reboot.
 #[doc(alias = "kubelet")]
 pub struct Kubelet {
     client: Client,

@@ -19,6 +19,27 @@ pub(super) type RpcResult<T> = Result<T, Status>;
 
 /// Serves a [`StoragePlugin`] over CSI v1 to any kubelet. It registers itself if its socket is in the
 /// kubelet's `plugins_registry/` directory; elsewhere it needs node-driver-registrar.
+///
+/// # Example
+/// ```
+/// use std::sync::Arc;
+/// use kube_node::csi::{CsiPlugin, CsiServer};
+/// use kube_node::{LocalVolumes, VolumeFolders, seam::StoragePlugin};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let scratch = tempfile::tempdir()?;
+/// # let dir = scratch.path();
+/// let volumes = Arc::new(LocalVolumes::new(VolumeFolders::new(dir.join("volumes"))).on_node("n1"));
+/// let server = CsiServer::new(volumes.clone()).with_provisioner(volumes);
+/// let socket = dir.join("csi.sock");
+/// tokio::spawn(server.listen(&socket)?);
+///
+/// let plugin = CsiPlugin::connect(&socket).await?;
+/// assert_eq!(plugin.node_info().await?.id, "n1");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct CsiServer {
     plugin: Arc<dyn StoragePlugin>,

@@ -12,6 +12,30 @@ use crate::{Error, Result};
 
 /// The plugins of a `CredentialProviderConfig` (`kubelet.config.k8s.io/v1`). They work with every runtime,
 /// including CRI runtimes.
+///
+/// # Example
+/// ```
+/// use kube_node::image::CredentialProviders;
+///
+/// # let scratch = tempfile::tempdir()?;
+/// # let bin_dir = scratch.path();
+/// # let file = bin_dir.join("providers.yaml");
+/// # std::os::unix::fs::symlink(std::env::current_exe()?, bin_dir.join("registry-login"))?;
+/// std::fs::write(&file, "
+/// apiVersion: kubelet.config.k8s.io/v1
+/// kind: CredentialProviderConfig
+/// providers:
+/// - name: registry-login
+///   apiVersion: credentialprovider.kubelet.k8s.io/v1
+///   matchImages: [registry.example.com]
+///   defaultCacheDuration: 1h
+/// ")?;
+/// let providers = CredentialProviders::load(&file, bin_dir)?.with_docker_config_in(["/home/ci".into()]);
+///
+/// // A missing plugin is reported now, not at the first pull.
+/// assert!(CredentialProviders::load(&file, &bin_dir.join("empty")).is_err());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone, Default)]
 pub struct CredentialProviders {
     plugins: Arc<Vec<CredentialProviderPlugin>>,

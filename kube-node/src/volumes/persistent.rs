@@ -15,6 +15,25 @@ use crate::{Error, Result};
 /// Containers write to these directories, so their contents are untrusted: removal never follows symlinks,
 /// and a mount inside a volume is an error and is left intact. Both methods can be retried after a failure or
 /// cancellation.
+///
+/// # Example
+/// Volumes stay usable after a change of directory:
+///
+/// ```
+/// use kube_node::VolumeFolders;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let scratch = tempfile::tempdir()?;
+/// # let dir = scratch.path();
+/// VolumeFolders::new(dir.join("old")).make("db").await?;
+///
+/// let folders = VolumeFolders::new(dir.join("new")).with_former_dirs([dir.join("old")]);
+/// assert_eq!(folders.make("db").await?, dir.join("old/db"));
+/// assert_eq!(folders.make("cache").await?, dir.join("new/cache"));
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct VolumeFolders {
     dir: PathBuf,

@@ -1,5 +1,7 @@
 //! A built-in OCI container runtime, so that no external runtime has to be installed.
 //!
+//! Requires the `embedded` feature when used through `kube-node`.
+//!
 //! [`EmbeddedRuntime`] implements [`Runtime`](kube_node_seam::Runtime) on top of three independently usable
 //! parts: [`image`](crate::image) (the image store), [`shim`](crate::shim) (the per-pod process that runs
 //! containers) and a [`NetworkPlugin`](kube_node_seam::NetworkPlugin), normally

@@ -15,6 +15,8 @@ use super::record::{Image, ImageConfig};
 use super::store::{ImageStore, blocking};
 
 /// The source of an [`ImageFile`]'s content.
+///
+/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
@@ -27,6 +29,8 @@ pub enum Source {
 }
 
 /// A file to include in a built image.
+///
+/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageFile {
     /// The absolute path in the image. Missing parent directories are created with mode 0755.

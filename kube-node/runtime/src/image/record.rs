@@ -6,6 +6,8 @@ use kube_node_seam::ImageStatus;
 use serde::{Deserialize, Serialize};
 
 /// The default settings for an image's containers (the `config` section of an OCI image config).
+///
+/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImageConfig {
@@ -39,6 +41,8 @@ fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
 }
 
 /// A fully downloaded and unpacked image.
+///
+/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// The image ID: the digest of its config, as `sha256:…`.

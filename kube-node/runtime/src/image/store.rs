@@ -23,6 +23,8 @@ use super::stack::{LayerLease, MAX_PARALLEL_EXTRACTIONS};
 use super::weak_map::WeakValueMap;
 
 /// Stores a node's images and layers under one directory. Cheap to clone.
+///
+/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug)]
 pub struct ImageStore {
     shared: Arc<ImageStoreInner>,

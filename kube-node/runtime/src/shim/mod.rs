@@ -1,6 +1,8 @@
 //! The shim: a small per-pod supervisor process that owns the pod's namespaces and containers and survives
 //! kubelet restarts.
 //!
+//! Requires the `embedded` feature when used through `kube-node`.
+//!
 //! Creating a container requires `fork`, which is unsafe in a multithreaded process: a lock held by another
 //! thread stays locked in the child forever. The kubelet therefore never forks. It re-executes itself as
 //! a fork server, which forks one shim per pod. [`maybe_run`], called first in `main`, detects that from

@@ -1,4 +1,6 @@
-//! Contract test suites and in-memory fakes for the [plugin interfaces](crate) (feature `testing`).
+//! Contract test suites and in-memory fakes for the [plugin interfaces](crate).
+//!
+//! Requires the `testing` feature.
 //!
 //! A suite panics on a contract violation, with a message that states what was expected. The
 //! suites start no backends themselves: a harness supplies everything that an implementation needs.

@@ -19,6 +19,21 @@ const EVENT_CHANNEL_CAPACITY: usize = 1024;
 ///
 /// Create it with [`CriRuntime::connect`], inside a tokio runtime. Its event watch stops when the last clone
 /// is dropped.
+///
+/// # Example
+/// ```no_run
+/// use kube_node::adapter::cri::{CriConfig, CriRuntime};
+/// use kube_node::seam::{CgroupDriver, Runtime};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let mut config = CriConfig::default();
+/// config.cgroup_driver = CgroupDriver::Systemd;
+/// let runtime = CriRuntime::connect("/run/containerd/containerd.sock").await?.with_config(config);
+/// assert_eq!(runtime.info().await?.name, "containerd");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct CriRuntime {
     inner: Arc<CriConnection>,

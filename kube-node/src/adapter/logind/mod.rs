@@ -1,4 +1,6 @@
-//! Shutdown notifications from systemd-logind (feature `logind`).
+//! Shutdown notifications from systemd-logind.
+//!
+//! Requires the `logind` feature.
 
 mod drop_in;
 #[cfg(test)]

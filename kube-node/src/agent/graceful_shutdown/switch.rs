@@ -30,7 +30,7 @@ struct ShutdownSwitchState {
 /// # async fn example(agent: kube_node::Kubelet) {
 /// let switch = kube_node::ShutdownSwitch::default();
 /// let agent = agent.with_shutdown_source(std::sync::Arc::new(switch.clone()));
-/// // … and when the time has come, as long as the kubelet runs:
+/// // Later, while the kubelet runs:
 /// switch.begin().await;
 /// # }
 /// ```

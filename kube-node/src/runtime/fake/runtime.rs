@@ -34,6 +34,22 @@ const SIGKILL_EXIT_CODE: i32 = 137;
 const EVENT_BACKLOG: usize = 1024;
 
 /// A container runtime that starts no processes; see [the module's documentation](super). Clones share their state.
+///
+/// # Example
+/// ```
+/// use kube_node::runtime::fake::{FakeRuntime, Script};
+/// use kube_node::{Clock, seam::Runtime};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let runtime = FakeRuntime::new(Clock::system(), Vec::new());
+/// runtime.script("shop:2", Script { pull_error: Some("manifest unknown".into()), ..Script::default() });
+///
+/// assert!(runtime.images().pull("shop:1", None).await.is_ok());
+/// assert!(runtime.images().pull("shop:2", None).await.is_err());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct FakeRuntime {
     state: Arc<Mutex<FakeRuntimeState>>,

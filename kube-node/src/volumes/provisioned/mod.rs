@@ -21,6 +21,22 @@ use crate::{Error, Result};
 ///
 /// [`create`](VolumeProvisioner::create) creates an image, unless the size is 0 or the parameter `sized` is
 /// `false`. Staging never recreates a missing volume, and an existing volume is never formatted.
+///
+/// # Example
+/// ```
+/// use kube_node::seam::{NewVolume, VolumeProvisioner};
+/// use kube_node::{LocalVolumes, VolumeFolders};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let scratch = tempfile::tempdir()?;
+/// # let dir = scratch.path();
+/// let volumes = LocalVolumes::new(VolumeFolders::new(dir)).named("disk.example.com").on_node("n1");
+/// volumes.create(&NewVolume::new("data", 0)).await?;
+/// assert!(volumes.path("data")?.is_dir());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct LocalVolumes {
     folders: VolumeFolders,

@@ -78,6 +78,20 @@ enum FirewallAction {
 
 /// The host firewalls in this process's network namespace. Requires `CAP_NET_ADMIN` and each firewall's CLI
 /// on `PATH`.
+///
+/// # Example
+/// ```no_run
+/// use kube_node_runtime::network::firewall::Firewall;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let firewall = Firewall::new("kube").with_pod_cidrs(vec!["10.244.0.0/16".parse()?]);
+/// for state in firewall.open().await? {
+///     println!("{state}");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Firewall {
     prefix: String,

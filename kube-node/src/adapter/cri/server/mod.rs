@@ -36,17 +36,6 @@ use crate::{Clock, Error, Result};
 
 /// Serves a [`Runtime`] and its images over CRI v1, for `crictl` or any kubelet.
 ///
-/// ```no_run
-/// # async fn example(runtime: std::sync::Arc<dyn kube_node::seam::Runtime>) -> Result<(), Box<dyn std::error::Error>> {
-/// use kube_node::{Clock, adapter::cri::CriServer};
-/// use tokio::net::{TcpListener, UnixListener};
-///
-/// let (socket, streams) = (UnixListener::bind("/run/mine/cri.sock")?, TcpListener::bind("127.0.0.1:0").await?);
-/// CriServer::new(runtime, Clock::system()).serve(socket, streams, Default::default()).await?;
-/// # Ok(())
-/// # }
-/// ```
-///
 /// - Any process that can connect to the socket can run privileged containers, so keep the socket in a
 ///   directory that only root can access.
 /// - A request for an isolation feature that [`Runtime::isolation`] does not report is rejected with
@@ -57,6 +46,30 @@ use crate::{Clock, Error, Result};
 /// - The client owns the pod's cgroup, as a kubelet does, so a sandbox's `resources` are not applied. A `cgroup_parent` that is not
 ///   named `pod<uid>` gets a child of that name.
 /// - `CheckpointContainer`, `ListMetricDescriptors` and `ListPodSandboxMetrics` are `Unimplemented`.
+///
+/// # Example
+/// ```
+/// use std::sync::Arc;
+/// use kube_node::adapter::cri::{CriRuntime, CriServer};
+/// use kube_node::{Clock, runtime::fake::FakeRuntime, seam::Runtime};
+/// use tokio::net::{TcpListener, UnixListener};
+/// use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let scratch = tempfile::tempdir()?;
+/// # let dir = scratch.path();
+/// let runtime = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
+/// let server = CriServer::new(runtime, Clock::system()).with_pod_cidr_file(dir.join("pod-cidrs"));
+/// let socket = UnixListener::bind(dir.join("cri.sock"))?;
+/// let streams = TcpListener::bind("127.0.0.1:0").await?;
+/// tokio::spawn(server.serve(socket, streams, CancellationToken::new()));
+///
+/// let client = CriRuntime::connect(dir.join("cri.sock")).await?;
+/// assert!(client.info().await?.ready);
+/// # Ok(())
+/// # }
+/// ```
 pub struct CriServer {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
