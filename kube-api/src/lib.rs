@@ -46,64 +46,22 @@
 //! - Admission control: quotas, limit ranges, the Pod Security Standards, webhooks and admission policies
 //!   ([`admission::AdmissionConfig`]), and custom plugins ([`Builder::admission`], [`Builder::admission_before`]).
 //!
-//! # Limits
-//! - A store that holds a stock Kubernetes cluster is served with upstream's keys and encodings; see
-//!   [`Builder::stock_prefix`]. A store that mixes both layouts is rejected.
-//! - A request body may take 168 MiB once decoded, and defaulting may add as much again, or 6 MiB of text; anything
-//!   larger gets a 413. A 422 lists at most 1,000 errors.
-//! - In-flight requests, bodies, patches and data buffered for slow clients are bounded: see [`Config`] for the server
-//!   and [`serve::ServeConfig`] for connections. List responses are assembled as they are read, so a client that does
-//!   not read costs little.
-//! - Webhooks and aggregated API servers are reached at the cluster IP of their Service, so the host needs a Service
-//!   proxy, or [`Config::dial_endpoints`].
-//! - The only alpha and beta kinds are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and, at 1.35,
-//!   `Workload` (`v1alpha1`), which are enabled, and `StorageVersionMigration` (`v1beta1`), which is
-//!   disabled: [`kinds::Kinds::configured_at`]. No kind needs one of the [`FeatureGates`].
-//! - When a hundred or more watchers receive the same events, events in close succession are batched, so that
-//!   writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
-//!   four times that while events keep coming, and 800 ms at most.
-//! - A watch can start from the events of the last five to ten minutes, within [`Config::watch_ring_bytes`]. Watches
-//!   survive a lost connection to the store and can resume after a restart, unless the store has compacted their
-//!   revision meanwhile or is restored from a backup.
-//! - `meta.k8s.io/v1beta1` is not served as protobuf.
-//! - A URL has at most 65,534 bytes, and an HTTP/1.1 request at most 2,000 headers. An object nests at most 120 levels deep, including its `managedFields`,
-//!   which record a field 5 levels below its actual depth. A deeper object is rejected with 400, unless it is
-//!   already stored, in which case it stays readable and writable.
-//! - Protobuf bodies must name their kind.
+//! The repository's manual lists the limits (`examples/docs/limits.md`) and the differences from upstream
+//! (`examples/docs/differences.md`). [`Config`] and [`serve::ServeConfig`] bound requests and connections.
 //!
-//! # Differences from upstream
-//! - Setting `externalIPs` on a Service requires permission to update `services/status`, which ordinary roles lack:
-//!   such addresses can intercept other workloads' traffic. Upstream has an admission plugin against that, disabled by
-//!   default.
-//! - A streaming session through `nodes/proxy` requires the `create` verb, whatever the method of its handshake: it
-//!   gives access to every pod on the node.
-//! - Object names that cannot appear in a URL, contain control characters or are longer than 4,096 bytes
-//!   are rejected for every kind.
-//! - Without [`Config::service_account_key`], creating a pod does not wait for the `default` ServiceAccount,
-//!   so a test needs no controller.
-//! - A client error gets a 400 or 422 with its cause even where upstream returns 500 or gives no cause, and decoding
-//!   errors omit Go's types. A patch with another object's UID is a conflict.
-//! - A watch from a `resourceVersion` that the store has not reached gets 410. Upstream waits for that revision, which
-//!   after a restore hides all changes until then.
-//! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
-//! - List items include their `kind` unless [`Config::omit_list_item_kinds`] is set. Responses to review requests,
-//!   such as a TokenReview, have no `managedFields`.
-//! - In-process admission plugins see a new object with its UID, its creation time and the name generated from
-//!   `generateName`. Mutating webhooks and policies see none of these, as upstream.
-//! - On an update, mutating webhooks and policies see the stored UID, creation time and resourceVersion even if the
-//!   client omitted them. They also see the name label of a Namespace whose name is generated.
-//! - Review requests, such as a TokenReview, reach no webhook in any version; upstream's do before 1.37.
-//! - A compressed watch list has only its initial events compressed.
-//! - A pod that can be deleted immediately is removed in one write, so watchers see no intermediate version
-//!   with a `deletionTimestamp`.
-//! - Field errors show structures as JSON, without a diff. Warnings do not depend on the old object.
-//! - An empty string gets the field's default even where upstream rejects it. Device selectors are parsed, but not
-//!   type-checked.
-//! - Pod status validation accepts several addresses of one IP family, duplicate addresses, and a terminated
-//!   container that runs again, so that no kubelet gets stuck on a rejected status update.
-//! - At 1.35, restart rules on a sidecar container are rejected, as in the upstream release; upstream's early
-//!   1.35 builds dropped them instead.
-//! - Unknown fields are reported in alphabetical order, not in the order of the body.
+//! # Extending it
+//! Each of these traits has an example. The `testing` feature adds the `testing` module, for their implementers.
+//!
+//! | to | implement |
+//! |---|---|
+//! | accept your own bearer tokens | [`auth::TokenAuthenticator`] |
+//! | decide who may do what | [`auth::Authorizer`] |
+//! | change or reject writes | [`admission::Admission`] |
+//! | run a webhook without a listener | [`admission::InProcessWebhook`] |
+//! | default and validate a kind in Rust | [`kinds::Strategy`] |
+//! | convert between the versions of a kind | [`convert::Converter`] |
+//! | receive audit events | [`audit::AuditSink`] |
+//! | reach kubelets in your own way | [`node::NodeConnector`] |
 //!
 //! # The write path
 //! Every write takes the same steps, whichever subresource it targets: the body must be of the kind that the URL names
@@ -114,8 +72,8 @@
 //! upstream does, and equivalent bodies yield the same object: an edit that only changes the spelling replaces no pod.
 //!
 //! As upstream, every write also records the field manager of the fields that it changes (`managedFields`), which is
-//! what server-side apply relies on. Admission sees objects without `managedFields`; an object that is too large with
-//! them is stored without, unless it was applied. Stored objects that have none get them on their first apply.
+//! what server-side apply relies on. An object that is too large with them is stored without, unless it was applied.
+//! Stored objects that have none get them on their first apply.
 //!
 //! Pod binding is the only write that skips these steps, since it just sets a few validated strings. A stored
 //! object that is malformed, because another writer modified the store, is served unchanged and can be

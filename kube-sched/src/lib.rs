@@ -38,57 +38,21 @@
 //! }
 //! ```
 //!
-//! # Objects that no API server has stored
-//! Objects from manifests, templates or code get the defaults and admission changes that scheduling depends on, so
-//! the decision is the one that a cluster would make:
+//! Objects that no API server has stored, such as these, get the defaults that a server would give them: see
+//! [`simulation`].
 //!
-//! | Object | Change |
-//! |---|---|
-//! | Pod | requests from limits, pod-level requests, host ports with `hostNetwork`, the priority of the system classes, the default tolerations |
-//! | Pod, with a [`PodAdmission`] | the effects of PriorityClasses, RuntimeClasses and LimitRanges; a pod that names an unknown class is an [`Error::Rejected`] |
-//! | Node | `allocatable` from `capacity` |
-//! | Namespace | the label `kubernetes.io/metadata.name`, also if the snapshot lacks the namespace |
-//! | PersistentVolumeClaim | the default StorageClass |
-//! | ResourceClaim | the device count |
-//! | all | the namespace `default`, and a unique name for `generateName`; a pod or node without any name is an [`Error::Rejected`] |
+//! # Plugins
+//! The default profile has the features that Kubernetes v1.37 enables by default. Those that need an API field have
+//! no effect if the server drops the field; the others [follow the server's version](Snapshot::set_minor_version).
+//! The repository's manual lists the differences from upstream (`examples/docs/differences.md`).
 //!
-//! A pod with scheduling gates is not placed. An object with a `resourceVersion` counts as stored, and is not admitted
-//! again, so a dump of a cluster needs no classes. [`PodInfo::parse`] also takes a pod with both `priority` and
-//! `preemptionPolicy` as admitted, such as a renamed copy of a stored pod.
-//!
-//! Objects are not validated in full, and no quota, admission policy or webhook applies. A bare [`Snapshot`] has no
-//! kubelets or controllers: a node has only the labels and taints that you give it, and a PV needs its
-//! `status.phase`. A pod gets its node's zone and region labels in [`Snapshot::from_objects`], but not when it is assumed.
+//! To write a plugin, start at [`framework::Plugin`]. Each extension point has an example.
 //!
 //! # Features
 //! | Cargo feature | Enables |
 //! |---|---|
 //! | `driver` (default) | Nothing; it remains for compatibility. For a build without an HTTP client, use `kube-sched-core`. |
 //! | `testing` | The `testing` module |
-//!
-//! # Memory
-//! A snapshot takes 1.1 KB per node with two labels. A pod takes 0.6 KB if it shares a [template](PodTemplate) with
-//! other pods of its workload, and 6 KB if it is unique. The `kube-scheduler` binary in this workspace's examples has
-//! an RSS of 52 MiB with 5,000 nodes and 11,000 pods, right after binding 10,000 of them. Of that, 12 MiB is the
-//! executable, and about as much is the connections used for bindings, [`Config::max_bindings`] at a time.
-//!
-//! # Differences from upstream
-//! The default profile has the features that Kubernetes v1.37 enables by default. Those that need an API field have
-//! no effect if the server drops the field; the others [follow the server's version](Snapshot::set_minor_version).
-//! `bindingTimeout` counts from the start of each binding attempt, not from the allocation.
-//!
-//! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
-//! differences are intentional, or remain because they only arise in hand-crafted states:
-//! - A pod that references the same ResourceClaim twice is scheduled; upstream allocates devices twice, and its binding
-//!   never succeeds.
-//! - If two pods use one `ReadWriteOncePod` PVC, upstream considers it free as soon as one of them would be preempted.
-//! - A device selector that fails during victim selection is one rejection reason among others; upstream aborts the
-//!   preemption. If a node has too few free devices for a request, the selector is not evaluated against any of them,
-//!   so it cannot fail there.
-//! - Among victims that have not started, the most recently scheduled are preempted first; upstream's order is random.
-//! - Configuration errors begin with `invalid configuration` or `failed to decode document`. Errors in plugin arguments
-//!   give their field path in the document, where upstream names the plugin that failed to initialize. A negative
-//!   weight is accepted.
 //!
 //! # Modules
 //! - [`simulation`]: what-if scheduling on a live cluster, a dump or manifests

@@ -30,6 +30,7 @@
 //! | an existing etcd cluster | `EtcdStore` | `etcd` |
 //! | etcd clients: `etcdctl`, kube-apiserver | `EtcdServer`, in front of any of these | `server` |
 //! | a store shared with other users | [`RootedStore`], under a key prefix | |
+//! | RocksDB as the storage engine | `engine::RocksDbEngine` | `rocksdb` |
 //! | a custom storage engine | an [`engine::Engine`] of your own, below `EmbeddedStore` or `RaftStore` | |
 //! | another store altogether | an implementation of [`Store`], tested with `testing::conformance` | `testing` |
 //!
@@ -41,11 +42,7 @@
 //! # Map
 //! - [`Store`] is the central trait; [`StoreExt`] adds conveniences to every implementation. Requests and responses are
 //!   plain values: [`RangeRequest`], [`TxnRequest`], [`WatchRequest`], [`LeaseRequest`].
-//! - [`MemoryStore`] persists nothing; [`EmbeddedStore`] persists everything in a directory, or in any [`engine`].
 //! - [`Config`] has the limits; [`Error`] groups failures by what the caller can do.
-//! - `EtcdStore` (feature `etcd`) stores everything in an etcd cluster; `EtcdConfig` has its endpoints and
-//!   certificates.
-//! - `EtcdServer` (feature `server`) serves the etcd v3 API on any store, over gRPC and as JSON, for `etcdctl` and a stock kube-apiserver.
 //! - `snapshot` (feature `server`) saves and verifies etcd snapshots without a running store, and bumps a restored revision.
 //! - `raft` (feature `raft`) replicates the store over several members.
 //! - `testing` (feature `testing`) is the conformance suite that every implementation of [`Store`] must pass.

@@ -54,7 +54,8 @@ pub struct Config {
     /// Audiences of service account tokens that this server accepts. Default: the issuer.
     pub audiences: Vec<String>,
     /// The PKCS#8 PEM of the P-256 key that signs service account tokens. Without a key, tokens are neither
-    /// issued nor accepted. Default: none.
+    /// issued nor accepted, and creating a pod does not wait for the `default` ServiceAccount, so a test needs no
+    /// controller. Default: none.
     pub service_account_key: Option<String>,
     /// The maximum size of a request body, in bytes. Default: 3 MiB.
     pub max_body_bytes: usize,

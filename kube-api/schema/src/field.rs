@@ -64,6 +64,8 @@ impl FieldErrorKind {
 
 /// A validation error on one field. `Display` gives the message that clients see, e.g.
 /// `spec.replicas: Invalid value: -1: must be greater than or equal to 0`.
+///
+/// Messages show structures as JSON, without a diff.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FieldError {
     /// The type of the error.

@@ -351,7 +351,7 @@ impl Builder {
     /// and fails to start if there is none. A cluster under `/registry` is detected without this option.
     ///
     /// An upstream cluster's data keeps upstream's keys and encodings, so a kube-apiserver can run alongside
-    /// this server or replace it later.
+    /// this server or replace it later. A store that mixes both layouts is rejected.
     #[must_use]
     pub fn stock_prefix(mut self, prefix: impl Into<String>) -> Self {
         self.stock_prefix = Some(prefix.into());

@@ -61,6 +61,17 @@ use crate::server::metrics::ApiServerMetrics;
 ///
 /// Requests are authenticated by a [`crate::net::serve::ClientCertificate`] in their extensions or by a
 /// bearer token. In-process callers use [`ApiServer::as_user`].
+///
+/// # Lists and watches
+/// A list response is assembled as it is read, so a client that does not read costs little.
+///
+/// A watch can start from a recent revision: see [`Config::watch_ring_bytes`](crate::Config::watch_ring_bytes). Watches
+/// survive a lost connection to the store and can resume after a restart, unless the store has compacted their
+/// revision meanwhile or is restored from a backup. A compressed watch list has only its initial events compressed.
+///
+/// When a hundred or more watchers receive the same events, events in close succession are batched, so that
+/// writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
+/// four times that while events keep coming, and 800 ms at most.
 #[derive(Debug, Clone)]
 pub struct ApiServer(Arc<ApiServerState>);
 

@@ -90,6 +90,9 @@ impl Settings {
     /// plugins prepare themselves. Resources that an extender marks as ignored are ignored by `NodeResourcesFit` in
     /// every profile.
     ///
+    /// Errors in plugin arguments give their field path in the document, where upstream names the plugin that failed
+    /// to initialize.
+    ///
     /// # Errors
     /// [`Error::Decode`] when the text is not a `KubeSchedulerConfiguration`, [`Error::Config`] with all
     /// validation errors in upstream's wording, [`Error::PluginArgs`] when a plugin rejects its arguments.

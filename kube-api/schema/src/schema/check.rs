@@ -63,6 +63,8 @@ impl Definition {
     /// Unless `validation` is `Ignore`, returns a warning for each unknown field and for each path in
     /// `duplicates`.
     ///
+    /// Unknown fields are reported in alphabetical order, not in the order of the body.
+    ///
     /// # Errors
     /// Returns [`CheckError::Type`] for the first value with a wrong type. Otherwise returns
     /// [`CheckError::Strict`] if `validation` is `Strict` and there are unknown or duplicate fields.

@@ -3,6 +3,12 @@
 //! A chain of [`Admission`] plugins: each may mutate the new object, then, once it is complete, each may reject it.
 //! Those configured by API objects or manifest files come last: mutating policies and webhooks, then validating policies and webhooks. If
 //! one of them mutates the object, all plugins are reinvoked once.
+//!
+//! In-process plugins see objects without `managedFields`. They see a new object with its UID, its creation time and
+//! the name generated from `generateName`, which mutating webhooks and policies do not, as upstream.
+//!
+//! Unlike upstream, mutating webhooks and policies see the stored UID, creation time and resourceVersion on an update
+//! even if the client omitted them. They also see the name label of a Namespace whose name is generated.
 
 mod admin_access;
 mod certificate;

@@ -11,6 +11,34 @@
 //! No time passes: every placed pod is healthy, no Job ends, and terminating pods keep their resources. Pods are
 //! ordered by priority, whatever the QueueSort plugin. Extenders, admission webhooks and policies, autoscalers and the
 //! binding conditions of devices do not apply. [`Simulation::warnings`] names the gaps that the input touches.
+//!
+//! # Objects that no API server has stored
+//! Objects from manifests, templates or code get the defaults and admission changes that scheduling depends on, so
+//! the decision is the one that a cluster would make:
+//!
+//! | Object | Change |
+//! |---|---|
+//! | Pod | requests from limits, pod-level requests, host ports with `hostNetwork`, the priority of the system classes, the default tolerations |
+//! | Pod, with a [`PodAdmission`] | the effects of PriorityClasses, RuntimeClasses and LimitRanges; a pod that names an unknown class is an [`Error::Rejected`] |
+//! | Node | `allocatable` from `capacity` |
+//! | Namespace | the label `kubernetes.io/metadata.name`, also if the snapshot lacks the namespace |
+//! | PersistentVolumeClaim | the default StorageClass |
+//! | ResourceClaim | the device count |
+//! | all | the namespace `default`, and a unique name for `generateName`; a pod or node without any name is an [`Error::Rejected`] |
+//!
+//! A pod with scheduling gates is not placed. An object with a `resourceVersion` counts as stored, and is not admitted
+//! again, so a dump of a cluster needs no classes. [`PodInfo::parse`] also takes a pod with both `priority` and
+//! `preemptionPolicy` as admitted, such as a renamed copy of a stored pod.
+//!
+//! Objects are not validated in full, and no quota, admission policy or webhook applies. A bare [`Snapshot`] has no
+//! kubelets or controllers: a node has only the labels and taints that you give it, and a PV needs its
+//! `status.phase`. A pod gets its node's zone and region labels in [`Snapshot::from_objects`], but not when it is assumed.
+//!
+//! [`PodAdmission`]: crate::PodAdmission
+//! [`Error::Rejected`]: crate::Error::Rejected
+//! [`PodInfo::parse`]: crate::PodInfo::parse
+//! [`Snapshot`]: crate::Snapshot
+//! [`Snapshot::from_objects`]: crate::Snapshot::from_objects
 
 mod budgets;
 mod consolidate;

@@ -50,6 +50,8 @@ impl DynamicResources {
     /// Parses `DynamicResourcesArgs`: `filterTimeout` (zero for none), `bindingTimeout` (default ten minutes), and
     /// `featureGates` as in [`DeviceFeatures`], which upstream takes from the command line.
     ///
+    /// Unlike upstream, `bindingTimeout` counts from the start of each binding attempt, not from the allocation.
+    ///
     /// # Errors
     /// [`Error::PluginArgs`] for unknown fields or feature gates, and for negative durations.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {

@@ -42,6 +42,9 @@ use selector::SelectorCache;
 /// `firstAvailable` alternatives score higher.
 ///
 /// An extended resource that a DeviceClass provides is allocated from that class, on nodes that do not advertise it.
+///
+/// Unlike upstream, a device selector that fails during victim selection rejects only that node, and does not abort the
+/// preemption. On a node with too few free devices for a request, the selector is not evaluated, so it cannot fail.
 #[doc(alias = "DRA")]
 #[derive(Debug, Clone)]
 pub struct DynamicResources {

@@ -13,6 +13,9 @@ const REASON_READ_WRITE_ONCE_POD: &str = "node(s) unavailable due to PersistentV
 const REASON_DISK_CONFLICT: &str = "node(s) had no available disk";
 
 /// Prevents a second pod from using a `ReadWriteOncePod` PVC, or a disk that is mounted read-write on the same node.
+///
+/// If two pods already use one such PVC, it is free only once both would be preempted. Upstream considers it free
+/// after the first.
 #[derive(Debug, Clone, Copy)]
 pub struct VolumeRestrictions;
 
