@@ -1,6 +1,8 @@
-//! Test support for implementers of the server's extension traits (feature `testing`): an in-memory
+//! Test support for implementers of the server's extension traits: an in-memory
 //! [`Lookup`] for testing an [`Admission`](crate::admission::Admission) plugin without a server, and
 //! conformance suites.
+//!
+//! Requires the `testing` feature.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

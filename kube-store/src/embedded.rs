@@ -33,6 +33,8 @@ impl EmbeddedStore {
 
     /// Opens or creates a store in `dir` with the RocksDB engine. RocksDB and the default engine cannot read
     /// each other's directories.
+    ///
+    /// Requires the `rocksdb` feature.
     #[cfg(feature = "rocksdb")]
     pub async fn open_rocksdb(dir: impl AsRef<Path>, config: Config) -> Result<Self> {
         Self::open_with(dir.as_ref(), crate::engine::RocksDbEngine::open, config).await
@@ -40,6 +42,8 @@ impl EmbeddedStore {
 
     /// Restores a snapshot from etcd or this crate's server into `dir`, which must not contain a store. Returns the
     /// revision.
+    ///
+    /// Requires the `server` feature.
     #[cfg(feature = "server")]
     pub async fn restore(
         dir: impl AsRef<Path>,
@@ -51,6 +55,8 @@ impl EmbeddedStore {
 
     /// Restores a snapshot from etcd or this crate's server into `dir` with the RocksDB engine. `dir` must not contain
     /// a store. Returns the revision.
+    ///
+    /// Requires the `server` and `rocksdb` features.
     #[cfg(all(feature = "server", feature = "rocksdb"))]
     pub async fn restore_rocksdb(
         dir: impl AsRef<Path>,

@@ -1,4 +1,6 @@
 //! A collector for tests.
+//!
+//! Requires the `testing` feature.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -71,6 +71,8 @@ pub enum Error {
         reason: String,
     },
     /// An API request failed; retry later.
+    ///
+    /// Requires the `client` feature of `kube-sched-core`, which `kube-sched` enables.
     #[cfg(feature = "client")]
     #[error("API request failed")]
     Api(#[source] Box<kube::Error>),

@@ -10,6 +10,8 @@ use super::{Batch, Engine, LoadCallback, ScanCallback};
 use crate::metric_types::Counter;
 
 /// The disk metrics of an engine, for `/metrics`.
+///
+/// Requires the `server` feature.
 #[derive(Debug)]
 pub struct DiskMetrics {
     /// The duration of each commit, including its sync.
@@ -19,6 +21,8 @@ pub struct DiskMetrics {
 }
 
 /// An engine wrapper that records [`DiskMetrics`].
+///
+/// Requires the `server` feature.
 #[derive(Debug)]
 pub struct InstrumentedEngine<E> {
     engine: E,

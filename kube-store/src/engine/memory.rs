@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use super::{Batch, Engine, ScanCallback};
 
 /// An in-memory engine. Clones share their data, so a store can be reopened on what an earlier one committed.
+///
+/// Requires the `testing` feature.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryEngine {
     shared: Arc<Mutex<MemoryEngineState>>,
@@ -22,6 +24,8 @@ struct MemoryEngineState {
 }
 
 /// The point in a commit at which an injected failure occurs.
+///
+/// Requires the `testing` feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The commit fails before anything is written, as with a full disk.

@@ -17,6 +17,8 @@ const MEMTABLE_BYTES: usize = 8 << 20;
 const MAX_OPEN_FILES: i32 = 256;
 
 /// A RocksDB database in a directory, which it locks against other processes. Building it takes a C++ compiler, libclang and some minutes.
+///
+/// Requires the `rocksdb` feature.
 pub struct RocksDbEngine {
     database: DB,
     write_options: WriteOptions,

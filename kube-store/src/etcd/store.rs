@@ -44,6 +44,8 @@ const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
 ///
 /// etcd's errors carry less detail than this crate's, so some error fields are 0 or empty, and `compacted`, `watchers`
 /// and `failure` of [`StoreStatus`] are unknown.
+///
+/// Requires the `etcd` feature.
 #[derive(Debug, Clone)]
 pub struct EtcdStore {
     router: MemberRouter,

@@ -1,5 +1,6 @@
-//! A store replicated with Raft (feature `raft`). Each member has its own disk, and a minority of the members
-//! may fail.
+//! A store replicated with Raft. Each member has its own disk, and a minority of the members may fail.
+//!
+//! Requires the `raft` feature.
 //!
 //! This example runs three members in one process:
 //! ```

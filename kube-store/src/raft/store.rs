@@ -34,6 +34,8 @@ const INPUT_QUEUE_CAPACITY: usize = 2 * MAX_CONCURRENT_REQUESTS;
 ///
 /// A write that failed with [`Error::Unavailable`] may have been applied. A member whose disk fails or holds corrupt
 /// data stops and serves nothing.
+///
+/// Requires the `raft` feature.
 #[derive(Debug)]
 pub struct RaftStore {
     store: Arc<MvccDriver>,

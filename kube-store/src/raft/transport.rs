@@ -13,6 +13,8 @@ use super::driver::RaftInput;
 
 /// Carries frames to peers. It may lose, duplicate, delay and reorder them, but must not modify them: a modified frame
 /// fails its checksum and is dropped. It should authenticate peers, since frames are not authenticated.
+///
+/// Requires the `raft` feature.
 pub trait Transport: Send + Sync + Debug + 'static {
     /// Sends a frame to a member, or drops it: this never waits, and queues are bounded.
     fn send(&self, to: u64, frame: Bytes);

@@ -1,6 +1,8 @@
 //! Entry points for fuzzers and property tests into the decoders of untrusted input. None may panic or allocate much
 //! more memory than the size of its input.
 //!
+//! Requires the `testing` feature.
+//!
 //! [`Decoder::ALL`] lists them with valid inputs as a seed corpus. A test fuzzes them briefly; for longer runs,
 //! the repository's `examples/fuzz/run.sh` has a target for each.
 
@@ -12,6 +14,8 @@ use crate::mvcc::{self, MvccState};
 use crate::{DeleteRequest, PutRequest, TxnRequest};
 
 /// A decoder and its seed corpus.
+///
+/// Requires the `raft` and `server` features.
 #[derive(Debug, Clone, Copy)]
 #[cfg(all(feature = "server", feature = "raft"))]
 pub struct Decoder {
@@ -67,12 +71,16 @@ pub fn log_record(mut bytes: &[u8]) -> bool {
 }
 
 /// Decodes `bytes` as each etcd API request type and converts it to a store request.
+///
+/// Requires the `server` feature.
 #[cfg(feature = "server")]
 pub fn wire(bytes: &[u8]) -> bool {
     crate::etcd::server::decode_requests(bytes)
 }
 
 /// Restores `bytes` as an etcd snapshot, and opens a store on the result.
+///
+/// Requires the `server` feature.
 #[cfg(feature = "server")]
 pub fn snapshot(bytes: &[u8]) -> bool {
     let mut engine = MemoryEngine::default();
@@ -81,18 +89,24 @@ pub fn snapshot(bytes: &[u8]) -> bool {
 }
 
 /// Decodes `bytes` as a peer message and as a Raft log entry.
+///
+/// Requires the `raft` feature.
 #[cfg(feature = "raft")]
 pub fn peer(bytes: &[u8]) -> bool {
     crate::raft::decode_peer(bytes)
 }
 
 /// Decodes `bytes` as a Raft snapshot, in chunks of any size.
+///
+/// Requires the `raft` feature.
 #[cfg(feature = "raft")]
 pub fn peer_snapshot(bytes: &[u8]) -> bool {
     crate::raft::decode_snapshot(bytes)
 }
 
 /// Decodes `bytes` as an auth token.
+///
+/// Requires the `server` feature.
 #[cfg(feature = "server")]
 pub fn token(bytes: &[u8]) -> bool {
     crate::etcd::server::decode_token(bytes)

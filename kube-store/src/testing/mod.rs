@@ -1,5 +1,7 @@
 //! The conformance suite for implementations of [`Store`].
 //!
+//! Requires the `testing` feature.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() {
@@ -35,10 +37,14 @@ pub mod wire {
 }
 
 /// The key-value pairs of each bucket of an etcd snapshot, in order.
+///
+/// Requires the `server` feature.
 #[cfg(feature = "server")]
 pub type SnapshotEntries = std::collections::BTreeMap<Vec<u8>, Vec<(Vec<u8>, Vec<u8>)>>;
 
 /// Reads all entries of an etcd snapshot file, so that two snapshots can be compared.
+///
+/// Requires the `server` feature.
 ///
 /// # Errors
 /// I/O errors, or [`Error::Corrupt`](crate::Error) if the file is not a snapshot.

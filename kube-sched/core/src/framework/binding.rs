@@ -66,6 +66,8 @@ pub trait Permit: Send + Sync {
 }
 
 /// The PreBind extension point: prepares the node, for example by attaching volumes.
+///
+/// Requires the `client` feature of `kube-sched-core`, which `kube-sched` enables.
 #[cfg(feature = "client")]
 #[doc(alias = "PreBindPlugin")]
 #[async_trait]
@@ -78,6 +80,8 @@ pub trait PreBind: Send + Sync {
 }
 
 /// The Bind extension point: binds a pod to its node.
+///
+/// Requires the `client` feature of `kube-sched-core`, which `kube-sched` enables.
 #[cfg(feature = "client")]
 #[doc(alias = "BindPlugin")]
 #[async_trait]

@@ -14,6 +14,8 @@ const PAGE_SIZE: u32 = 500;
 impl Objects {
     /// Lists the objects of a cluster, and writes nothing. A kind that the client may not list becomes a warning.
     ///
+    /// Requires the `client` feature of `kube-sched-core`, which `kube-sched` enables.
+    ///
     /// # Errors
     /// [`Error::Api`] if a request fails, or if nodes or pods may not be listed.
     pub async fn list(client: &Client) -> Result<Self, Error> {

@@ -1,5 +1,7 @@
 //! Fixtures for tests and benchmarks: minimal objects in which a test overrides what it needs, and the workloads of
 //! upstream's scheduler_perf.
+//!
+//! Requires the `testing` feature.
 
 mod bench_workload;
 mod objects;

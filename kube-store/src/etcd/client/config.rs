@@ -12,6 +12,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use crate::{Error, Result};
 
 /// The endpoints and TLS settings of an etcd cluster.
+///
+/// Requires the `etcd` feature.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct EtcdConfig {

@@ -22,6 +22,8 @@ impl ClientIdentity {
 
 /// Returns the Common Name (CN) of a DER certificate; the last one if there are several, as in Go. It does not verify
 /// the certificate.
+///
+/// Requires the `server` feature.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;

@@ -20,6 +20,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// Like [`save_without_history`](super::snapshot::save_without_history), but for a running server, which needs no
 /// quorum. etcd and earlier releases send their history anyway. The file is neither synced nor verified.
 ///
+/// Requires the `server` and `etcd` features.
+///
 /// # Errors
 /// Fails if the file cannot be written, or if the server fails or sends nothing for `idle_timeout`.
 pub async fn download_without_history(

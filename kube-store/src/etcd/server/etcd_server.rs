@@ -28,6 +28,8 @@ pub(super) const VERSION: &str = "3.5.21";
 const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
 
 /// This server's entry in the cluster's member list.
+///
+/// Requires the `server` feature.
 #[derive(Debug, Clone, Default)]
 pub struct Member {
     /// The member's name.
@@ -39,6 +41,8 @@ pub struct Member {
 }
 
 /// Settings of an [`EtcdServer`].
+///
+/// Requires the `server` feature.
 #[derive(Debug, Clone)]
 pub struct ServerConfig {
     /// This server's member entry. Default: no name and no URLs.
@@ -72,6 +76,8 @@ pub struct ServerConfig {
     /// The storage engine's metrics, for `/metrics`. Default none.
     pub disk: Option<Arc<DiskMetrics>>,
     /// Peer traffic metrics, for `/metrics`. Default none.
+    ///
+    /// Requires the `raft` feature.
     #[cfg(feature = "raft")]
     pub peers: Option<Arc<crate::raft::PeerMetrics>>,
     /// Keepalive probing of idle connections. Default as in etcd; `None` disables it.
@@ -204,6 +210,8 @@ impl Default for ServerConfig {
 /// permissions for `prev_kv` and its lease as a standalone put. A lease TTL request with keys requires read permission
 /// on them. Every branch of every nested transaction is checked. Logging in as a no-password user gives the same error
 /// as a wrong password.
+///
+/// Requires the `server` feature.
 #[derive(Debug, Clone)]
 pub struct EtcdServer {
     pub(super) store: Arc<dyn Store>,
@@ -237,6 +245,8 @@ impl EtcdServer {
     }
 
     /// Creates a server for a member of a Raft group. The group has its own member list, so `config.member` is ignored.
+    ///
+    /// Requires the `raft` feature.
     #[cfg(feature = "raft")]
     pub fn of_group(store: Arc<crate::raft::RaftStore>, config: ServerConfig) -> Self {
         Self::in_group(store.clone(), ClusterMembership::Raft(store), config)

@@ -31,6 +31,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// A listening socket for client connections.
+///
+/// Requires the `server` feature.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Listener {
@@ -70,6 +72,8 @@ impl Listener {
 }
 
 /// Keepalive probing of idle connections, which closes those whose client has vanished.
+///
+/// Requires the `server` feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Keepalive {
     /// Idle time before the first probe. Default 2 hours, as in etcd.

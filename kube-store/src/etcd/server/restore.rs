@@ -25,6 +25,8 @@ const RECORD_BUCKETS: [&str; 4] = ["alarm", "auth", "authRoles", "authUsers"];
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Whether a snapshot must end with its integrity hash.
+///
+/// Requires the `server` feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotCheck {
     /// The hash is required, as `etcdctl snapshot save` writes it.

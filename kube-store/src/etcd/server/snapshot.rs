@@ -1,5 +1,7 @@
 //! Snapshots in etcd's format.
 //! [`EmbeddedStore::restore`](crate::EmbeddedStore::restore) restores them.
+//!
+//! Requires the `server` feature.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -18,6 +18,8 @@ use crate::{Error, Result};
 /// Derives the cluster ID and the initial members' IDs of a new group. They depend only on the token and the members'
 /// URLs, so every initial member computes the same IDs, and a different token gives a different group with the same
 /// members.
+///
+/// Requires the `raft` and `server` features.
 #[doc(alias("bootstrap", "initial-cluster"))]
 pub fn derive_cluster_ids(
     token: &str,
@@ -48,6 +50,8 @@ fn hash_to_id(parts: &[&[u8]]) -> u64 {
 
 /// Fetches the cluster ID and member list, trying the peers at `urls` in turn.
 ///
+/// Requires the `raft` and `server` features.
+///
 /// # Errors
 /// [`Error::Unavailable`] if no peer responds.
 pub async fn ask_for_members(urls: &[String], tls: Option<&PeerTls>) -> Result<(u64, Vec<MemberInfo>)> {
@@ -74,6 +78,8 @@ async fn fetch_members_from(url: &str, tls: Option<&PeerTls>) -> Result<(u64, Ve
 /// that accept the member form no quorum with it. Call this before starting the member, because removed
 /// members that restart together would elect a leader among themselves. Peers that do not respond within a
 /// second are ignored.
+///
+/// Requires the `raft` and `server` features.
 pub async fn was_removed(cluster: u64, id: u64, peers: &[MemberInfo], tls: Option<&PeerTls>) -> bool {
     let query = async |peer: &MemberInfo| {
         let urls = peer.peer_urls.iter();

@@ -16,6 +16,8 @@ use crate::etcd::dial::DialTarget;
 use crate::{Error, Result};
 
 /// The peer TLS client configuration (certificate and trusted CAs); it can be replaced while in use.
+///
+/// Requires the `raft` and `server` features.
 pub type PeerTls = watch::Receiver<Arc<rustls::ClientConfig>>;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use crate::metric_types::Counter;
 
 /// Peer traffic metrics, for `/metrics`.
+///
+/// Requires the `raft` and `server` features.
 #[derive(Debug, Default)]
 pub struct PeerMetrics(Mutex<BTreeMap<u64, Arc<LinkMetrics>>>);
 

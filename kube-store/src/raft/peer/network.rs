@@ -28,6 +28,8 @@ const RECONNECT_BACKOFF: [Duration; 2] = [Duration::from_millis(20), Duration::f
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Settings of the peer transport.
+///
+/// Requires the `raft` and `server` features.
 #[derive(Debug)]
 pub struct PeerConfig {
     /// The cluster ID.
@@ -50,6 +52,8 @@ impl PeerConfig {
 }
 
 /// A member's gRPC transport to its peers. Clones share it.
+///
+/// Requires the `raft` and `server` features.
 #[derive(Debug, Clone)]
 pub struct PeerNetwork(Arc<PeerNetworkState>);
 

@@ -18,6 +18,8 @@ use crate::etcd::server::{AcceptConfig, Listener, connections};
 use crate::raft::{Inbox, MemberInfo, RaftStatus, RaftStore};
 
 /// The gRPC server that receives a member's peer traffic.
+///
+/// Requires the `raft` and `server` features.
 #[derive(Debug, Clone)]
 pub struct PeerServer {
     cluster: u64,

@@ -1,6 +1,8 @@
 //! Deterministic simulation of a Raft group with fault injection, on one thread and in virtual time: the same seed
 //! gives the same run.
 //!
+//! Requires the `testing` and `raft` features.
+//!
 //! The members are real; network, disk and clock are simulated. Messages are lost, duplicated, delayed, reordered,
 //! corrupted and partitioned in one or both directions; processes crash and pause; unsynced writes are lost or torn;
 //! syncs fail, which stops the member; clocks drift; members are added, promoted and removed, and lose their disks.

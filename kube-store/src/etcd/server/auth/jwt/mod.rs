@@ -16,6 +16,8 @@ use serde_json::{Map, Value, json};
 use self::keys::JwtKeys;
 
 /// The signing method, keys and TTL of JWT auth tokens.
+///
+/// Requires the `server` feature.
 #[doc(alias = "JWT")]
 pub struct JsonWebTokens {
     /// The signing algorithm's name, as in the `alg` header.
@@ -25,6 +27,8 @@ pub struct JsonWebTokens {
 }
 
 /// Why the JWT keys are unusable, worded as in etcd where it has an equivalent error.
+///
+/// Requires the `server` feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenKeyError {
