@@ -22,6 +22,22 @@ pub enum Swap {
 }
 
 /// Convenience methods for common operations on a [`Store`].
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use kube_store::{MemoryStore, PutRequest, StoreExt, Swap};
+///
+/// let store = MemoryStore::new();
+/// let seen = store.put("leader", "a").await?;
+///
+/// // Of two writers that have seen the same revision, only the first succeeds.
+/// assert!(matches!(store.put_if(PutRequest::new("leader", "b"), seen).await?, Swap::Done(_)));
+/// let second = store.put_if(PutRequest::new("leader", "c"), seen).await?;
+/// assert!(matches!(second, Swap::Conflict(Some(current)) if current.value == "b"));
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait StoreExt: Store {
     /// Reads one key.

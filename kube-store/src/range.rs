@@ -5,6 +5,23 @@ use bytes::Bytes;
 use crate::{KeyRange, KeyValue, Revision};
 
 /// A request to read a range of keys, in key order unless a sort is given.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use kube_store::{MemoryStore, RangeRequest, Store, StoreExt};
+///
+/// let store = MemoryStore::new();
+/// store.put("/pods/db", "v1").await?;
+/// let before = store.put("/pods/web", "v1").await?;
+/// store.delete("/pods/db").await?;
+///
+/// let page = store.range(RangeRequest::prefix("/pods/").at_revision(before).with_limit(1)).await?;
+/// assert_eq!(page.kvs[0].key, "/pods/db");
+/// assert!(page.more);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeRequest {
     /// The keys to read.

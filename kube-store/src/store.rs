@@ -20,6 +20,45 @@ use crate::{
 ///   reported to a watcher before it is durable.
 /// - **Watches** report each matching change exactly once, in order of revisions, all events of a revision together.
 /// - **Cancellation.** If the future of a write is dropped, the write may or may not be applied; a read has no effect.
+///
+/// This store counts the transactions of another. A wrapper for production forwards the provided methods too, and is
+/// tested with `testing::conformance`.
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::atomic::{AtomicU64, Ordering};
+/// use kube_store::{
+///     LeaseRequest, LeaseResponse, MemoryStore, RangeRequest, RangeResponse, Result, Revision, Store, StoreExt,
+///     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, async_trait,
+/// };
+///
+/// #[derive(Debug)]
+/// struct Counting {
+///     inner: MemoryStore,
+///     txns: AtomicU64,
+/// }
+///
+/// #[async_trait]
+/// impl Store for Counting {
+///     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
+///         self.txns.fetch_add(1, Ordering::Relaxed);
+///         self.inner.txn(request).await
+///     }
+///
+///     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> { self.inner.range(request).await }
+///     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> { self.inner.watch(request).await }
+///     async fn compact(&self, revision: Revision) -> Result<()> { self.inner.compact(revision).await }
+///     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> { self.inner.lease(request).await }
+///     async fn status(&self) -> Result<StoreStatus> { self.inner.status().await }
+/// }
+///
+/// let store = Counting { inner: MemoryStore::new(), txns: AtomicU64::new(0) };
+/// store.put("color", "green").await?;
+/// assert_eq!(store.get("color").await?.unwrap().value, "green");
+/// assert_eq!(store.txns.load(Ordering::Relaxed), 1);
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait Store: Send + Sync + Debug + 'static {
     /// Reads keys at the current revision, or at an earlier one that has not been compacted.

@@ -6,6 +6,24 @@ use crate::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 
 /// A transaction: if all `compares` hold, it executes `success`, otherwise `failure`, atomically and in one revision
 /// however many operations write. A key may be modified only once.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use kube_store::{Compare, DeleteRequest, MemoryStore, PutRequest, Store, StoreExt, TxnRequest};
+///
+/// let store = MemoryStore::new();
+/// store.put("/queued/backup", "").await?;
+///
+/// let claim = TxnRequest::default()
+///     .when(Compare::exists("/queued/backup"))
+///     .and_then(DeleteRequest::key("/queued/backup"))
+///     .and_then(PutRequest::new("/running/backup", "worker-1"));
+/// assert!(store.txn(claim.clone()).await?.succeeded);
+/// assert!(!store.txn(claim).await?.succeeded);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TxnRequest {
     /// Comparisons against the state before the transaction. An empty list counts as success.
@@ -30,6 +48,22 @@ pub enum Op {
 }
 
 /// A request to write one key.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::time::Duration;
+/// use kube_store::{LeaseRequest, MemoryStore, PutRequest, Store, StoreExt};
+///
+/// let store = MemoryStore::new();
+/// store.lease(LeaseRequest::Grant { id: 7, ttl: Duration::from_secs(3600) }).await?;
+/// store.put_with(PutRequest::new("/workers/a", "ready").with_lease(7)).await?;
+///
+/// store.lease(LeaseRequest::Revoke { id: 7 }).await?;
+/// assert!(store.get("/workers/a").await?.is_none());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PutRequest {
     /// The key to write. Must not be empty.
@@ -47,6 +81,20 @@ pub struct PutRequest {
 }
 
 /// A request to delete a range of keys. Deleting nothing succeeds and does not create a revision.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use kube_store::{DeleteRequest, MemoryStore, StoreExt};
+///
+/// let store = MemoryStore::new();
+/// store.put("/jobs/backup", "done").await?;
+///
+/// let deleted = store.delete_with(DeleteRequest::prefix("/jobs/").with_prev()).await?;
+/// assert_eq!(deleted.prev[0].value, "done");
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias = "DeleteRangeRequest")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteRequest {

@@ -11,6 +11,23 @@ use futures::Stream;
 use crate::{KeyRange, KeyValue, Result, Revision};
 
 /// A request to watch a range of keys, starting at a revision.
+///
+/// To miss no change after a list, watch from the next revision:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use futures::StreamExt;
+/// use kube_store::{MemoryStore, Store, StoreExt, WatchRequest};
+///
+/// let store = MemoryStore::new();
+/// let listed = store.list("/pods/").await?;
+/// store.put("/pods/web", "v1").await?;
+///
+/// let mut changes = store.watch(WatchRequest::prefix("/pods/").from_revision(listed.revision + 1)).await?;
+/// assert_eq!(changes.next().await.unwrap()?.events[0].kv.key, "/pods/web");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchRequest {
     /// The keys to watch.

@@ -9,6 +9,20 @@ use crate::parser::{MAX_DEPTH, parse};
 use crate::types::Type;
 
 /// A CEL environment: the variables that expressions may use, with their types and definitions.
+///
+/// ```
+/// use kube_api_cel::{Environment, MAX_COST, Scope, Type, Value};
+///
+/// let mut environment = Environment::new().with("replicas", Type::dynamic());
+/// environment.define("quorum", "replicas / 2 + 1")?;
+/// assert!(environment.compile("undeclared > 1").is_err());
+///
+/// let program = environment.compile("replicas - variables.quorum")?;
+/// let mut scope = Scope::new(&environment, vec![Value::Int(5)]);
+/// let mut budget = MAX_COST;
+/// assert!(matches!(scope.evaluate(&program, &mut budget)?, Value::Int(2)));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone, Default)]
 pub struct Environment {
     pub(crate) variables: Vec<(Arc<str>, Type)>,

@@ -81,6 +81,39 @@ pub enum Value<'d> {
 }
 
 /// A caller-provided object that is not JSON and is accessed in place.
+///
+/// ```
+/// # use std::sync::Arc;
+/// use kube_api_cel::{Environment, ForeignObject, ForeignPosition, MAX_COST, Scope, Type, Value};
+///
+/// #[derive(Debug)]
+/// struct Disk {
+///     gigabytes: i64,
+/// }
+///
+/// impl ForeignObject for Disk {
+///     fn type_name(&self, _: &ForeignPosition) -> &'static str {
+///         "Disk"
+///     }
+///
+///     fn get(&self, _: &ForeignPosition, key: &str) -> Result<Option<Value<'_>>, String> {
+///         Ok((key == "gigabytes").then_some(Value::Int(self.gigabytes)))
+///     }
+///
+///     fn keys(&self, _: &ForeignPosition) -> Option<Vec<Arc<str>>> {
+///         None
+///     }
+/// }
+///
+/// let environment = Environment::new().with("disk", Type::dynamic());
+/// let program = environment.compile("disk.gigabytes >= 100")?;
+///
+/// let disk = Disk { gigabytes: 500 };
+/// let mut scope = Scope::new(&environment, vec![Value::Foreign(&disk, ForeignPosition::default())]);
+/// let mut budget = MAX_COST;
+/// assert!(matches!(scope.evaluate(&program, &mut budget)?, Value::Bool(true)));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub trait ForeignObject: Debug + Send + Sync {
     /// The type name of the value at `place`.
     fn type_name(&self, place: &ForeignPosition) -> &'static str;

@@ -50,6 +50,31 @@ use crate::registry::Registry;
 use crate::server::metrics::{ApiServerMetrics, InstrumentedStore};
 
 /// Builds an [`ApiServer`].
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use k8s_openapi::api::core::v1::Service;
+/// use kube_api::auth::AuthorizationMode;
+/// use kube_api::{ApiServer, Config, Level, User};
+///
+/// let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new()))
+///     .config(Config { service_cidr: "10.43.0.0/16".parse()?, ..Config::default() })
+///     .level(Level::V1_37)
+///     .authorization([AuthorizationMode::Node, AuthorizationMode::Rbac])
+///     .build()
+///     .await?;
+///
+/// let admin = kube::Client::new(server.as_user(User::admin()), "default");
+/// assert_eq!(admin.apiserver_version().await?.minor, "37");
+///
+/// let ann = kube::Client::new(server.as_user(User::new("ann", ["developers"])), "default");
+/// let denied = kube::Api::<Service>::default_namespaced(ann).get("kubernetes").await;
+/// assert!(matches!(denied, Err(kube::Error::Api(status)) if status.code == 403));
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Builder {
     store: Arc<dyn Store>,

@@ -44,6 +44,29 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// logged as a warning and keeps its previous state; one that has never been decoded counts as absent.
 ///
 /// Only one scheduler may be active per `schedulerName`; leader election is left to the caller.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use kube_sched::tokio_util::sync::CancellationToken;
+/// use kube_sched::{Config, Scheduler};
+///
+/// # let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+/// # let server = kube_api::ApiServer::builder(store).build().await?;
+/// # let client = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
+/// let scheduler = Scheduler::new(client, Config::default())?;
+/// let mut ready = scheduler.ready();
+/// assert!(!*ready.borrow());
+///
+/// let shutdown = CancellationToken::new();
+/// let running = tokio::spawn(scheduler.run(shutdown.clone()));
+/// tokio::time::timeout(std::time::Duration::from_secs(60), ready.wait_for(|ready| *ready)).await??;
+///
+/// shutdown.cancel();
+/// running.await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Scheduler {
     client: DebuggableClient,

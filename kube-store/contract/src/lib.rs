@@ -12,6 +12,20 @@ use futures::future::BoxFuture;
 pub type Check<H> = for<'a> fn(&'a H) -> BoxFuture<'a, ()>;
 
 /// A list of named conformance checks, which run in order.
+///
+/// An implementation that lacks a capability skips its checks:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn reads(_: &()) {}
+/// # async fn leases(_: &()) { panic!("not supported") }
+/// # let checks = kube_store_contract::suite![reads, leases];
+/// # let harness = ();
+/// assert_eq!(checks.names(), ["reads", "leases"]);
+/// checks.skip(&["leases"]).run(&harness).await;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use]
 pub struct Suite<H: ?Sized> {
     checks: Vec<(&'static str, Check<H>)>,

@@ -15,6 +15,43 @@ use super::driver::RaftInput;
 /// fails its checksum and is dropped. It should authenticate peers, since frames are not authenticated.
 ///
 /// Requires the `raft` feature.
+///
+/// The receiving side passes each frame to its member's [`Inbox`]. This transport connects members in one process,
+/// as [`LocalNetwork`] does:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// # use std::{collections::HashMap, sync::Mutex};
+/// use kube_store::StoreExt;
+/// use kube_store::bytes::Bytes;
+/// use kube_store::engine::MemoryEngine;
+/// use kube_store::raft::{Inbox, RaftConfig, RaftStore, Transport};
+///
+/// #[derive(Debug, Default)]
+/// struct Inboxes(Mutex<HashMap<u64, Inbox>>);
+///
+/// impl Transport for Inboxes {
+///     fn send(&self, to: u64, frame: Bytes) {
+///         if let Some(inbox) = self.0.lock().unwrap().get(&to) {
+///             inbox.deliver(frame);
+///         }
+///     }
+/// }
+///
+/// let transport = Arc::new(Inboxes::default());
+/// let mut members = Vec::new();
+/// for id in 1..=3 {
+///     let member = RaftStore::open(MemoryEngine::default(), RaftConfig::member(id, 3), transport.clone()).await?;
+///     transport.0.lock().unwrap().insert(id, member.inbox());
+///     members.push(member);
+/// }
+///
+/// members[0].put("color", "green").await?;
+/// assert_eq!(members[2].get("color").await?.unwrap().value, "green");
+/// # Ok(())
+/// # }
+/// ```
 pub trait Transport: Send + Sync + Debug + 'static {
     /// Sends a frame to a member, or drops it: this never waits, and queues are bounded.
     fn send(&self, to: u64, frame: Bytes);

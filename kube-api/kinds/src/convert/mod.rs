@@ -31,6 +31,50 @@ pub use crd_versions::CrdVersions;
 ///   may change.
 /// - The server calls the converter concurrently, and never while holding a lock. It may cancel a call, which
 ///   must then have no effect.
+///
+/// Return a converter from [`Strategy::converter`](crate::kinds::Strategy::converter). This one renames a field:
+/// ```
+/// # mod kube_api { pub use {async_trait::async_trait, kube_api_kinds::lookup as admission, kube_api_kinds::convert, kube_api_schema::error::Result}; }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use kube_api::admission::Lookup;
+/// use kube_api::convert::Converter;
+/// use kube_api::{Result, async_trait};
+/// use serde_json::{Value, json};
+///
+/// #[derive(Debug)]
+/// struct RenameSize;
+///
+/// #[async_trait]
+/// impl Converter for RenameSize {
+///     async fn convert(&self, mut objects: Vec<Value>, version: &str, _: &dyn Lookup) -> Result<Vec<Value>> {
+///         let (from, to) = if version == "example.com/v2" { ("size", "replicas") } else { ("replicas", "size") };
+///         for object in &mut objects {
+///             let spec = object.get_mut("spec").and_then(Value::as_object_mut);
+///             if let Some(value) = spec.and_then(|spec| spec.remove(from)) {
+///                 object["spec"][to] = value;
+///             }
+///             object["apiVersion"] = json!(version);
+///         }
+///         Ok(objects)
+///     }
+/// }
+///
+/// # struct Empty;
+/// # #[async_trait]
+/// # impl Lookup for Empty {
+/// #     async fn get(&self, _: &str, _: &str, _: &str, _: &str) -> Result<Option<Arc<Value>>> { Ok(None) }
+/// #     async fn list(&self, _: &str, _: &str, _: &str) -> Result<Vec<Arc<Value>>> { Ok(Vec::new()) }
+/// #     fn suffix(&self) -> String { "bcdfg".to_owned() }
+/// # }
+/// # let lookup = Empty;
+/// let stored = json!({"apiVersion": "example.com/v1", "spec": {"size": 3}});
+/// let converted = RenameSize.convert(vec![stored], "example.com/v2", &lookup).await?;
+/// assert_eq!(converted, [json!({"apiVersion": "example.com/v2", "spec": {"replicas": 3}})]);
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait Converter: Send + Sync + Debug + 'static {
     /// Converts `objects` to `version`, which is a full `apiVersion`. `lookup` provides the cluster state

@@ -13,6 +13,41 @@ use crate::convert::{Converter, CrdVersions};
 /// A kind's own hooks into the generic request path, like upstream's REST strategies. Every method defaults
 /// to doing nothing. Objects have already been checked against the schema, and [`super::Kind`] handles their
 /// metadata.
+///
+/// Set a strategy on a [`Kind`](super::Kind), and serve that with `ApiServer::add_kinds`. It replaces the kind's
+/// previous one, which for a kind from a CRD is what prunes, defaults and validates by the CRD's schema.
+/// ```
+/// # mod kube_api { pub use {kube_api_kinds::kinds, kube_api_schema::field}; }
+/// # use std::sync::Arc;
+/// use kube_api::field::FieldError;
+/// use kube_api::kinds::{Kind, Strategy};
+/// use serde_json::{Value, json};
+///
+/// #[derive(Debug)]
+/// struct Quorum;
+///
+/// impl Strategy for Quorum {
+///     fn validate(&self, object: &Value) -> Vec<FieldError> {
+///         let members = &object["spec"]["members"];
+///         match members.as_u64() {
+///             Some(count) if count % 2 == 1 => Vec::new(),
+///             _ => vec![FieldError::invalid("spec.members", members.clone(), "must be odd")],
+///         }
+///     }
+/// }
+///
+/// # let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+/// # let crd = json!({"metadata": {"name": "databases.example.com"}, "spec": {
+/// #     "group": "example.com", "scope": "Cluster", "names": {"kind": "Database", "plural": "databases"},
+/// #     "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+/// # }});
+/// let mut databases = Kind::from_crd(&crd)?.remove(0);
+/// databases.strategy = Arc::new(Quorum);
+///
+/// let errors = databases.validate(&json!({"metadata": {"name": "orders"}, "spec": {"members": 2}}));
+/// assert_eq!(errors[0].to_string(), "spec.members: Invalid value: 2: must be odd");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub trait Strategy: Send + Sync + Debug {
     /// Sets the defaults of omitted fields.
     fn default(&self, _object: &mut Value) {}

@@ -37,6 +37,22 @@ impl fmt::Debug for Identity {
 }
 
 /// The subject of a certificate. Kubernetes maps the common name to the user and the organization to the group.
+///
+/// ```
+/// # use kube_api_pki as kube_api;
+/// use kube_api::pki::{Pki, Subject};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let pki = Pki::open(dir.path(), jiff::Timestamp::now())?;
+/// let developer = Subject::new("ann").organization("developers");
+/// let issued = pki.client("ann", &developer)?;
+/// assert_eq!(pki.client("ann", &developer)?.cert_pem, issued.cert_pem);
+///
+/// // Another group needs another certificate.
+/// let operator = Subject::new("ann").organization("operators");
+/// assert_ne!(pki.client("ann", &operator)?.cert_pem, issued.cert_pem);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     common_name: String,

@@ -69,6 +69,38 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 /// single-process cluster can return one end of a [`tokio::io::duplex`] instead.
 ///
 /// Each connection carries one request. Dropping the future cancels the connection attempt.
+///
+/// Pass a connector to [`Builder::node_connector`](crate::Builder::node_connector). This one stands in for every
+/// kubelet in a test:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use http::{Request, Response};
+/// use http_body_util::BodyExt;
+/// use hyper::{server::conn::http1, service::service_fn};
+/// use hyper_util::rt::TokioIo;
+/// use kube_api::node::{Connection, NodeAddress, NodeConnector, forward};
+/// use kube_api::{Body, async_trait};
+///
+/// #[derive(Debug)]
+/// struct FakeKubelets;
+///
+/// #[async_trait]
+/// impl NodeConnector for FakeKubelets {
+///     async fn connect(&self, _node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
+///         let (client, server) = tokio::io::duplex(4096);
+///         let logs = service_fn(|_| async { Response::builder().body("started".to_owned()) });
+///         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), logs));
+///         Ok(Box::new(client))
+///     }
+/// }
+///
+/// let node = NodeAddress { name: "worker".into(), host: "worker".into(), port: 10250 };
+/// let response = forward(&FakeKubelets, &node, "/containerLogs/default/web/app", Request::new(Body::empty())).await?;
+/// assert_eq!(response.into_body().collect().await?.to_bytes(), "started");
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait NodeConnector: Send + Sync + fmt::Debug {
     /// Connects to the kubelet at `node`.

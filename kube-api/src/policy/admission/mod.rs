@@ -144,6 +144,49 @@ impl Review<'_> {
 }
 
 /// An admission plugin. By default it handles every request and does nothing.
+///
+/// This plugin records who created each ConfigMap:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use k8s_openapi::api::core::v1::ConfigMap;
+/// use kube::{Api, ResourceExt};
+/// use kube_api::admission::{Admission, Lookup, Operation, Review};
+/// use kube_api::{ApiServer, User, async_trait};
+/// use serde_json::{Value, json};
+///
+/// #[derive(Debug)]
+/// struct CreatedBy;
+///
+/// #[async_trait]
+/// impl Admission for CreatedBy {
+///     fn handles(&self, review: &Review<'_>) -> bool {
+///         review.is(Operation::Create, "", "configmaps")
+///     }
+///
+///     async fn admit(
+///         &self,
+///         review: &Review<'_>,
+///         object: &mut Value,
+///         _old: Option<&Value>,
+///         _lookup: &dyn Lookup,
+///     ) -> kube_api::Result<()> {
+///         object["metadata"]["annotations"]["example.com/creator"] = json!(review.user.name);
+///         Ok(())
+///     }
+/// }
+///
+/// let store = Arc::new(kube_store::MemoryStore::new());
+/// let server = ApiServer::builder(store).admission(Arc::new(CreatedBy)).build().await?;
+/// let ann = kube::Client::new(server.as_user(User::new("ann", ["system:masters"])), "default");
+///
+/// let settings: ConfigMap = serde_json::from_value(json!({"metadata": {"name": "settings"}}))?;
+/// let created = Api::<ConfigMap>::default_namespaced(ann).create(&Default::default(), &settings).await?;
+/// assert_eq!(created.annotations()["example.com/creator"], "ann");
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait Admission: Send + Sync + Debug + 'static {
     /// The plugin's name in metrics and for [`crate::Builder::admission_before`]. Defaults to the name of the

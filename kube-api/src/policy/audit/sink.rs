@@ -17,6 +17,41 @@ pub struct AuditError(pub String);
 /// Requests wait until [`AuditSink::record`] returns, so slow work belongs in a queue that is bounded in
 /// bytes. The events of one request arrive in order, and those of different requests concurrently. If a
 /// client disconnects, its call may be cancelled, and the request's last event may then be recorded twice.
+///
+/// This sink counts the requests that were forbidden:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// # use std::sync::atomic::{AtomicU64, Ordering};
+/// use k8s_openapi::api::core::v1::Secret;
+/// use kube_api::audit::{AuditError, AuditSink, Event, Policy};
+/// use kube_api::{ApiServer, User, async_trait};
+///
+/// #[derive(Debug, Default)]
+/// struct Denials(AtomicU64);
+///
+/// #[async_trait]
+/// impl AuditSink for Denials {
+///     async fn record(&self, event: &Event) -> Result<(), AuditError> {
+///         if event.response_status.as_ref().is_some_and(|status| status.code == 403) {
+///             self.0.fetch_add(1, Ordering::Relaxed);
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// let policy = Policy::from_yaml("{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")?;
+/// let denials = Arc::new(Denials::default());
+/// let store = Arc::new(kube_store::MemoryStore::new());
+/// let server = ApiServer::builder(store).audit(policy, denials.clone()).build().await?;
+///
+/// let ann = kube::Client::new(server.as_user(User::new("ann", ["developers"])), "default");
+/// assert!(kube::Api::<Secret>::default_namespaced(ann).get("password").await.is_err());
+/// assert_eq!(denials.0.load(Ordering::Relaxed), 1);
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait AuditSink: Send + Sync + Debug + 'static {
     /// Records an event.

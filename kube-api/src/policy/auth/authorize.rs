@@ -29,6 +29,41 @@ pub enum Decision {
 }
 
 /// Decides whether a user may perform a request. Called concurrently for every request, so it must not block.
+///
+/// This authorizer gives each team the ConfigMaps of its namespace, and leaves the rest to the default:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use k8s_openapi::api::core::v1::ConfigMap;
+/// use kube_api::auth::{Attributes, Authorizer, Decision, SystemAuthorizer};
+/// use kube_api::{ApiServer, User, async_trait};
+///
+/// #[derive(Debug)]
+/// struct Teams;
+///
+/// #[async_trait]
+/// impl Authorizer for Teams {
+///     async fn authorize(&self, attributes: &Attributes) -> Decision {
+///         let Attributes { user, info } = attributes;
+///         let is_config_map = info.group.is_empty() && info.resource == "configmaps";
+///         if is_config_map && user.is_in(&format!("team:{}", info.namespace)) {
+///             return Decision::Allow;
+///         }
+///         SystemAuthorizer.authorize(attributes).await
+///     }
+/// }
+///
+/// let store = Arc::new(kube_store::MemoryStore::new());
+/// let server = ApiServer::builder(store).authorizer(Arc::new(Teams)).build().await?;
+///
+/// let ann = kube::Client::new(server.as_user(User::new("ann", ["team:shop"])), "default");
+/// let config_maps = |namespace| kube::Api::<ConfigMap>::namespaced(ann.clone(), namespace);
+/// assert!(config_maps("shop").list(&Default::default()).await.is_ok());
+/// assert!(config_maps("blog").list(&Default::default()).await.is_err());
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait Authorizer: Send + Sync + Debug + 'static {
     /// Authorizes one request.

@@ -1,6 +1,33 @@
 //! Sums the resource requirements of a pod's containers, generic over the amount type.
 
 /// A container's resource requirement: the amount of one resource, or the amounts of several.
+///
+/// ```
+/// use kube_api_values::totals::{PodResourceTotal, ResourceRequirement};
+///
+/// #[derive(Debug, Default, PartialEq)]
+/// struct Requests {
+///     cpus: u32,
+///     gpus: u32,
+/// }
+///
+/// impl ResourceRequirement for Requests {
+///     fn add(&mut self, other: &Self) {
+///         self.cpus += other.cpus;
+///         self.gpus += other.gpus;
+///     }
+///
+///     fn raise(&mut self, other: &Self) {
+///         self.cpus = self.cpus.max(other.cpus);
+///         self.gpus = self.gpus.max(other.gpus);
+///     }
+/// }
+///
+/// let mut pod = PodResourceTotal::default();
+/// pod.ends(Requests { cpus: 4, gpus: 0 }); // an init container
+/// pod.stays(&Requests { cpus: 1, gpus: 2 });
+/// assert_eq!(pod.total(), Requests { cpus: 4, gpus: 2 });
+/// ```
 pub trait ResourceRequirement: Default {
     /// Adds the requirement of a container that runs concurrently.
     fn add(&mut self, other: &Self);

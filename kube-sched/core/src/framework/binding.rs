@@ -29,6 +29,42 @@ pub struct Binding<'a> {
 /// The Reserve extension point: bookkeeping for the chosen node, inside the scheduling cycle. State that
 /// affects later scheduling cycles belongs in the snapshot, so that each cycle remains a pure function of the
 /// snapshot.
+///
+/// This plugin tracks the pods that have been given a node, for a report that does not affect scheduling:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::collections::BTreeSet;
+/// # use std::sync::{Arc, Mutex};
+/// # use serde_json::json;
+/// use kube_sched::framework::{Binding, Plugin, Profile, Reserve, Status};
+/// use kube_sched::testing::{node, pod};
+/// use kube_sched::{Simulation, Snapshot};
+///
+/// #[derive(Debug, Default)]
+/// struct Ledger(Mutex<BTreeSet<Arc<str>>>);
+///
+/// impl Plugin for Ledger {
+///     fn name(&self) -> &'static str { "Ledger" }
+///     kube_sched::takes_part!(Reserve);
+/// }
+///
+/// impl Reserve for Ledger {
+///     fn reserve(&self, _: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status> {
+///         self.0.lock().unwrap().insert(binding.pod.key.clone());
+///         Ok(())
+///     }
+///
+///     fn unreserve(&self, _: &mut Snapshot, binding: &Binding<'_>) {
+///         self.0.lock().unwrap().remove(&binding.pod.key);
+///     }
+/// }
+///
+/// let ledger = Arc::new(Ledger::default());
+/// let mut cluster = Simulation::default().with_profiles(&[Profile::default().with(ledger.clone(), 0)]);
+/// cluster.add_node(node("a", json!({})));
+/// cluster.place(&pod("web", json!({})));
+/// assert!(ledger.0.lock().unwrap().contains("ns/web"));
+/// ```
 #[doc(alias = "ReservePlugin")]
 pub trait Reserve {
     /// Reserves resources for the pod on its chosen node.
@@ -55,6 +91,31 @@ pub enum PermitDecision {
 }
 
 /// The Permit extension point: allows, rejects or delays binding, as for gang scheduling.
+///
+/// This plugin holds production pods until the application calls `WaitingPods::allow`:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::time::Duration;
+/// # use serde_json::json;
+/// use kube_sched::Snapshot;
+/// use kube_sched::framework::{Binding, Permit, PermitDecision, Status};
+/// use kube_sched::testing::pod;
+///
+/// struct Approval;
+///
+/// impl Permit for Approval {
+///     fn permit(&self, _: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status> {
+///         match binding.pod.namespace() {
+///             "production" => Ok(PermitDecision::Wait(Duration::from_secs(600))),
+///             _ => Ok(PermitDecision::Allow),
+///         }
+///     }
+/// }
+///
+/// let web = pod("web", json!({"metadata": {"namespace": "production"}}));
+/// let binding = Binding { pod: &web, node: "a", volumes: None, devices: None };
+/// assert!(matches!(Approval.permit(&Snapshot::new(), &binding), Ok(PermitDecision::Wait(_))));
+/// ```
 #[doc(alias = "PermitPlugin")]
 pub trait Permit: Send + Sync {
     /// Decides whether binding may begin. Called once, inside the scheduling cycle, after every `reserve` and
@@ -68,6 +129,38 @@ pub trait Permit: Send + Sync {
 /// The PreBind extension point: prepares the node, for example by attaching volumes.
 ///
 /// Requires the `client` feature of `kube-sched-core`, which `kube-sched` enables.
+///
+/// This plugin labels the node with the pod's namespace before the pod can start there:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// # use serde_json::json;
+/// use k8s_openapi::api::core::v1::Node;
+/// use kube::api::{Api, Patch};
+/// use kube_sched::framework::{Binding, Plugin, PreBind, Profile};
+/// use kube_sched::{Error, async_trait};
+///
+/// #[derive(Debug)]
+/// struct LabelTenant;
+///
+/// impl Plugin for LabelTenant {
+///     fn name(&self) -> &'static str { "LabelTenant" }
+///     kube_sched::takes_part!(PreBind);
+/// }
+///
+/// #[async_trait]
+/// impl PreBind for LabelTenant {
+///     async fn pre_bind(&self, client: &kube::Client, binding: &Binding<'_>) -> Result<(), Error> {
+///         let nodes = Api::<Node>::all(client.clone());
+///         let patch = Patch::Merge(json!({"metadata": {"labels": {"tenant": binding.pod.namespace()}}}));
+///         let response = nodes.patch(binding.node, &Default::default(), &patch).await;
+///         response.map(drop).map_err(|error| Error::Api(Box::new(error)))
+///     }
+/// }
+///
+/// let profile = Profile::default().with(Arc::new(LabelTenant), 0);
+/// assert!(profile.plugin("LabelTenant").unwrap().as_pre_bind().is_some());
+/// ```
 #[cfg(feature = "client")]
 #[doc(alias = "PreBindPlugin")]
 #[async_trait]
@@ -82,6 +175,38 @@ pub trait PreBind: Send + Sync {
 /// The Bind extension point: binds a pod to its node.
 ///
 /// Requires the `client` feature of `kube-sched-core`, which `kube-sched` enables.
+///
+/// A custom binder must precede the default one, which binds every pod. This one limits the time of a binding:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// # use std::time::Duration;
+/// use kube_sched::framework::{Bind, Binding, EnabledPlugin, Plugin, Profile};
+/// use kube_sched::plugins::DefaultBinder;
+/// use kube_sched::{Error, async_trait};
+///
+/// #[derive(Debug)]
+/// struct TimedBinder;
+///
+/// impl Plugin for TimedBinder {
+///     fn name(&self) -> &'static str { "TimedBinder" }
+///     kube_sched::takes_part!(Bind);
+/// }
+///
+/// #[async_trait]
+/// impl Bind for TimedBinder {
+///     async fn bind(&self, client: &kube::Client, binding: &Binding<'_>) -> Result<bool, Error> {
+///         let bound = tokio::time::timeout(Duration::from_secs(5), DefaultBinder.bind(client, binding)).await;
+///         bound.map_err(|error| Error::Refused { plugin: self.name(), reason: error.to_string() })?
+///     }
+/// }
+///
+/// let mut profile = Profile::default();
+/// profile.plugins.insert(0, EnabledPlugin { plugin: Arc::new(TimedBinder), weight: 0 });
+///
+/// let first = profile.plugins.iter().find(|enabled| enabled.plugin.as_bind().is_some());
+/// assert_eq!(first.unwrap().plugin.name(), "TimedBinder");
+/// ```
 #[cfg(feature = "client")]
 #[doc(alias = "BindPlugin")]
 #[async_trait]
@@ -94,6 +219,29 @@ pub trait Bind: Send + Sync {
 }
 
 /// The PostBind extension point: a notification after binding.
+///
+/// This plugin tells another task, without blocking:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use serde_json::json;
+/// use kube_sched::framework::{Binding, PostBind};
+/// use kube_sched::testing::pod;
+/// use tokio::sync::mpsc;
+///
+/// struct Announce(mpsc::Sender<String>);
+///
+/// impl PostBind for Announce {
+///     fn post_bind(&self, binding: &Binding<'_>) {
+///         let _ = self.0.try_send(format!("{} is on {}", binding.pod.name(), binding.node));
+///     }
+/// }
+///
+/// let (sender, mut messages) = mpsc::channel(100);
+/// let web = pod("web", json!({}));
+/// Announce(sender).post_bind(&Binding { pod: &web, node: "a", volumes: None, devices: None });
+/// assert_eq!(messages.try_recv()?, "web is on a");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[doc(alias = "PostBindPlugin")]
 pub trait PostBind: Send + Sync {
     /// Called after the pod has been bound.

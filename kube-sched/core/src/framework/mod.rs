@@ -3,6 +3,8 @@
 //! A plugin is one type that implements [`Plugin`] and the traits of its extension points, which it declares
 //! through the accessors of [`Plugin`]. Adding it to a [`Registry`] makes it available to profiles.
 //!
+//! The examples take `node` and `pod` from the `testing` module, which requires the `testing` feature.
+//!
 //! | Upstream extension point | Trait in this crate |
 //! |---|---|
 //! | QueueSort | [`QueueSort`] |

@@ -44,6 +44,35 @@ pub type Verdict = Option<Code>;
 /// Plugin callbacks are nested, in sequence, between the begin and end callbacks of their extension point. A
 /// Filter plugin begins and ends once per node that it evaluates; results cached from an earlier pod are not
 /// evaluated again.
+///
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// # use serde_json::json;
+/// use kube_sched::fastrand::Rng;
+/// use kube_sched::framework::{CycleExtensionPoint, Observer, Profile};
+/// use kube_sched::testing::{node, pod};
+/// use kube_sched::{EquivalenceCache, Snapshot};
+///
+/// #[derive(Default)]
+/// struct Trace(Vec<&'static str>);
+///
+/// impl Observer for Trace {
+///     fn point_begins(&mut self, point: CycleExtensionPoint) {
+///         self.0.push(point.as_str());
+///     }
+/// }
+///
+/// let mut snapshot = Snapshot::new();
+/// snapshot.upsert_node(Arc::new(node("a", json!({}))));
+/// let web = pod("web", json!({}));
+///
+/// let mut trace = Trace::default();
+/// let mut cache = EquivalenceCache::default();
+/// let decision = cache.schedule_observed(&snapshot, &web, &Profile::default(), &mut Rng::with_seed(0), &mut trace);
+/// assert!(decision.node().is_some());
+/// assert_eq!(trace.0[..2], ["PreFilter", "Filter"]);
+/// ```
 pub trait Observer {
     /// Whether to receive per-plugin callbacks; queried once per cycle.
     fn hears_plugins(&self) -> bool {

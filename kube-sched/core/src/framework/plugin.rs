@@ -14,6 +14,36 @@ macro_rules! points {
         /// Declare the extension points that the type implements with [`takes_part!`](crate::takes_part), or
         /// override their accessors with `Some(self)`. Plugins are shared between threads and called from the
         /// scheduling loop, so they must not block.
+        ///
+        /// A plugin runs once it is in a [`Profile`](super::Profile). To let a configuration file enable it, add it
+        /// to a [`Registry`](super::Registry). This one stops all scheduling:
+        /// ```
+        /// # use kube_sched_core as kube_sched;
+        /// # use std::sync::Arc;
+        /// # use serde_json::json;
+        /// use kube_sched::Simulation;
+        /// use kube_sched::framework::{Cycle, FeasibleNodes, Plugin, PreFilter, Profile, Status};
+        /// use kube_sched::testing::{node, pod};
+        ///
+        /// #[derive(Debug)]
+        /// struct Freeze;
+        ///
+        /// impl Plugin for Freeze {
+        ///     fn name(&self) -> &'static str { "Freeze" }
+        ///     kube_sched::takes_part!(PreFilter);
+        /// }
+        ///
+        /// impl PreFilter for Freeze {
+        ///     fn pre_filter(&self, _: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
+        ///         Err(Status::unresolvable("the cluster is frozen"))
+        ///     }
+        /// }
+        ///
+        /// let profile = Profile::default().with(Arc::new(Freeze), 0);
+        /// let mut cluster = Simulation::default().with_profiles(&[profile]);
+        /// cluster.add_node(node("a", json!({})));
+        /// assert!(cluster.place(&pod("web", json!({}))).message.contains("the cluster is frozen"));
+        /// ```
         pub trait Plugin: Debug + Send + Sync + 'static {
             /// The plugin's name in profiles, decisions and metrics.
             fn name(&self) -> &'static str;

@@ -15,6 +15,26 @@ pub struct EnabledPlugin {
 }
 
 /// The plugins for the pods of one `schedulerName`.
+///
+/// [`Profile::default`] has the in-tree plugins, and [`Profile::with`] adds [your own](Plugin). This profile checks
+/// only resources, so it also uses cordoned nodes:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use serde_json::json;
+/// use kube_sched::Simulation;
+/// use kube_sched::framework::{Profile, Registry};
+/// use kube_sched::testing::{node, pod};
+///
+/// let plugins = [("PrioritySort", 0), ("NodeResourcesFit", 1), ("DefaultBinder", 0)];
+/// let rescue = Profile::new("rescue", &Registry::default(), &plugins)?;
+/// rescue.validate()?;
+///
+/// let mut cluster = Simulation::default().with_profiles(&[Profile::default(), rescue]);
+/// cluster.add_node(node("a", json!({"spec": {"unschedulable": true}})));
+/// assert!(cluster.place(&pod("web", json!({}))).node.is_none());
+/// assert!(cluster.place(&pod("shell", json!({"spec": {"schedulerName": "rescue"}}))).node.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone)]
 pub struct Profile {
     /// Pods with this `spec.schedulerName` are scheduled by this profile.

@@ -8,6 +8,42 @@ use crate::queue::QueuedPod;
 use crate::snapshot::GateView;
 
 /// The QueueSort extension point: orders the active queue.
+///
+/// A profile has exactly one such plugin, so yours replaces the default:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::cmp::Ordering;
+/// # use std::sync::Arc;
+/// # use serde_json::json;
+/// use kube_sched::framework::{Plugin, Profile, QueueSort};
+/// use kube_sched::queue::{QueueConfig, QueuedPod, SchedulingQueue};
+/// use kube_sched::testing::pod;
+///
+/// #[derive(Debug)]
+/// struct OldestFirst;
+///
+/// impl Plugin for OldestFirst {
+///     fn name(&self) -> &'static str { "OldestFirst" }
+///     kube_sched::takes_part!(QueueSort);
+/// }
+///
+/// impl QueueSort for OldestFirst {
+///     fn compare(&self, a: &QueuedPod, b: &QueuedPod) -> Ordering {
+///         a.pod.created.cmp(&b.pod.created)
+///     }
+/// }
+///
+/// let mut profile = Profile::default();
+/// profile.plugins.retain(|enabled| enabled.plugin.as_queue_sort().is_none());
+/// let profile = profile.with(Arc::new(OldestFirst), 0);
+///
+/// let mut queue = SchedulingQueue::new(QueueConfig::default(), [Arc::new(profile)]);
+/// let now = tokio::time::Instant::now();
+/// for (name, created) in [("new", "2026-02-01T00:00:00Z"), ("old", "2026-01-01T00:00:00Z")] {
+///     queue.upsert(Arc::new(pod(name, json!({"metadata": {"creationTimestamp": created}}))), now);
+/// }
+/// assert_eq!(queue.pop(now).unwrap().pod.name(), "old");
+/// ```
 #[doc(alias = "QueueSortPlugin")]
 pub trait QueueSort {
     /// Compares two queued pods; `Less` is scheduled first. Must be a total order.
@@ -15,6 +51,39 @@ pub trait QueueSort {
 }
 
 /// The PreEnqueue extension point: gates entry to the queue. A gated pod costs nothing until it or the cluster changes.
+///
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// # use serde_json::json;
+/// use kube_sched::framework::{Plugin, PreEnqueue, Profile, Status};
+/// use kube_sched::snapshot::GateView;
+/// use kube_sched::testing::{node, pod};
+/// use kube_sched::{PodInfo, Simulation};
+///
+/// #[derive(Debug)]
+/// struct RequireTeam;
+///
+/// impl Plugin for RequireTeam {
+///     fn name(&self) -> &'static str { "RequireTeam" }
+///     kube_sched::takes_part!(PreEnqueue);
+/// }
+///
+/// impl PreEnqueue for RequireTeam {
+///     fn pre_enqueue(&self, pod: &PodInfo, _: &GateView) -> Result<(), Status> {
+///         if pod.labels().is_some_and(|labels| labels.contains_key("team")) {
+///             return Ok(());
+///         }
+///         Err(Status::unresolvable("waiting for the label team"))
+///     }
+/// }
+///
+/// let profile = Profile::default().with(Arc::new(RequireTeam), 0);
+/// let mut cluster = Simulation::default().with_profiles(&[profile]);
+/// cluster.add_node(node("a", json!({})));
+/// assert!(cluster.place(&pod("web", json!({}))).node.is_none());
+/// assert!(cluster.place(&pod("web", json!({"metadata": {"labels": {"team": "shop"}}}))).node.is_some());
+/// ```
 #[doc(alias = "PreEnqueuePlugin")]
 pub trait PreEnqueue {
     /// Checks whether the pod may enter the active queue, based on the pod and the DRA and gang scheduling
@@ -38,6 +107,36 @@ pub enum Hint {
 /// Tells the queue which events may make a pod schedulable after the plugin rejected it.
 ///
 /// If a Filter plugin has no queueing hints, the pods that it rejects are retried after every event.
+///
+/// These hints suit the example of [`Filter`](super::Filter), which never lets two namespaces share a node:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// # use serde_json::json;
+/// use kube_sched::PodInfo;
+/// use kube_sched::framework::{ClusterEvent, EventKind, Hint, QueueingHints};
+/// use kube_sched::testing::pod;
+///
+/// struct SingleTenant;
+///
+/// impl QueueingHints for SingleTenant {
+///     fn events(&self) -> &'static [EventKind] {
+///         &[EventKind::NodeAdded, EventKind::PodRemoved]
+///     }
+///
+///     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
+///         match event {
+///             ClusterEvent::PodRemoved(gone) if gone.namespace() == pod.namespace() => Hint::Skip,
+///             _ => Hint::Queue,
+///         }
+///     }
+/// }
+///
+/// let pod_in = |namespace: &str| Arc::new(pod("web", json!({"metadata": {"namespace": namespace}})));
+/// let event = ClusterEvent::PodRemoved(pod_in("shop"));
+/// assert_eq!(SingleTenant.hint(&pod_in("blog"), &event), Hint::Queue);
+/// assert_eq!(SingleTenant.hint(&pod_in("shop"), &event), Hint::Skip);
+/// ```
 #[doc(alias("EnqueueExtensions", "QueueingHintFn"))]
 pub trait QueueingHints {
     /// Returns the kinds of cluster events that may make a rejected pod schedulable. Other events do not

@@ -16,6 +16,23 @@ use crate::{NodeInfo, PodAdmission, PodInfo, Snapshot};
 /// A cluster on which pods are placed as a running scheduler would place them, with volumes, devices and preemption.
 ///
 /// The same input and calls give the same results. See the [module](super) for what is modelled.
+///
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// use kube_sched::Simulation;
+///
+/// let mut cluster = Simulation::from_yaml("
+/// {apiVersion: v1, kind: Node, metadata: {name: old}, status: {capacity: {cpu: 1, pods: 110}}}
+/// ---
+/// {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1,
+///   template: {spec: {containers: [{name: web}]}}}}")?;
+/// cluster.place_pending();
+/// assert!(!cluster.fork().drain(&["old"])?.is_complete());
+///
+/// cluster.add_node_like("old", "new")?;
+/// assert_eq!(cluster.drain(&["old"])?.placements[0].node.as_deref(), Some("new"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone)]
 pub struct Simulation {
     pub(super) engine: Engine,

@@ -212,6 +212,28 @@ impl Default for ServerConfig {
 /// as a wrong password.
 ///
 /// Requires the `server` feature.
+///
+/// The client in this example requires the `etcd` feature.
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use kube_store::tokio_util::sync::CancellationToken;
+/// use kube_store::{EtcdServer, EtcdStore, MemoryStore, ServerConfig, StoreExt};
+///
+/// let store = Arc::new(MemoryStore::new());
+/// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+/// let endpoint = format!("http://{}", listener.local_addr()?);
+/// let shutdown = CancellationToken::new();
+/// tokio::spawn(EtcdServer::with_config(store.clone(), ServerConfig::default()).serve(listener, shutdown.clone()));
+///
+/// let client = EtcdStore::connect(endpoint).await?;
+/// client.put("color", "green").await?;
+/// assert_eq!(store.get("color").await?.unwrap().value, "green");
+/// shutdown.cancel();
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct EtcdServer {
     pub(super) store: Arc<dyn Store>,

@@ -28,6 +28,35 @@ const LEASE_ID: i64 = 7;
 
 /// The environment of the randomized model-based test (`exercise`). It supplies the handles to the store and
 /// may inject faults.
+///
+/// This environment defragments the store between all operations:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use kube_store::testing::simulation::{ModelTestEnvironment, exercise};
+/// use kube_store::{MemoryStore, Store, async_trait};
+///
+/// struct Defragmenting(Arc<dyn Store>);
+///
+/// #[async_trait]
+/// impl ModelTestEnvironment for Defragmenting {
+///     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
+///         self.0.defragment().await.unwrap();
+///         vec![self.0.clone()]
+///     }
+///
+///     async fn idle(&mut self) -> bool {
+///         false // This store delivers watch responses at once.
+///     }
+/// }
+///
+/// let mut environment = Defragmenting(Arc::new(MemoryStore::new()));
+/// let report = exercise(7, 100, &mut environment).await.unwrap();
+/// assert!(report.reads > 0);
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait ModelTestEnvironment: Send {
     /// Runs before each step and may inject a fault. Returns the available handles, which all refer to the

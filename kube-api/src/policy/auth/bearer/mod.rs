@@ -18,6 +18,41 @@ pub(super) use bootstrap::BootstrapTokens;
 pub use static_tokens::{StaticTokens, StaticTokensError};
 
 /// Authenticates bearer tokens. Called for every request with a token that no earlier authenticator accepted.
+///
+/// This authenticator accepts an application's session tokens:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// # use std::collections::HashMap;
+/// use kube_api::auth::{Authentication, TokenAuthenticator, TokenOwner};
+/// use kube_api::token::TokenError;
+/// use kube_api::{ApiServer, Body, User, async_trait};
+/// use tower::ServiceExt;
+///
+/// #[derive(Debug)]
+/// struct Sessions(HashMap<String, User>);
+///
+/// #[async_trait]
+/// impl TokenAuthenticator for Sessions {
+///     async fn authenticate(&self, token: &str, _audiences: &[String]) -> Result<Option<TokenOwner>, TokenError> {
+///         Ok(self.0.get(token).cloned().map(TokenOwner::new))
+///     }
+/// }
+///
+/// let sessions = HashMap::from([("7f3a9c".to_owned(), User::new("ann", ["developers"]))]);
+/// let mut authentication = Authentication::default();
+/// authentication.tokens.push(Arc::new(Sessions(sessions)));
+/// let store = Arc::new(kube_store::MemoryStore::new());
+/// let server = ApiServer::builder(store).authentication(authentication).build().await?;
+///
+/// for (header, status) in [("Bearer 7f3a9c", 200), ("Bearer unknown", 401)] {
+///     let request = http::Request::get("/api").header("authorization", header).body(Body::empty())?;
+///     assert_eq!(server.clone().oneshot(request).await?.status(), status);
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[async_trait]
 pub trait TokenAuthenticator: Send + Sync + Debug + 'static {
     /// Returns the owner of a token that is valid for one of `audiences`, or `None` to pass an unrecognized

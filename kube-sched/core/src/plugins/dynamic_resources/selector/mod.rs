@@ -25,6 +25,28 @@ pub const MAX_SELECTOR_COST: u64 = kube_api_cel::MAX_COST;
 const MAX_CACHED_SELECTORS: usize = 256;
 
 /// A compiled CEL device selector.
+///
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// use kube_sched::plugins::DeviceSelector;
+/// use kube_sched::snapshot::DeviceFacts;
+///
+/// #[derive(Debug)]
+/// struct DriverIs(&'static str);
+///
+/// impl DeviceSelector for DriverIs {
+///     fn matches(&self, device: &DeviceFacts, budget: &mut u64) -> Result<bool, String> {
+///         *budget = budget.checked_sub(1).ok_or("cost limit exceeded")?;
+///         Ok(&*device.driver == self.0)
+///     }
+/// }
+///
+/// let driver = "gpu.example.com";
+/// let gpu = DeviceFacts { driver: driver.into(), attributes: Default::default(), capacity: Default::default() };
+/// let mut budget = 1;
+/// assert_eq!(DriverIs(driver).matches(&gpu, &mut budget), Ok(true));
+/// assert!(DriverIs(driver).matches(&gpu, &mut budget).is_err());
+/// ```
 pub trait DeviceSelector: Debug + Send + Sync {
     /// Whether a device matches. Subtracts the cost from `budget`, and stops evaluating if that is exhausted; no
     /// evaluation costs more than [`MAX_SELECTOR_COST`]. Must depend only on the device.
@@ -35,6 +57,34 @@ pub trait DeviceSelector: Debug + Send + Sync {
 }
 
 /// Compiles CEL expressions into device selectors.
+///
+/// This compiler sets a lower limit on the length of expressions:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// use kube_sched::framework::Registry;
+/// use kube_sched::plugins::{BuiltinSelectors, DeviceSelector, DynamicResources, SelectorCompiler};
+///
+/// #[derive(Debug)]
+/// struct ShortSelectors;
+///
+/// impl SelectorCompiler for ShortSelectors {
+///     fn compile(&self, expression: &str) -> Result<Arc<dyn DeviceSelector>, String> {
+///         if expression.len() > 200 {
+///             return Err("the selector is too long".to_owned());
+///         }
+///         BuiltinSelectors.compile(expression)
+///     }
+/// }
+///
+/// assert!(ShortSelectors.compile("device.driver == 'gpu.example.com'").is_ok());
+/// assert!(ShortSelectors.compile(&["true"; 50].join(" && ")).is_err());
+///
+/// let mut registry = Registry::default();
+/// registry.register(DynamicResources::NAME, |args| {
+///     Ok(Arc::new(DynamicResources::from_args(args)?.with_selectors(Arc::new(ShortSelectors))))
+/// });
+/// ```
 pub trait SelectorCompiler: Debug + Send + Sync {
     /// Compiles an expression of [`MAX_SELECTOR_LENGTH`] bytes at most.
     ///
