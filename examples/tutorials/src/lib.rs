@@ -1,0 +1,3 @@
+//! The operator of `tutorial-operator.md`.
+
+include!(concat!(env!("OUT_DIR"), "/src-lib.rs"));

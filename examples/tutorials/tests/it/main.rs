@@ -1,0 +1,11 @@
+//! Runs the tests of `tutorial-operator.md` and `tutorial-platform.md`.
+
+mod operator {
+    include!(concat!(env!("OUT_DIR"), "/tests-operator.rs"));
+}
+
+#[expect(dead_code, reason = "`main` serves until Ctrl-C, so .ci/package runs it")]
+#[expect(clippy::print_stdout, reason = "it is a program")]
+mod platform {
+    include!(concat!(env!("OUT_DIR"), "/src-main.rs"));
+}
