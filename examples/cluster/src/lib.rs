@@ -53,6 +53,7 @@
 //! | `ingress` | The built-in ingress controller |
 //! | `backup` | The `backup` module: backup files, retention and restore |
 //! | `s3` | Copying backups to an S3 bucket |
+//! | `rocksdb` | The RocksDB storage engine |
 //! | `machine` | The `machine` module, which runs a cluster node on a real host |
 //! | `cli` | The entry points of `cluster`, `kubelet` and the other binaries |
 //!
@@ -62,11 +63,6 @@
 //! - If a component fails, the cluster stops, and [`Cluster::wait`] and [`Cluster::stop`] return the
 //!   component's error.
 //! - Dropping the last clone of a [`Cluster`] stops the cluster.
-//!
-//! # Limits
-//! - Service account tokens need a signing key ([`kube_api::Config::service_account_key`]), and CSRs need a
-//!   signer ([`Builder::controller_manager`]).
-//! - A customized control plane or a custom runtime is highly available only over an external or a custom store.
 
 #[cfg(feature = "cli")]
 pub mod cli;

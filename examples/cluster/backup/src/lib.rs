@@ -1,5 +1,5 @@
-//! Internal crate: use `kube-cluster` instead.
-//! Backup and restore of a cluster's data directory.
+//! Backup and restore of a cluster's data directory. Requires the `backup` feature of `kube-cluster`, which
+//! re-exports this internal crate.
 //!
 //! A backup is one gzipped tar file, optionally encrypted with [age](https://age-encryption.org). It contains
 //! an etcd snapshot (`store.db`), `pki/`, the settings, the static pod manifests, and `backup.json` with a

@@ -29,6 +29,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
 /// A client for the backups under a key prefix in an S3 bucket.
+///
+/// Requires the `s3` feature.
 #[derive(Clone)]
 pub struct Bucket {
     http: Client,

@@ -28,6 +28,26 @@ type ApiServerCustomizer =
 
 /// Builds a [`Cluster`]. The default is an API server with an in-memory store, all controllers, the scheduler
 /// and no nodes.
+///
+/// ServiceAccount tokens need a [signing key](kube_api::Config::service_account_key), and CSRs need a
+/// [signer](Self::controller_manager).
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use std::sync::Arc;
+///
+/// use kube_cluster::Cluster;
+/// use kube_store::{MemoryStore, StoreExt};
+///
+/// let store = Arc::new(MemoryStore::new());
+/// let cluster = Cluster::builder().store(store.clone()).simulated_nodes(1).start().await?;
+/// assert!(store.get("/registry/core/nodes/node-1").await?.is_some());
+/// cluster.stop().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use]
 #[derive(Default)]
 pub struct Builder {
@@ -124,12 +144,66 @@ impl Builder {
     }
 
     /// Serves `kinds` in addition to the built-in kinds. [`Kind::from_crd`] creates a kind from a CRD.
+    ///
+    /// ```
+    /// # use kube_cluster_compose as kube_cluster;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), kube_cluster::Failure> {
+    /// use kube_api::kinds::Kind;
+    /// use kube_cluster::Cluster;
+    ///
+    /// let schema = serde_json::json!({"openAPIV3Schema": {"type": "object"}});
+    /// let crd = serde_json::json!({"metadata": {"name": "teams.example.com"}, "spec": {
+    ///     "group": "example.com", "scope": "Cluster", "names": {"kind": "Team", "plural": "teams"},
+    ///     "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    /// }});
+    /// let cluster = Cluster::builder().kinds(Kind::from_crd(&crd)?).start().await?;
+    ///
+    /// let served = cluster.admin().list_api_group_resources("example.com/v1").await?;
+    /// assert_eq!(served.resources[0].kind, "Team");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn kinds(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         self.kinds.extend(kinds);
         self
     }
 
     /// Adds an admission plugin that runs after the built-in plugins.
+    ///
+    /// ```
+    /// # use kube_cluster_compose as kube_cluster;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), kube_cluster::Failure> {
+    /// # use std::sync::Arc;
+    /// # use kube_cluster::testing::TestCluster;
+    /// use kube_api::admission::{Admission, Lookup, Operation, Review};
+    /// use kube_api::{Result, async_trait};
+    /// use serde_json::Value;
+    ///
+    /// #[derive(Debug)]
+    /// struct DefaultTier;
+    ///
+    /// #[async_trait]
+    /// impl Admission for DefaultTier {
+    ///     fn handles(&self, review: &Review<'_>) -> bool {
+    ///         review.is(Operation::Create, "", "namespaces")
+    ///     }
+    ///
+    ///     async fn admit(&self, _: &Review<'_>, new: &mut Value, _: Option<&Value>, _: &dyn Lookup) -> Result<()> {
+    ///         new["metadata"]["labels"]["tier"] = "free".into();
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// let cluster = TestCluster::builder().with(|builder| builder.admission(Arc::new(DefaultTier))).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").await?;
+    ///
+    /// let namespace = cluster.object("v1", "Namespace", "shop").get().await?;
+    /// assert_eq!(namespace["metadata"]["labels"]["tier"], "free");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn admission(self, plugin: Arc<dyn Admission>) -> Self {
         self.api_server(|api| api.admission(plugin))
     }
@@ -163,6 +237,49 @@ impl Builder {
     }
 
     /// Adds a custom controller, which runs with cluster-admin permissions and uses the shared informers.
+    ///
+    /// ```
+    /// # use kube_cluster_compose as kube_cluster;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), kube_cluster::Failure> {
+    /// # use kube_cluster::testing::TestCluster;
+    /// use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
+    /// use kube_ctrl::runner::{Action, Informer, Key, Plan, Reconcile, Wiring};
+    ///
+    /// /// Gives each namespace the ServiceAccount `deployer`.
+    /// struct Deployers(Informer<Namespace>);
+    ///
+    /// impl Reconcile for Deployers {
+    ///     type View = std::sync::Arc<Namespace>;
+    ///
+    ///     fn name(&self) -> &'static str {
+    ///         "deployer-controller"
+    ///     }
+    ///
+    ///     fn wire(&self, wiring: &Wiring) {
+    ///         wiring.primary::<Namespace>();
+    ///     }
+    ///
+    ///     async fn observe(&self, key: &Key) -> kube_ctrl::Result<Option<Self::View>> {
+    ///         Ok(self.0.get(key).filter(|namespace| namespace.metadata.deletion_timestamp.is_none()))
+    ///     }
+    ///
+    ///     fn plan(&self, namespace: &Self::View, _now: jiff::Timestamp) -> Plan {
+    ///         let mut account = ServiceAccount::default();
+    ///         account.metadata.name = Some("deployer".into());
+    ///         account.metadata.namespace = namespace.metadata.name.clone();
+    ///         Plan::of(vec![Action::Ensure(account.into())])
+    ///     }
+    /// }
+    ///
+    /// let cluster = TestCluster::builder()
+    ///     .with(|builder| builder.controller(|informers| Deployers(informers.get())))
+    ///     .start()
+    ///     .await?;
+    /// cluster.wait_for("default/deployer", |_: &ServiceAccount| true).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn controller<R: Reconcile>(
         self,
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
@@ -192,6 +309,48 @@ impl Builder {
     }
 
     /// Adds a plugin to every scheduler profile, with `weight` as its score weight.
+    ///
+    /// ```
+    /// # use kube_cluster_compose as kube_cluster;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), kube_cluster::Failure> {
+    /// # use std::sync::Arc;
+    /// # use kube_cluster::testing::TestCluster;
+    /// use kube_sched::framework::{Cycle, Filter, NodeFilter, Plugin, Status};
+    /// use kube_sched::snapshot::NodeView;
+    ///
+    /// #[derive(Debug)]
+    /// struct Licensed;
+    ///
+    /// impl Plugin for Licensed {
+    ///     fn name(&self) -> &'static str {
+    ///         "Licensed"
+    ///     }
+    ///
+    ///     kube_sched::takes_part!(Filter);
+    /// }
+    ///
+    /// impl Filter for Licensed {
+    ///     fn compile<'a>(&'a self, _: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
+    ///         Some(Box::new(Self))
+    ///     }
+    /// }
+    ///
+    /// impl NodeFilter for Licensed {
+    ///     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
+    ///         if node.name() == "node-3" { Ok(()) } else { Err(Status::unresolvable("node(s) had no licence")) }
+    ///     }
+    /// }
+    ///
+    /// let builder = TestCluster::builder().with(|builder| builder.scheduler_plugin(Arc::new(Licensed), 1));
+    /// let cluster = builder.nodes(3).start().await?;
+    /// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, image: web}]}}").await?;
+    ///
+    /// let pod = cluster.object("v1", "Pod", "web").wait_ready().await?;
+    /// assert_eq!(pod["spec"]["nodeName"], "node-3");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn scheduler_plugin(self, plugin: Arc<dyn Plugin>, weight: i64) -> Self {
         self.scheduler_config(|config| {
             config.profiles =
@@ -233,6 +392,8 @@ impl Builder {
 
     /// Runs the ingress controller for Ingresses and Gateways. Their statuses report the addresses of the
     /// first [node](Self::node).
+    ///
+    /// Requires the `ingress` feature.
     #[cfg(feature = "ingress")]
     pub fn ingress(self, ingress: crate::IngressController) -> Self {
         Self { ingress: Some(ingress), ..self }

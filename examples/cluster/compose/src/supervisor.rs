@@ -16,6 +16,22 @@ const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
 /// Supervises the tasks of a cluster or node. The first error or panic shuts down all tasks. Clones share the
 /// same tasks.
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use kube_cluster::TaskSupervisor;
+/// use tokio_util::sync::CancellationToken;
+///
+/// let supervisor = TaskSupervisor::new(&CancellationToken::new());
+/// supervisor.spawn_until_shutdown("dashboard", std::future::pending());
+/// supervisor.spawn("billing", async { Err("no database") });
+///
+/// assert_eq!(supervisor.wait().await.unwrap_err().to_string(), "billing: no database");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct TaskSupervisor {
     tasks: TaskTracker,

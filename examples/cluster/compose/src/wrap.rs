@@ -1,31 +1,5 @@
-//! Helpers for decorating a [`Store`] or a [`Runtime`] by overriding only some methods.
-//!
-//! ```
-//! # use kube_cluster_compose as kube_cluster;
-//! use std::sync::Arc;
-//!
-//! use kube_cluster::wrap::{StoreWrapper, WrapperAdapter, async_trait};
-//! use kube_store::{MemoryStore, Result, Store, TxnRequest, TxnResponse};
-//!
-//! #[derive(Debug)]
-//! struct Logged(Arc<dyn Store>);
-//!
-//! #[async_trait]
-//! impl StoreWrapper for Logged {
-//!     fn inner(&self) -> &dyn Store {
-//!         &*self.0
-//!     }
-//!
-//!     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-//!         println!("{request:?}");
-//!         self.0.txn(request).await
-//!     }
-//! }
-//!
-//! # #[tokio::main] async fn main() {
-//! let store: Arc<dyn Store> = Arc::new(WrapperAdapter(Logged(Arc::new(MemoryStore::new()))));
-//! # }
-//! ```
+//! Helpers for decorating a [`Store`] or a [`Runtime`] by overriding only some methods: implement
+//! [`StoreWrapper`] or [`RuntimeWrapper`], and put it in a [`WrapperAdapter`].
 //!
 //! Methods that are not overridden delegate directly to the inner value. This includes provided methods that
 //! the trait defines in terms of an overridden one, such as `exec_sync` in terms of `exec`.

@@ -1,5 +1,5 @@
 //! Runs one machine of a Kubernetes cluster from a typed [`MachineConfig`]. This is the library behind the
-//! `cluster` binary, without its command line.
+//! `cluster` binary, without its command line. Requires the `machine` feature of `kube-cluster`.
 //!
 //! [`Machine::start`] creates or resumes a cluster, and [`Machine::join`] joins an existing one as a node. Both
 //! modify the host (routes, packet filter, mounts). Linux only.

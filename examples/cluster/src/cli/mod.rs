@@ -1,5 +1,5 @@
 //! The `cluster`, `kubelet`, `kube-apiserver` and other binaries as library functions, including flags,
-//! logging, signal handling, join, HA and static pods (feature `cli`).
+//! logging, signal handling, join, HA and static pods. Requires the `cli` feature.
 //!
 //! Linux only. Each binary's `main` calls [`cluster::main`] or an entry point in [`programs`].
 

@@ -1,11 +1,16 @@
 //! The console's diagnosis without its page, as `cluster why` prints it.
 //!
-//! ```no_run
+//! ```
 //! use kube_console::why::{Diagnoser, Severity};
 //!
-//! # async fn check(client: kube::Client) -> Result<(), Box<dyn std::error::Error>> {
-//! let report = Diagnoser::new(client, "shop").with_probe().diagnose(&["deploy/web"]).await?;
-//! assert!(report.severity() < Severity::Warning, "{report}");
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let cluster = kube_cluster::TestCluster::builder().start().await?;
+//! let spec = "{selector: {app: typo}, ports: [{port: 80}]}";
+//! cluster.apply(&format!("{{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {spec}}}")).await?;
+//!
+//! let report = Diagnoser::new(cluster.client(), "default").diagnose(&["service/web"]).await?;
+//! assert!(report.severity() >= Severity::Warning, "{report}");
 //! # Ok(())
 //! # }
 //! ```

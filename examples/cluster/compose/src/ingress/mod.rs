@@ -1,5 +1,5 @@
-//! Serves Ingresses and Gateways on a node's ports (feature `ingress`). One control plane node writes their
-//! statuses.
+//! Serves Ingresses and Gateways on a node's ports. One control plane node writes their statuses.
+//! Requires the `ingress` feature.
 
 mod classes;
 mod gateway_api;
@@ -25,6 +25,8 @@ pub use {classes::remove_classes, peers::label_node};
 
 /// An ingress controller with the default IngressClass `cluster`. Pass it to
 /// [`Builder::ingress`](crate::Builder::ingress) or [`ComponentAssembler::start_ingress`].
+///
+/// Requires the `ingress` feature.
 #[must_use]
 #[non_exhaustive]
 pub struct IngressController {
@@ -123,6 +125,8 @@ impl ComponentAssembler {
     /// Starts an ingress controller on the node with the given name and addresses. Returns a receiver that
     /// reports when the routes are loaded, or `None` if there is no listener to serve. Requires the [add-on
     /// RBAC roles](Self::grant_addon_roles).
+    ///
+    /// Requires the `ingress` feature.
     ///
     /// # Errors
     /// Returns an error if the ingress configuration is invalid.

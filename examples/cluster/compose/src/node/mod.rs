@@ -34,6 +34,30 @@ const SIMULATED_CAPACITY: Capacity =
 
 /// The definition of a node. Pass it to [`Builder::node`](crate::Builder::node) or
 /// [`Cluster::add_node`](crate::Cluster::add_node).
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use std::sync::Arc;
+///
+/// use k8s_openapi::api::core::v1;
+/// use kube::{Api, ResourceExt};
+/// use kube_cluster::{Cluster, Node};
+/// use kube_node::runtime::fake::FakeRuntime;
+///
+/// let cluster = Cluster::builder().start().await?;
+/// let runtime = FakeRuntime::new(cluster.clock(), vec!["10.1.0.0/24".parse()?]);
+/// let node = Node::simulated("edge", Arc::new(runtime)).configure(|kubelet| {
+///     kubelet.labels.insert("site".into(), "harbour".into());
+/// });
+/// cluster.add_node(node).await?;
+///
+/// let registered = Api::<v1::Node>::all(cluster.admin()).get("edge").await?;
+/// assert_eq!(registered.labels()["site"], "harbour");
+/// # Ok(())
+/// # }
+/// ```
 #[must_use]
 pub struct Node {
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -110,6 +134,8 @@ impl Node {
     /// Creates a node that runs containers with the embedded runtime and the given pod network. Requires
     /// root, and [`kube_node::shim::maybe_run`] as the first line of `main`.
     ///
+    /// Requires the `embedded` feature.
+    ///
     /// # Errors
     /// Returns an error if the runtime cannot use `dir` or cannot run on this host.
     #[cfg(feature = "embedded")]
@@ -169,6 +195,8 @@ impl Node {
     }
 
     /// Maintains the routes to pods on other nodes. Default: no routes.
+    ///
+    /// Requires the `embedded` feature.
     #[cfg(feature = "embedded")]
     pub fn routes(self, mesh: kube_node::network::mesh::Mesh) -> Self {
         Self { routes: Some(mesh), ..self }

@@ -23,6 +23,21 @@ pub(super) const SEED_VARIABLE: &str = "KUBE_TEST_SEED";
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Builds a [`TestCluster`]. The default has one node and all controllers, and serves Kubernetes 1.35.
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use kube_cluster::testing::{Level, NodeConfig, TestCluster};
+///
+/// let gpu = NodeConfig::new("gpu").capacity("example.com/gpu", "2");
+/// let cluster = TestCluster::builder().level(Level::V1_37).nodes(2).node(gpu).start().await?;
+///
+/// assert_eq!(cluster.nodes().len(), 3);
+/// assert_eq!(cluster.client().apiserver_version().await?.minor, "37");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use]
 pub struct TestBuilder {
@@ -88,6 +103,37 @@ impl TestBuilder {
 
     /// Registers an in-process handler for the webhooks at `host` (`NAME.NAMESPACE.svc`). Apply their webhook
     /// configurations like any manifest; they need no `caBundle` or Service.
+    ///
+    /// ```
+    /// # use kube_cluster_compose as kube_cluster;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), kube_cluster::Failure> {
+    /// use kube_cluster::testing::TestCluster;
+    /// use serde_json::{Value, json};
+    ///
+    /// async fn deny(_path: String, review: Value) -> Result<Value, String> {
+    ///     let response = json!({"uid": review["request"]["uid"], "allowed": false, "status": {"message": "frozen"}});
+    ///     Ok(json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}))
+    /// }
+    ///
+    /// let cluster = TestCluster::builder().webhook("freeze.system.svc", deny).start().await?;
+    /// cluster.apply("
+    /// apiVersion: admissionregistration.k8s.io/v1
+    /// kind: ValidatingWebhookConfiguration
+    /// metadata: {name: freeze}
+    /// webhooks:
+    /// - name: freeze.example.com
+    ///   sideEffects: None
+    ///   admissionReviewVersions: [v1]
+    ///   clientConfig: {service: {name: freeze, namespace: system}}
+    ///   rules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [secrets]}]
+    /// ").await?;
+    ///
+    /// let error = cluster.apply("{apiVersion: v1, kind: Secret, metadata: {name: key}}").await.unwrap_err();
+    /// assert!(error.to_string().contains("frozen"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn webhook(self, host: impl Into<String>, webhook: impl InProcessWebhook) -> Self {
         self.with(|cluster| cluster.webhook(host, webhook))
     }

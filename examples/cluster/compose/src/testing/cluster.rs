@@ -15,6 +15,24 @@ use crate::clients::{self, InProcessTransport};
 use crate::{Cluster, Error, Result};
 
 /// A cluster for a single test; see [the module](super). It dereferences to [`Cluster`], and stops when dropped.
+/// Requires the `testing` feature.
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use k8s_openapi::api::core::v1::Namespace;
+/// use kube_cluster::testing::{Fault, TestCluster};
+///
+/// let cluster = TestCluster::builder().start().await?;
+/// let namespaces = kube::Api::<Namespace>::all(cluster.client());
+///
+/// cluster.inject(Fault::unavailable().on("namespaces"));
+/// assert!(namespaces.get("default").await.is_err());
+/// assert!(namespaces.get("default").await.is_ok());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct TestCluster {
     pub(super) cluster: Cluster,

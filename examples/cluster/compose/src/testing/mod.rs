@@ -1,5 +1,5 @@
 //! A cluster for tests: a real API server, controllers and scheduler, with simulated nodes. It needs no root,
-//! files or sockets.
+//! files or sockets. Requires the `testing` feature.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -31,12 +31,9 @@
 //! `HashMap`, an unbiased `select!`, a thread or real I/O decide what it writes. With real time, the seed is
 //! fixed but runs are not deterministic.
 //!
-//! # Limits
-//! - Pods run no processes and accept no connections. A [`Script`] defines the simulated behaviour of containers.
-//! - The `default` ServiceAccount does not have to exist. With paused time, tokens are signed with a published
-//!   key. `kube-root-ca.crt` holds a CA that has signed nothing.
-//! - [Faults](Fault) affect only the clients created for the code under test, not the cluster's own
-//!   components or clients that use a kubeconfig.
+//! # Containers
+//! Pods run no processes; a [`Script`] defines how their containers behave. The manual's page "Testing operators"
+//! lists the other differences from a real cluster.
 
 mod apply;
 mod bounded_log;

@@ -12,6 +12,37 @@ use kube_node::seam::{
 
 wrapper! {
     /// A decorator for a [`Runtime`]. See [the module](super).
+    ///
+    /// ```
+    /// # use kube_cluster_compose as kube_cluster;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), kube_cluster::Failure> {
+    /// use kube_cluster::wrap::{RuntimeWrapper, WrapperAdapter, async_trait};
+    /// use kube_node::runtime::fake::FakeRuntime;
+    /// use kube_node::seam::{Runtime, RuntimeInfo};
+    ///
+    /// struct Branded(FakeRuntime);
+    ///
+    /// #[async_trait]
+    /// impl RuntimeWrapper for Branded {
+    ///     fn inner(&self) -> &dyn Runtime {
+    ///         &self.0
+    ///     }
+    ///
+    ///     async fn info(&self) -> kube_node::Result<RuntimeInfo> {
+    ///         let mut info = self.0.info().await?;
+    ///         info.name = "platform".into();
+    ///         Ok(info)
+    ///     }
+    /// }
+    ///
+    /// let inner = FakeRuntime::new(kube_node::Clock::system(), vec!["10.1.0.0/24".parse()?]);
+    /// let runtime = WrapperAdapter(Branded(inner));
+    /// assert_eq!(runtime.info().await?.name, "platform");
+    /// assert!(runtime.is_simulated());
+    /// # Ok(())
+    /// # }
+    /// ```
     RuntimeWrapper: [Send + Sync] for Runtime
     async {
         fn info(&self) -> Result<RuntimeInfo>;

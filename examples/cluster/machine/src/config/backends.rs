@@ -22,6 +22,26 @@ type RuntimeFactory =
 /// control plane nodes can then join if all share the store: an external etcd, or a custom store that they all reach.
 ///
 /// A machine applies changed settings by restarting, and opens a custom store again then, so the store must keep its data.
+///
+/// ```
+/// # use kube_cluster_machine as machine;
+/// use std::sync::Arc;
+///
+/// use kube_store::{EmbeddedStore, Store};
+/// use machine::{CustomBackends, MachineConfig};
+///
+/// let mut config = MachineConfig::new("/var/lib/platform");
+/// config.backends = CustomBackends::default()
+///     .cluster(|cluster| cluster.controllers(["*", "-cronjob-controller"]))
+///     .store(|data_dir| async move {
+///         let store = EmbeddedStore::open(data_dir.join("objects"), Default::default()).await?;
+///         Ok(Arc::new(store) as Arc<dyn Store>)
+///     });
+/// assert!(config.validate().is_ok());
+///
+/// config.control_plane.static_pods = true;
+/// assert!(config.validate().is_err());
+/// ```
 #[derive(Clone, Default)]
 #[must_use]
 pub struct CustomBackends {
@@ -68,11 +88,16 @@ impl CustomBackends {
     /// Uses the container runtime that `open` returns for the data directory. It is called at every start and restart,
     /// and to remove the pods. Tasks that it spawns end when the machine stops or restarts.
     ///
-    /// Unless the runtime [is simulated](Runtime::is_simulated), pods get their files and volumes. The runtime
-    /// connects them to the network itself, with addresses from [`Runtime::set_pod_cidrs`].
+    /// Unless the runtime [is simulated](Runtime::is_simulated), pods get their files and volumes, as
+    /// `ContainerConfig::mounts`, and the machine runs no demo. The runtime connects pods to the network itself, with
+    /// addresses from [`Runtime::set_pod_cidrs`]. Only as root does the machine add routes to other nodes,
+    /// masquerading, Services and NetworkPolicy. [`run_helper`](crate::run_helper) is optional; without it, cluster
+    /// DNS stops with the machine.
     ///
     /// The data directory records the name from [`Runtime::info`], and refuses any other runtime until
-    /// [`clean`](crate::clean) has removed the pods. The options of the built-in runtimes are refused.
+    /// [`clean`](crate::clean) has removed the pods. The options of the built-in runtimes are refused, and so are
+    /// [`wrap_network`](Self::wrap_network) and a control plane in static pods. High availability therefore needs an
+    /// external or a custom store.
     pub fn runtime<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Arc<dyn Runtime>, Failure>> + Send + 'static,
@@ -81,6 +106,9 @@ impl CustomBackends {
     }
 
     /// Wraps the container runtime in a decorator. To replace it, use [`runtime`](Self::runtime).
+    ///
+    /// A runtime that replaces the fake one this way gets files and volumes, but no routes, and the data directory does
+    /// not record it. A decorator that implements [`Runtime`] itself should forward [`Runtime::is_simulated`].
     pub fn wrap_runtime(
         mut self,
         wrap: impl Fn(Arc<dyn Runtime>) -> Arc<dyn Runtime> + Send + Sync + 'static,

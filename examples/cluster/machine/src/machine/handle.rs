@@ -28,6 +28,9 @@ const PANICKED: &str = "the machine's thread has panicked";
 /// The machine has its own threads and tokio runtime. It restarts its components on a new runtime when its address,
 /// its CAs or the cluster's settings change, and opens a [custom store](crate::CustomBackends::store) again then.
 /// Dropping the handle stops the machine without waiting for it.
+///
+/// Machines in one process share the detected node IP, so set `node.ip` on each if their addresses differ. Those that
+/// run at the same time also share the egress selector and the control plane pods' logs.
 pub struct Machine {
     /// The client of the running components, or `None` while they restart.
     current: watch::Receiver<Option<Client>>,

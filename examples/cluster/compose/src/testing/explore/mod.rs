@@ -1,22 +1,25 @@
 //! Systematic testing of operators: runs a scenario many times, each time with one perturbation that a real
 //! cluster can cause, and reports the runs that end differently from a clean run.
 //!
-//! ```no_run
+//! ```
 //! # use kube_cluster_compose as kube_cluster;
-//! use kube_cluster::k8s_openapi::api::core::v1::Pod;
-//! use kube_cluster::testing::explore;
+//! use kube_cluster::k8s_openapi::api::core::v1::Secret;
+//! use kube_cluster::testing::explore::{PerturbationKind, explore};
 //!
-//! # async fn run_operator(_: kube::Client) {}
-//! explore(run_operator, async |cluster| {
-//!     cluster.apply("{apiVersion: example.com/v1, kind: Database, metadata: {name: db}}").await?;
-//!     cluster.wait_ready::<Pod>("db-0").await?;
-//!     Ok(())
-//! })
-//! .manifests("# The operator's CRDs and RBAC objects.")
-//! .invariant("at most three pods", |state| Ok(state.list::<Pod>()?.len() <= 3))
-//! .thorough()
-//! .run()
-//! .unwrap();
+//! // The bug: each start creates another Secret.
+//! async fn operator(client: kube::Client) {
+//!     let mut secret = Secret::default();
+//!     secret.metadata.generate_name = Some("password-".into());
+//!     kube::Api::default_namespaced(client).create(&Default::default(), &secret).await.unwrap();
+//! }
+//!
+//! let result = explore(operator, async |_cluster| Ok(()))
+//! #   .cluster(|cluster| cluster.nodes(0).with(|builder| builder.without_controllers()))
+//!     .invariant("one password", |state| Ok(state.list::<Secret>()?.len() <= 1))
+//!     .thorough()
+//!     .perturbations([PerturbationKind::Crash])
+//!     .run();
+//! assert!(result.unwrap_err().to_string().contains("crash@1"));
 //! ```
 //!
 //! [`PerturbationKind`] lists what is done to the operator, and [`Symptom`] what is reported. Every run gets a
@@ -24,12 +27,8 @@
 //! `#[test]`. The perturbations are applied between the operator's [`kube::Client`] and the API server, so
 //! the operator needs no changes. A [`Scenario`] does the same for a program in any language, in real time.
 //!
-//! # Limits
-//! - Each run has one perturbation.
-//! - A crash drops the operator's future. Tasks that it spawned get no further responses or events, but their
-//!   timers still fire.
-//! - Runs execute in parallel, so state outside the cluster belongs in a [`RunContext`].
-//! - The scenario must wait for conditions, not for fixed times, and for every state that has a lasting effect.
+//! Runs execute in parallel, so state outside the cluster belongs in a [`RunContext`]. The manual's page
+//! "Exploring operators" says how to write a scenario, and lists the limits.
 
 // A run: `run` drives the cluster and the `test_case`, `proxy` (with `watch`, `stale` and `request_faults`) perturbs the
 // operator's requests, and `observer` follows the store. Both write to the `trace`. `search` repeats runs, and

@@ -18,6 +18,47 @@ use crate::{Failure, Result};
 
 /// A value that each run creates anew and that survives the operator's crashes, such as a fake of an external
 /// service. See [`Explorer::with_context`](super::Explorer::with_context).
+///
+/// This operator orders a bucket before it records the order, so a failed write leaks a bucket:
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// use std::sync::Arc;
+/// use std::sync::atomic::{AtomicU32, Ordering};
+/// use std::time::Duration;
+///
+/// use k8s_openapi::api::core::v1::ConfigMap;
+/// use kube_cluster::testing::explore::{Explorer, PerturbationKind, RunContext};
+///
+/// #[derive(Default)]
+/// struct FakeCloud {
+///     buckets: AtomicU32,
+/// }
+///
+/// impl RunContext for FakeCloud {
+///     fn state(&self) -> serde_json::Value {
+///         serde_json::json!({"buckets": self.buckets.load(Ordering::Relaxed)})
+///     }
+/// }
+///
+/// async fn operator(client: kube::Client, _: kube_api::Clock, cloud: Arc<FakeCloud>) {
+///     let records = kube::Api::default_namespaced(client);
+///     let mut record = ConfigMap::default();
+///     record.metadata.name = Some("bucket".into());
+///
+///     while let Ok(None) = records.get_opt("bucket").await {
+///         cloud.buckets.fetch_add(1, Ordering::Relaxed);
+///         records.create(&Default::default(), &record).await.ok();
+///     }
+/// }
+///
+/// let result = Explorer::with_context(async || Ok(FakeCloud::default()), operator, async |_, _| Ok(()))
+///     .cluster(|cluster| cluster.nodes(0).with(|builder| builder.without_controllers()))
+///     .perturbations([PerturbationKind::RefusedWrite])
+///     .settle_time(Duration::from_secs(5))
+///     .run();
+/// assert!(result.unwrap_err().to_string().contains("different end state: context/run"));
+/// ```
 pub trait RunContext: 'static {
     /// Returns the state to compare with that after the clean run. Reports call it `context/run state`. By
     /// default nothing is compared.
