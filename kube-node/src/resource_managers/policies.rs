@@ -64,6 +64,10 @@ pub struct ResourcePolicies {
     pub fail_swap_on: bool,
     /// Whether requested memory is protected from reclaim. Default: `None`.
     pub memory_reservation: MemoryReservationPolicy,
+    /// The part of `Config::reserved` that `/configz` reports as `kubeReserved`.
+    pub(crate) kube_reserved: Capacity,
+    /// The part of `Config::reserved_pids` that `/configz` reports as `kubeReserved`.
+    pub(crate) kube_reserved_pids: u32,
     /// Replaces the host's topology, in tests.
     pub(crate) topology: Option<Topology>,
 }
@@ -160,6 +164,8 @@ impl Default for ResourcePolicies {
             swap: SwapBehavior::NoSwap,
             fail_swap_on: false,
             memory_reservation: MemoryReservationPolicy::None,
+            kube_reserved: Capacity::default(),
+            kube_reserved_pids: 0,
             topology: None,
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::agent::PodTable;
-use crate::config::Config;
+use crate::config::{Capacity, Config};
 use crate::seam::{
     ContainerFilter, ContainerState, PodRef, Runtime, SandboxFilter, SandboxState, SandboxStatus,
 };
@@ -34,9 +34,6 @@ fn pod_list(pods: impl Iterator<Item = Value>) -> Value {
 /// Returns the effective configuration as a `KubeletConfiguration`.
 pub(super) fn configz(config: &Config) -> Value {
     let time = |time: Duration| format!("{}s", time.as_secs_f64());
-    let reserved = &config.reserved;
-    let reserved = json!({"cpu": format!("{}m", reserved.cpu_millis), "memory": reserved.memory_bytes.to_string(),
-        "ephemeral-storage": reserved.disk_bytes.to_string()});
     let mode = if config.webhook_auth { "Webhook" } else { "AlwaysAllow" };
     let mut page = json!({"kubeletconfig": {
         "port": config.kubelet_port, "staticPodPath": config.static_pod_path, "podLogsDir": config.log_dir,
@@ -44,7 +41,7 @@ pub(super) fn configz(config: &Config) -> Value {
         "authorization": {"mode": mode}, "enableSystemLogHandler": config.system_log_dir.is_some(),
         "enableSystemLogQuery": config.system_log_query,
         "clusterDNS": config.cluster_dns, "clusterDomain": config.cluster_domain, "resolvConf": config.resolv_conf,
-        "maxPods": config.max_pods, "systemReserved": reserved, "seccompDefault": config.seccomp_default,
+        "maxPods": config.max_pods, "seccompDefault": config.seccomp_default,
         "allowedUnsafeSysctls": config.allowed_unsafe_sysctls,
         "containerLogMaxSize": config.container_log_max_size.to_string(),
         "containerLogMaxFiles": config.container_log_max_files,
@@ -62,6 +59,57 @@ pub(super) fn configz(config: &Config) -> Value {
     page["kubeletconfig"]["crashLoopBackOff"] =
         json!({"maxContainerRestartPeriod": time(config.max_container_restart_period)});
     page["kubeletconfig"]["cpuCFSQuotaPeriod"] = time(config.cpu_cfs_quota_period).into();
+    page["kubeletconfig"]["podPidsLimit"] = config.pod_pids_limit.map_or(-1, i64::from).into();
+    write_reserved(config, &mut page["kubeletconfig"]);
     config.resource_policies.write_fields(&mut page["kubeletconfig"]);
     page
+}
+
+/// Splits the reserved resources into `kubeReserved` and `systemReserved`.
+fn write_reserved(config: &Config, document: &mut Value) {
+    let policies = &config.resource_policies;
+    let system = config.reserved.saturating_sub(policies.kube_reserved);
+    let system_pids = config.reserved_pids.saturating_sub(policies.kube_reserved_pids);
+
+    document["kubeReserved"] = resource_list(policies.kube_reserved, policies.kube_reserved_pids);
+    document["systemReserved"] = resource_list(system, system_pids);
+}
+
+fn resource_list(amounts: Capacity, pids: u32) -> Value {
+    json!({
+        "cpu": format!("{}m", amounts.cpu_millis),
+        "memory": amounts.memory_bytes.to_string(),
+        "ephemeral-storage": amounts.disk_bytes.to_string(),
+        "pid": pids.to_string(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Settings;
+
+    fn served(fields: &str) -> Value {
+        let text = format!("apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n{fields}");
+        configz(&Settings::from_yaml(&text).unwrap().agent)["kubeletconfig"].take()
+    }
+
+    #[test]
+    fn configz_separates_kube_reserved_from_system_reserved() {
+        let page =
+            served("kubeReserved: {cpu: 100m, memory: 1Ki, pid: '7'}\nsystemReserved: {cpu: '1', pid: '2'}");
+        let kube = json!({"cpu": "100m", "memory": "1024", "ephemeral-storage": "0", "pid": "7"});
+        let system = json!({"cpu": "1000m", "memory": "0", "ephemeral-storage": "0", "pid": "2"});
+        assert_eq!((&page["kubeReserved"], &page["systemReserved"]), (&kube, &system));
+
+        let page = served("kubeReserved: {cpu: 100m}\nreservedSystemCPUs: '0-1'");
+        assert_eq!(page["kubeReserved"]["cpu"], "0m");
+        assert_eq!(page["systemReserved"]["cpu"], "2000m");
+    }
+
+    #[test]
+    fn configz_reports_pod_pids_limit() {
+        assert_eq!(served("podPidsLimit: 100")["podPidsLimit"], 100);
+        assert_eq!(served("")["podPidsLimit"], -1);
+    }
 }

@@ -40,12 +40,12 @@ pub(super) fn parse_quantity(field: &str, text: &str) -> Result<i64> {
     amount.ok_or_else(|| invalid(format!("invalid configuration: {field}: {text:?} is not a quantity")))
 }
 
-/// Sums the resources that two fields, such as `kubeReserved` and `systemReserved`, reserve. The second value
+/// Sums the resources that fields such as `kubeReserved` and `systemReserved` reserve. The second value
 /// is the number of reserved PIDs.
-pub(super) fn sum_reserved(fields: [(&str, &StringMap); 2]) -> Result<(Capacity, u32)> {
+pub(super) fn sum_reserved(fields: &[(&str, &StringMap)]) -> Result<(Capacity, u32)> {
     let mut all = Capacity::default();
     let mut pids = 0;
-    for (field, amounts) in fields {
+    for &(field, amounts) in fields {
         for (resource, text) in amounts {
             let amount = parse_quantity(field, text)?;
             let total = match resource.as_str() {

@@ -58,7 +58,7 @@ impl Settings {
         set_if_some(&mut config.max_pods, Some(document.max_pods).filter(|pods| *pods > 0));
         let reserved =
             [("kubeReserved", &document.kube_reserved), ("systemReserved", &document.system_reserved)];
-        (config.reserved, config.reserved_pids) = quantities::sum_reserved(reserved)?;
+        (config.reserved, config.reserved_pids) = quantities::sum_reserved(&reserved)?;
         config.provider_id = Some(document.provider_id.clone()).filter(|id| !id.is_empty());
         config.taints.clone_from(&document.register_with_taints);
         config.allowed_unsafe_sysctls.clone_from(&document.unsafe_sysctls);

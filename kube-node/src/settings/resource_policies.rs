@@ -78,7 +78,11 @@ impl Settings {
         if policies.aligns() {
             read_topology_options(&mut policies, &document.topology_manager_policy_options)?;
         }
+
+        (policies.kube_reserved, policies.kube_reserved_pids) =
+            super::quantities::sum_reserved(&[("kubeReserved", &document.kube_reserved)])?;
         if !policies.reserved_cpus.is_empty() {
+            policies.kube_reserved.cpu_millis = 0;
             self.agent.reserved.cpu_millis = policies.reserved_cpus.len() as i64 * 1000;
         }
         self.ignored.extend(unused_fields(&policies, document));
