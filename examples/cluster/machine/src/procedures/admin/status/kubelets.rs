@@ -32,7 +32,8 @@ pub enum KubeletState {
     Reachable,
     /// The request has failed.
     Unreachable,
-    /// No request was sent: the node serves no kubelet API, this machine is a worker, or the time ran out.
+    /// No request was sent: the node serves no kubelet API, the API server does not proxy to its address, this
+    /// machine is a worker, or the time ran out.
     #[default]
     Unchecked,
 }
@@ -53,6 +54,11 @@ impl KubeletProbe {
 
     fn from_response(response: &http::Response<Vec<u8>>, sent: Timestamp, received: Timestamp) -> Self {
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        // The API server does not proxy to an address such as loopback, which says nothing about the kubelet.
+        if response.status() == StatusCode::BAD_REQUEST && body["message"] == "address not allowed" {
+            return Self::default();
+        }
+
         // The page is not found after a downgrade, or if the Node has just been deleted.
         if ![StatusCode::OK, StatusCode::NOT_FOUND].contains(&response.status()) {
             return Self::failed(
@@ -142,6 +148,19 @@ mod tests {
 
         let states = Vec::from_iter(probe_all(&client(), &nodes).await.iter().map(|probe| probe.state));
         assert_eq!(states[4999..], [Reachable, Reachable, Unreachable, Unreachable, Unreachable, Unchecked]);
+    }
+
+    #[test]
+    fn status_leaves_kubelet_on_loopback_unchecked() {
+        for (message, state) in
+            [("address not allowed", Unchecked), ("no addresses for hostname", Unreachable)]
+        {
+            let body = json!({"message": message}).to_string().into_bytes();
+            let response = http::Response::builder().status(400).body(body).unwrap();
+
+            let probe = KubeletProbe::from_response(&response, Timestamp::UNIX_EPOCH, Timestamp::UNIX_EPOCH);
+            assert_eq!((probe.state, probe.error.is_some()), (state, state == Unreachable));
+        }
     }
 
     #[tokio::test(start_paused = true)]
