@@ -61,8 +61,8 @@ pub struct MachineConfig {
     /// The cluster-wide settings. The machine writes non-default values to the cluster, and uses the
     /// cluster's stored values for the rest.
     pub cluster: ClusterSettings,
-    /// The flag names of the CIDRs and cluster-wide settings that count as explicitly set, even if they have
-    /// their default values.
+    /// The names of the flags that count as explicitly set, even if they have their default values: CIDRs,
+    /// cluster-wide settings, `secure-port` and `authorization-mode`.
     pub explicit: BTreeSet<String>,
     /// Settings for certificates and backups.
     pub maintenance: MaintenanceConfig,

@@ -24,6 +24,7 @@ use crate::config::MachineConfig;
 use crate::config::store_spec::StoreSpec;
 use crate::host::local_node::LocalNode;
 use crate::host::{neighbors, rootless};
+use crate::resolve::membership::check_shared_flags;
 use crate::resolve::specs::CertificatesSpec;
 use crate::resolve::{AwaitingCidrs, AwaitingSettings, ResolvedMachine, StartupFacts, ranges};
 use crate::state::history::DataDirState;
@@ -43,6 +44,10 @@ pub(super) fn inspect(machine: MachineConfig) -> Result<(MachineConfig, DataDir)
     // A newer format is refused before the record is written.
     dir.check()?;
     DataDirState::read(&machine.data_dir)?;
+
+    if let Some(record) = ControlPlaneMembership::read(&machine.data_dir)? {
+        check_shared_flags(&machine, &record)?;
+    }
     Ok((machine, dir))
 }
 

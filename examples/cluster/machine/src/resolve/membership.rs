@@ -1,8 +1,9 @@
 //! Decides whether a machine can be a member of an HA control plane.
 
 use kube_api_dial::host_network;
+use kube_cluster_compose::Failure;
 
-use crate::config::{MachineConfig, RuntimeKind, Store};
+use crate::config::{ControlPlaneConfig, MachineConfig, RuntimeKind, Store};
 use crate::host::local_node::LocalNode;
 use crate::state::membership::ControlPlaneMembership;
 
@@ -53,5 +54,55 @@ pub(crate) fn check_store_kind(
         }
         Some(_) if machine.control_plane.static_pods => Err("--static-pods needs the embedded store"),
         _ => Ok(()),
+    }
+}
+
+/// Rejects a flag that the record would override. A non-default value counts as explicit, because a library
+/// caller may set the field directly.
+pub(crate) fn check_shared_flags(
+    machine: &MachineConfig,
+    record: &ControlPlaneMembership,
+) -> Result<(), Failure> {
+    let requested = shared_flags(&machine.control_plane);
+    let recorded = shared_flags(&record.apply(machine.clone())?.control_plane);
+    let defaults = shared_flags(&ControlPlaneConfig::default());
+
+    for (n, (flag, value)) in requested.iter().enumerate() {
+        let is_explicit = machine.explicit.contains(*flag) || requested[n] != defaults[n];
+        let (_, fixed) = &recorded[n];
+        if is_explicit && value != fixed {
+            let cause = "cannot change once the cluster is set up for high availability";
+            return Err(format!("--{flag} {cause}: use {fixed} instead of {value}").into());
+        }
+    }
+    Ok(())
+}
+
+fn shared_flags(config: &ControlPlaneConfig) -> [(&'static str, String); 2] {
+    let modes = Vec::from_iter(config.authorization_modes.iter().map(ToString::to_string));
+    [("secure-port", config.secure_port.to_string()), ("authorization-mode", modes.join(","))]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ha_member_refuses_changed_port_and_authorization_mode() {
+        let mut record = ControlPlaneMembership::example();
+        record.secure_port = 7443;
+        let check = |change: fn(&mut MachineConfig)| {
+            check_shared_flags(&MachineConfig::example(change), &record).map_err(|error| error.to_string())
+        };
+
+        assert_eq!(check(|_| ()), Ok(()));
+        assert_eq!(check(|it| it.control_plane.secure_port = 7443), Ok(()));
+        for (result, advice) in [
+            (check(|it| it.control_plane.secure_port = 8443), "use 7443 instead of 8443"),
+            (check(|it| it.explicit.extend(["secure-port".to_owned()])), "use 7443 instead of 6443"),
+            (check(|it| it.control_plane.authorization_modes.truncate(1)), "use Node,RBAC instead of Node"),
+        ] {
+            assert!(result.unwrap_err().ends_with(advice), "{advice}");
+        }
     }
 }

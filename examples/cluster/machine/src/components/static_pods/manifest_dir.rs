@@ -14,7 +14,7 @@ use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::manifests::{ManifestParams, with_build_annotation};
-use super::{PROGRAM, ROLES, manifest_patch, revision};
+use super::{PROGRAM, ROLES, generated_flags, manifest_patch, revision};
 use crate::config;
 use crate::host::local_node::LocalNode;
 use crate::state::last_runtime::LastRuntime;
@@ -58,6 +58,7 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
             text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
         }
         let text = manifest_patch::patch_manifest(text, role, &plan.options)?;
+        let text = generated_flags::update(text, role, plan)?;
 
         if existing.as_ref() != Some(&text) {
             put(dir, role, &text)?;

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::components::store::quota;
 use crate::resolve::specs::{ControlPlaneArguments, MetricsSpec};
 
+pub(super) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 const ANNOTATION: &str = "cluster.local/options";
 /// The name prefix of the volumes that a patch adds.
 const VOLUME_PREFIX: &str = "option-";
@@ -86,6 +87,11 @@ impl ManifestPatch {
         Self { role: role.name, arguments, mounts }
     }
 
+    /// Whether the patch replaces this flag of the component.
+    pub(super) fn overrides(&self, component: &str, flag: &str) -> bool {
+        self.role == component && role::overrides(&self.arguments, flag)
+    }
+
     fn add_metrics_address(&mut self, metrics: &MetricsSpec) {
         let bind = |ip: IpAddr| (ip != Ipv4Addr::LOCALHOST).then(|| format!("--bind-address={ip}"));
         let argument = match self.role {
@@ -109,7 +115,7 @@ impl ManifestPatch {
             .partition(|word| role::overrides(&self.arguments, word));
         container["command"] = json!([kept, self.arguments.clone()].concat());
 
-        for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
+        for probe in PROBES {
             let host = container.pointer_mut(&format!("/{probe}/httpGet/host"));
             if let Some(host) = host.filter(|host| **host == probe_host(&earlier.added)) {
                 *host = probe_host(&self.arguments);
@@ -162,14 +168,7 @@ fn probe_host(arguments: &[String]) -> Value {
 /// Applies the component's patch to its manifest. A manifest that is already patched, is invalid, or uses
 /// another image is returned unchanged.
 pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]) -> Result<String, Failure> {
-    let is_managed = |pod: &Value| {
-        let annotations = &pod["metadata"]["annotations"];
-        pod["spec"]["containers"][0]["image"] == demo_image::ROLES
-            && pod["metadata"].is_object()
-            && (annotations.is_object() || annotations.is_null())
-    };
-
-    let pod = kube_api_compat::yaml::from_str::<Value>(&text).ok().filter(is_managed);
+    let pod = parse_managed(&text);
     let Some((patch, mut pod)) = patches.iter().find(|one| one.role == role).zip(pod) else {
         return Ok(text);
     };
@@ -183,4 +182,16 @@ pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]
 
     patch.apply(&mut pod, earlier)?;
     Ok(serde_saphyr::to_string(&pod)?)
+}
+
+/// Parses a manifest. Returns `None` if it is invalid or uses another image.
+pub(super) fn parse_managed(text: &str) -> Option<Value> {
+    let is_managed = |pod: &Value| {
+        let annotations = &pod["metadata"]["annotations"];
+        pod["spec"]["containers"][0]["image"] == demo_image::ROLES
+            && pod["metadata"].is_object()
+            && (annotations.is_object() || annotations.is_null())
+    };
+
+    kube_api_compat::yaml::from_str::<Value>(text).ok().filter(is_managed)
 }

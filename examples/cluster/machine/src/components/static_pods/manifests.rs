@@ -7,6 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::demo_image::ROLES as IMAGE;
 use serde_json::{Value, json};
 
+use super::generated_flags;
 use super::manifest_patch::ManifestPatch;
 use crate::state::membership::ControlPlaneMembership;
 
@@ -51,12 +52,13 @@ struct HostPathMount<'a> {
 impl ManifestParams<'_> {
     /// Renders a component's manifest as YAML.
     pub(super) fn manifest(&self, role: &str) -> Result<String, Failure> {
-        let pod = match role {
+        let mut pod = match role {
             "etcd" => self.etcd(),
             "kube-apiserver" => self.api_server(),
             "kube-controller-manager" => self.controller_manager(),
             _ => self.scheduler(),
         };
+        generated_flags::record(&mut pod, role, self);
         Ok(serde_saphyr::to_string(&pod)?)
     }
 

@@ -7,6 +7,7 @@
 
 mod admin;
 mod crashes;
+mod generated_flags;
 mod manifest_dir;
 mod manifest_patch;
 mod manifests;
