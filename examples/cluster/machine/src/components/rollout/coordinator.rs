@@ -93,7 +93,7 @@ impl<'s> RolloutCoordinator<'s> {
 
         let local = LocalRollout::update(dir, |local| {
             if let Some(nodes) = nodes {
-                local.nodes = nodes;
+                local.nodes = nodes.into();
             }
             // After a crash or a lost response, the trial lacks the ID of its stored rollout.
             let own = stored.running().filter(|rollout| rollout.origin == proposal.node);

@@ -114,7 +114,8 @@ impl RolloutProcedure {
     async fn dry_run(self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
         let config = self.config.normalized()?;
         let nodes = api.nodes().await?;
-        let mut local = LocalRollout { nodes, trial: None, ..LocalRollout::read(&config.data_dir) };
+        let mut local =
+            LocalRollout { nodes: nodes.into(), trial: None, ..LocalRollout::read(&config.data_dir) };
 
         let mut steps = Vec::new();
         if let Some((proposal, headroom)) = preview(&config)? {

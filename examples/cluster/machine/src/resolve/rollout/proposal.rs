@@ -33,11 +33,11 @@ impl Proposal {
     pub(crate) fn rollouts(&self, local: &LocalRollout) -> Vec<DeclaredSettings> {
         let is_rejected =
             |name: &String| local.rejected.iter().any(|rejection| rejection.values.contains_key(name));
-        let is_split = !local.is_only_machine(&self.node);
+        let is_split = || !local.is_only_machine(&self.node);
 
         let open = self.changes().into_iter().filter(|(name, _)| !is_rejected(name));
         let (together, in_turn): (DeclaredSettings, DeclaredSettings) =
-            open.partition(|(name, _)| is_split && SWITCH_TOGETHER.contains(&name.as_str()));
+            open.partition(|(name, _)| SWITCH_TOGETHER.contains(&name.as_str()) && is_split());
         [in_turn, together].into_iter().filter(|values| !values.is_empty()).collect()
     }
 

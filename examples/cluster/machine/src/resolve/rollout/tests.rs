@@ -62,7 +62,7 @@ fn rollout_accepts_partial_repair_and_overridden_threshold() {
 
 #[test]
 fn rejected_value_stays_rejected_until_it_changes() {
-    let mut local = LocalRollout { nodes: vec![worker()], ..LocalRollout::default() };
+    let mut local = LocalRollout { nodes: vec![worker()].into(), ..LocalRollout::default() };
     assert_eq!(start(&eviction("1Gi"), &mut local), eviction("1Gi"));
 
     local.fail("pressure");
@@ -74,7 +74,7 @@ fn rejected_value_stays_rejected_until_it_changes() {
 #[test]
 fn start_does_not_try_a_postponed_change() {
     let postponed = serde_json::from_value(eviction("1Gi")).unwrap();
-    let mut local = LocalRollout { nodes: vec![worker()], postponed, ..LocalRollout::default() };
+    let mut local = LocalRollout { nodes: vec![worker()].into(), postponed, ..LocalRollout::default() };
 
     assert_eq!(start(&eviction("1Gi"), &mut local), Value::Null);
     assert_eq!(start(&eviction("1Mi"), &mut local), eviction("1Mi"));
@@ -82,7 +82,7 @@ fn start_does_not_try_a_postponed_change() {
 
 #[test]
 fn pod_network_gets_its_own_rollout() {
-    let mut local = LocalRollout { nodes: vec![worker()], ..LocalRollout::default() };
+    let mut local = LocalRollout { nodes: vec![worker()].into(), ..LocalRollout::default() };
     let both = json!({"pod-network": "vxlan", "gateway-api": true});
     assert_eq!(start(&both, &mut local), json!({"gateway-api": true}));
 

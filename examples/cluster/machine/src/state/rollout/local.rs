@@ -7,12 +7,13 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
-use super::{Change, NodeFacts, TrialState, describe};
+use super::cached_nodes::CachedNodes;
+use super::{Change, TrialState, describe};
 use crate::config::settings::DeclaredSettings;
 
 pub(crate) const FILE: &str = "rollout.json";
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct LocalRollout {
     /// The reasons of the machine's conditions before the trial. They do not fail it.
@@ -25,7 +26,7 @@ pub(crate) struct LocalRollout {
     /// The requested changes that wait for the running rollout. A start does not try them.
     pub(crate) postponed: DeclaredSettings,
     /// The Nodes that a control plane node saw last.
-    pub(crate) nodes: Vec<NodeFacts>,
+    pub(crate) nodes: CachedNodes,
 }
 
 /// A change that the machine runs with before the cluster has accepted it.

@@ -8,6 +8,7 @@
 //!
 //! Two releases exchange these records during an upgrade, so a new field needs a default.
 
+mod cached_nodes;
 mod local;
 mod node;
 mod record;
