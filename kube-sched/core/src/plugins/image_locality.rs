@@ -54,6 +54,13 @@ impl Score for ImageLocality {
 
 impl NodeScore for ImageLocalityScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
+        // Even a node with all images would score zero, so the nodes' image lists need not be read.
+        let total = self.images.iter().map(|(_, size)| (*size).max(0)).fold(0, i64::saturating_add);
+        if total <= MIN_THRESHOLD {
+            scores.fill(0);
+            return;
+        }
+
         for (node, score) in nodes.iter().zip(scores) {
             let Some(info) = self.snapshot.view(*node).info() else { continue };
             let present = self.images.iter().filter(|(image, _)| info.images.contains_key(*image));

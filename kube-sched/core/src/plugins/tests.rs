@@ -255,7 +255,11 @@ fn image_locality_scores_by_image_size_and_spread() {
     // All nodes have the image; the size reported by the first node is used.
     let sizes = vec![with("a", &[("app:latest", 500)]), with("b", &[("app:latest", 300)])];
     let spec = json!({"containers": [{"name": "c", "image": "app"}]});
-    check_score("ImageLocality", sizes, spec, Some(&[48, 48]));
+    check_score("ImageLocality", sizes, spec.clone(), Some(&[48, 48]));
+
+    let on_one_node = |size| vec![with("a", &[("app:latest", size)]), with("b", &[])];
+    check_score("ImageLocality", on_one_node(46), spec.clone(), Some(&[0, 0]));
+    check_score("ImageLocality", on_one_node(66), spec, Some(&[1, 0]));
 }
 
 #[test]
