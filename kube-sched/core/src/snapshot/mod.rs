@@ -116,7 +116,7 @@ pub struct Snapshot {
     nonzero: ChunkedCowVec<Amounts>,
     unschedulable: ChunkedCowVec<bool>,
     taint_sets: ChunkedCowVec<u32>,
-    labels: ChunkedCowVec<Arc<Vec<(u32, u32)>>>,
+    labels: ChunkedCowVec<Arc<[(u32, u32)]>>,
     extended_requested: ChunkedCowVec<Arc<ExtendedResourceAmounts>>,
     ports: ChunkedCowVec<Arc<Vec<HostPort>>>,
     pods: ChunkedCowVec<Arc<Vec<Arc<PodInfo>>>>,

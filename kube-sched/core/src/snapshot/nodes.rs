@@ -55,7 +55,7 @@ impl Snapshot {
             })
             .collect();
         labels.sort_unstable();
-        *self.labels.make_mut(index) = Arc::new(labels);
+        *self.labels.make_mut(index) = Arc::from(labels);
         *self.taint_sets.make_mut(index) = self.taints.acquire(&TaintSet(Arc::new(node.taints.clone())));
         for (image, size) in &node.images {
             // As in upstream, the image size reported by the first node is used if nodes disagree.
