@@ -163,6 +163,14 @@ impl Snapshot {
 
     fn assign_pod(&mut self, pod: Arc<PodInfo>, node_name: Arc<str>, assumed: bool) {
         self.withdraw_nomination(&pod.key);
+        let old = self.pods_by_key.get(&pod.key);
+        if let Some(old) =
+            old.filter(|old| old.node_name == node_name && is_counted_alike(&old.pod, &pod)).cloned()
+        {
+            self.replace_pod(old, pod, assumed);
+            return;
+        }
+
         self.remove_pod(&pod.key);
         let node = self.get_or_create_slot(&node_name);
         let holds = self.acquire_tallies(&pod);
@@ -174,6 +182,17 @@ impl Snapshot {
         self.assumed += usize::from(assumed);
         self.pods_by_key
             .insert(Arc::clone(&pod.key), AssignedPod { node, node_name, pod, assumed, tally_refs: holds });
+    }
+
+    /// Replaces a pod on its node, and leaves the per-domain counters and the label index as they are.
+    fn replace_pod(&mut self, old: AssignedPod, pod: Arc<PodInfo>, assumed: bool) {
+        self.mark_changed(old.node);
+        self.update_node_usage(old.node, &old.pod, -1);
+        self.update_node_usage(old.node, &pod, 1);
+
+        self.assumed -= usize::from(old.assumed);
+        self.assumed += usize::from(assumed);
+        self.pods_by_key.insert(Arc::clone(&pod.key), AssignedPod { pod, assumed, ..old });
     }
 
     fn acquire_tallies(&mut self, pod: &PodInfo) -> Arc<[(u32, i64)]> {
@@ -206,4 +225,9 @@ impl Snapshot {
             add_extended(used, &pod.requests.extended, sign);
         }
     }
+}
+
+/// Whether two versions of a pod have the same terms and match the same queries, as after a status update.
+fn is_counted_alike(old: &PodInfo, new: &PodInfo) -> bool {
+    Arc::ptr_eq(&old.template, &new.template) && old.is_terminating() == new.is_terminating()
 }

@@ -229,3 +229,35 @@ fn snapshot_reuses_freed_node_ids_and_interned_ids() {
     assert!(snapshot.tallies.all.len() <= 2 && snapshot.topologies.len() <= 1);
     assert_eq!(tally_states(&snapshot), PodCounterStates::new());
 }
+
+#[test]
+fn pod_update_with_shared_template_equals_rebuilt_snapshot() {
+    let edits: [fn(&mut PodInfo); 3] = [
+        |pod| pod.requests.extended.clear(),
+        |pod| pod.deleted = Some(pod.created),
+        |pod| pod.node_name = Some("n1".into()),
+    ];
+    let mut empty = Snapshot::new();
+    empty.upsert_node(node(0, 0));
+    empty.upsert_node(node(1, 1));
+
+    // The constraint selects the pod itself, until it is terminating.
+    let object = serde_json::json!({
+        "metadata": {"name": "p", "namespace": "ns", "labels": {"app": "a1"}},
+        "spec": pod(0, None, 3).spec(),
+    });
+    let pending = PodInfo::parse(serde_json::from_value::<Pod>(object).unwrap()).unwrap();
+
+    for edit in edits {
+        let mut updated = pending.bound_to(&"n0".into());
+        edit(&mut updated);
+        let mut rebuilt = empty.fork();
+        rebuilt.upsert_pod(Arc::new(updated.clone()));
+
+        let mut snapshot = empty.fork();
+        snapshot.assume(&pending, &"n0".into());
+        snapshot.upsert_pod(Arc::new(updated));
+        assert_eq!(visible_state(&snapshot), visible_state(&rebuilt));
+        assert_eq!((snapshot.assigned, snapshot.assumed), (1, 0));
+    }
+}
