@@ -23,6 +23,8 @@ use crate::snapshot::extended_claim_owner;
 
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
+/// The maximum number of `Preempted` Events in flight. Up to this number, their retries delay no other write.
+const MAX_PREEMPTED_EVENTS: usize = 1024;
 
 /// An Event to record. Events are best-effort, unlike conditions and evictions: see [`Outbox`].
 #[derive(Debug)]
@@ -41,6 +43,8 @@ pub(super) struct Reporter {
     pub(super) max_bindings: usize,
     pub(super) outbox: Arc<Outbox>,
     pub(super) metrics: Metrics,
+    /// Ends the retries of Events, so that they do not delay a shutdown.
+    pub(super) shutdown: CancellationToken,
 }
 
 /// A `Client` wrapper that implements `Debug`.
@@ -61,15 +65,34 @@ impl Reporter {
         abort: CancellationToken,
     ) {
         let recorder = Arc::new(self);
-        let writer = Arc::clone(&recorder);
-        let outbox = Arc::clone(&recorder.outbox);
-        let writes = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
+        let writing = Arc::clone(&recorder).send_all();
         let recording = recorder.record_all(reports);
-        let writing = writes.for_each_concurrent(CONCURRENCY, move |write| {
-            let writer = Arc::clone(&writer);
-            async move { writer.send_write(write).await }
-        });
         abort.run_until_cancelled(future::join(recording, writing)).await;
+    }
+
+    /// Sends the outbox's writes, and records an Event after each eviction.
+    fn send_all(self: Arc<Self>) -> future::BoxFuture<'static, ()> {
+        let outbox = Arc::clone(&self.outbox);
+        let writes = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
+
+        let writer = Arc::clone(&self);
+        let attempts = writes.map(move |write: ApiWrite| {
+            let writer = Arc::clone(&writer);
+            async move {
+                let outcome = writer.send_write(&write).await;
+                (outcome, write)
+            }
+        });
+
+        let record = move |attempt: (WriteOutcome, ApiWrite)| {
+            let recorder = Arc::clone(&self);
+            async move {
+                if let (WriteOutcome::Done, ApiWrite::Eviction { victim, by, node }) = &attempt {
+                    recorder.record_preempted(victim, by, node).await;
+                }
+            }
+        };
+        Box::pin(attempts.buffer_unordered(CONCURRENCY).for_each_concurrent(MAX_PREEMPTED_EVENTS, record))
     }
 
     /// Records Events until the channel is closed. Bindings take precedence until it is half full; then Events are
@@ -111,8 +134,8 @@ impl Reporter {
         }
     }
 
-    async fn send_write(&self, write: ApiWrite) {
-        let result = match &write {
+    async fn send_write(&self, write: &ApiWrite) -> WriteOutcome {
+        let result = match write {
             ApiWrite::Condition { pod, reason, message, nomination } => {
                 self.update_condition(pod, reason, message, nomination).await
             }
@@ -132,9 +155,7 @@ impl Reporter {
             Err(error) => tracing::warn!(%error, pod = %write.key(), ?attempt, "failed to update pod status"),
         }
         self.outbox.finished(write.key(), attempt);
-        if let (WriteOutcome::Done, ApiWrite::Eviction { victim, by, node }) = (attempt, &write) {
-            self.record_preempted(victim, by, node).await;
-        }
+        attempt
     }
 
     /// Records an Event about a pod, with its type, reason and action.
@@ -152,9 +173,7 @@ impl Reporter {
         event.at = Some(at);
         event.action = action.into();
         event.instance = self.instance.clone().into();
-        if let Err(error) = self.events.write(&event).await {
-            tracing::debug!(%error, "failed to write scheduling event");
-        }
+        self.events.write_with_retries(&event, &self.shutdown).await;
     }
 
     /// Sets `PodScheduled` to false, unless the condition and the nominated node are already up to date.
@@ -276,11 +295,51 @@ fn object_reference(pod: &PodInfo) -> ObjectReference {
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
     use kube::client::Body;
 
     use super::*;
+
+    fn reporter(client: Client, max_bindings: usize) -> Reporter {
+        let crate::Config { clock, metrics, .. } = crate::Config::default();
+        Reporter {
+            events: EventLog::in_series(client.clone(), clock),
+            client: DebuggableClient(client),
+            clock,
+            instance: String::new(),
+            max_bindings,
+            outbox: Arc::default(),
+            metrics,
+            shutdown: CancellationToken::new(),
+        }
+    }
+
+    fn pod() -> Arc<PodInfo> {
+        let pod = serde_json::from_value(json!({"metadata": {"name": "p"}})).unwrap();
+        Arc::new(PodInfo::parse(pod).unwrap())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn throttled_event_is_retried_until_shutdown() {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&requests);
+        let server = tower::service_fn(move |_: http::Request<Body>| {
+            let code: u16 = if counter.fetch_add(1, Ordering::Relaxed) == 2 { 201 } else { 429 };
+            let response = http::Response::builder().status(code).body(Body::empty()).unwrap();
+            future::ready(Ok::<_, Infallible>(response))
+        });
+        let reporter = reporter(Client::new(server, "default"), 1);
+        let event = || SchedulingEvent::Scheduled { pod: pod(), node: "n".into() };
+
+        reporter.record(event(), Instant::now()).await;
+        assert_eq!(requests.load(Ordering::Relaxed), 3);
+
+        reporter.shutdown.cancel();
+        reporter.record(event(), Instant::now()).await;
+        assert_eq!(requests.load(Ordering::Relaxed), 4);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn events_keep_up_with_bindings() {
@@ -289,23 +348,12 @@ mod tests {
             tokio::time::sleep(latency).await;
             Ok::<_, Infallible>(http::Response::new(Body::empty()))
         });
-        let client = Client::new(server, "default");
-        let crate::Config { clock, metrics, .. } = crate::Config::default();
         let max_bindings = 64;
-        let reporter = Reporter {
-            events: EventLog::in_series(client.clone(), clock),
-            client: DebuggableClient(client),
-            clock,
-            instance: String::new(),
-            max_bindings,
-            outbox: Arc::default(),
-            metrics,
-        };
+        let reporter = reporter(Client::new(server, "default"), max_bindings);
         let (reports, receiver) = mpsc::channel(8 * max_bindings);
         tokio::spawn(reporter.run(receiver, CancellationToken::new()));
 
-        let pod = serde_json::from_value(json!({"metadata": {"name": "p"}})).unwrap();
-        let pod = Arc::new(PodInfo::parse(pod).unwrap());
+        let pod = pod();
         for _ in 0..20 {
             for _ in 0..max_bindings {
                 let event = SchedulingEvent::Scheduled { pod: Arc::clone(&pod), node: "n".into() };

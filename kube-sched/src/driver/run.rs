@@ -122,6 +122,7 @@ impl Scheduler {
             instance: self.config.reporting_instance.clone(),
             outbox: Arc::clone(&outbox),
             metrics: self.config.metrics.clone(),
+            shutdown: shutdown.clone(),
         };
         let mut reporting = tokio::spawn(reporter.run(receiver, abort.clone()));
 

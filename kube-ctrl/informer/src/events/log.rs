@@ -3,13 +3,22 @@
 use super::EventRecord;
 use super::correlator::{CorrelatedEvent, EventCorrelator};
 use super::form::EventApi;
-use crate::Clock;
+use crate::{Clock, seed_for};
 use kube::Client;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::core::Request;
 use parking_lot::Mutex;
 use std::fmt;
+use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// The maximum number of attempts to send an event while the API server is unreachable or overloaded.
+const MAX_ATTEMPTS: u32 = 12;
+/// The delay between attempts. The first delay is a random fraction of it.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The delay between attempts after a 429 response.
+const THROTTLED_DELAY: Duration = Duration::from_secs(1);
 
 /// Writes Kubernetes events and deduplicates repeats. Can be used concurrently.
 #[doc(alias = "EventCorrelator")]
@@ -49,6 +58,14 @@ impl EventLog {
         }
     }
 
+    /// Like [`write`](Self::write), but makes up to 12 attempts while the API server is unreachable or responds
+    /// with 429. The event is counted once. `shutdown` ends the retries, and failures are only logged.
+    pub async fn write_with_retries(&self, event: &EventRecord, shutdown: &CancellationToken) {
+        if let Some(entry) = self.correlate(event) {
+            self.send_with_retries(event, &entry, shutdown).await;
+        }
+    }
+
     /// Correlates an event with earlier events. Returns `None` if it is rate-limited.
     pub(super) fn correlate(&self, event: &EventRecord) -> Option<CorrelatedEvent> {
         let mut correlator = self.correlator.lock();
@@ -59,7 +76,31 @@ impl EventLog {
         }
     }
 
-    pub(super) async fn send(&self, event: &EventRecord, entry: &CorrelatedEvent) -> kube::Result<()> {
+    pub(super) async fn send_with_retries(
+        &self,
+        event: &EventRecord,
+        entry: &CorrelatedEvent,
+        shutdown: &CancellationToken,
+    ) {
+        let mut delay = RETRY_DELAY.mul_f64(fastrand::Rng::with_seed(seed_for(&entry.name)).f64());
+        for _ in 0..MAX_ATTEMPTS {
+            let Err(error) = self.send(event, entry).await else { return };
+            tracing::debug!(%error, reason = %event.reason, "failed to write event");
+
+            let pause = match error {
+                kube::Error::Api(status) if status.code == 429 => THROTTLED_DELAY,
+                // A retry would be rejected too.
+                kube::Error::Api(_) | kube::Error::BuildRequest(_) => return,
+                _ => delay,
+            };
+            if shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
+                return;
+            }
+            delay = RETRY_DELAY;
+        }
+    }
+
+    async fn send(&self, event: &EventRecord, entry: &CorrelatedEvent) -> kube::Result<()> {
         let path = Request::new(self.api.path(event.namespace()));
         if entry.count > 1 {
             let change = Patch::Merge(self.api.repeat_patch(event, entry));

@@ -2,7 +2,7 @@
 
 use super::correlator::CorrelatedEvent;
 use super::{EventLog, EventRecord};
-use crate::{Clock, seed_for};
+use crate::Clock;
 use futures::{StreamExt, stream};
 use kube::Client;
 use std::collections::BTreeMap;
@@ -24,12 +24,6 @@ const MIN_BATCH: usize = 64;
 const MAX_BATCH: usize = 512;
 /// The number of objects in a batch whose events are written concurrently.
 const CONCURRENCY: usize = 32;
-/// The maximum number of attempts to send an event while the API server is unreachable or overloaded.
-const MAX_ATTEMPTS: u32 = 12;
-/// The delay between attempts. The first delay is a random fraction of it.
-const RETRY_DELAY: Duration = Duration::from_secs(10);
-/// The delay between attempts after a 429 response.
-const THROTTLED_DELAY: Duration = Duration::from_secs(1);
 /// The time allowed for flushing queued events at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -132,26 +126,7 @@ impl EventWriter {
 
     async fn write_in_order(&self, writes: Vec<PendingWrite>, shutdown: &CancellationToken) {
         for PendingWrite { event, entry } in writes {
-            self.write(&event, &entry, shutdown).await;
-        }
-    }
-
-    async fn write(&self, event: &EventRecord, entry: &CorrelatedEvent, shutdown: &CancellationToken) {
-        let mut delay = RETRY_DELAY.mul_f64(fastrand::Rng::with_seed(seed_for(&entry.name)).f64());
-        for _ in 0..MAX_ATTEMPTS {
-            let Err(error) = self.log.send(event, entry).await else { return };
-            tracing::debug!(%error, reason = %event.reason, "failed to write event");
-
-            let pause = match error {
-                kube::Error::Api(status) if status.code == 429 => THROTTLED_DELAY,
-                // A retry would be rejected too.
-                kube::Error::Api(_) | kube::Error::BuildRequest(_) => return,
-                _ => delay,
-            };
-            if shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
-                return;
-            }
-            delay = RETRY_DELAY;
+            self.log.send_with_retries(&event, &entry, shutdown).await;
         }
     }
 }
