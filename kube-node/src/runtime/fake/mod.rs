@@ -15,6 +15,7 @@
 //! lines, and allocates pod IPs from the node's pod CIDRs.
 
 mod images;
+mod keyed;
 mod load;
 mod record;
 mod runtime;

@@ -14,6 +14,7 @@ use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
 use super::{
     Script, Selector,
     images::FakeImageService,
+    keyed::{Keyed, LookupKeys},
     script::SIMULATION_NOTICE,
     session,
     state::{FakeRuntimeState, reason_for},
@@ -240,7 +241,7 @@ impl Runtime for FakeRuntime {
         for container in running.iter().filter(|c| c.state == ContainerState::Running) {
             self.terminate(&container.id, SIGKILL_EXIT_CODE, ContainerReason::Error);
         }
-        let changed = self.state.lock().sandboxes.get_mut(id).map(Box::as_mut).map(|sandbox| {
+        let changed = self.state.lock().sandboxes.get_mut(id).map(|sandbox| {
             sandbox.state = SandboxState::NotReady;
             sandbox.ips.clear();
             sandbox.pod.uid.clone()
@@ -255,8 +256,9 @@ impl Runtime for FakeRuntime {
         self.stop_sandbox(id).await?;
         let removed = {
             let mut state = self.state.lock();
-            state.containers.retain(|_, c| c.status.sandbox != *id);
-            state.sandboxes.remove(id)
+            let keys = LookupKeys::new(None, Some(id));
+            state.containers.retain(|_, c| !c.may_match(keys) || c.status.sandbox != *id);
+            state.sandboxes.remove(id).map(Keyed::into_inner)
         };
         if let Some(sandbox) = removed {
             self.send_event(sandbox.pod.uid, RuntimeEventKind::SandboxChanged(id.clone()));
@@ -265,12 +267,13 @@ impl Runtime for FakeRuntime {
     }
 
     async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>> {
+        let keys = LookupKeys::new(filter.pod_uid.as_ref(), filter.id.as_ref());
         Ok(self
             .state
             .lock()
             .sandboxes
             .values()
-            .filter(|s| filter.matches(s))
+            .filter(|s| s.may_match(keys) && filter.matches(s))
             .map(|sandbox| (**sandbox).clone())
             .collect())
     }
@@ -334,7 +337,7 @@ impl Runtime for FakeRuntime {
 
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
         self.terminate(id, SIGKILL_EXIT_CODE, ContainerReason::Error);
-        let removed = self.state.lock().containers.remove(id);
+        let removed = self.state.lock().containers.remove(id).map(Keyed::into_inner);
         if let Some(container) = removed {
             self.send_event(container.pod_uid, RuntimeEventKind::ContainerRemoved(id.clone()));
         }

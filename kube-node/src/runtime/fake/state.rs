@@ -3,14 +3,22 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, Ipv4Addr},
+    ops::{Deref, DerefMut},
 };
 
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::{Script, Selector, load::SimulatedUsage, record::FakeContainer, script_table::ScriptTable};
+use super::{
+    Script, Selector,
+    keyed::{Keyed, LookupKeys},
+    load::SimulatedUsage,
+    record::FakeContainer,
+    script_table::ScriptTable,
+};
 use crate::{
     Error, Result,
+    pod::names::POD_UID,
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
         ImageStatus, NodeStats, RegistryAuth, SandboxConfig, SandboxId, SandboxState, SandboxStatus,
@@ -19,8 +27,8 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct FakeRuntimeState {
-    pub(super) sandboxes: BTreeMap<SandboxId, Box<SandboxStatus>>,
-    pub(super) containers: BTreeMap<ContainerId, Box<FakeContainer>>,
+    pub(super) sandboxes: BTreeMap<SandboxId, Keyed<SandboxStatus>>,
+    pub(super) containers: BTreeMap<ContainerId, Keyed<FakeContainer>>,
     pub(super) images: BTreeMap<String, ImageStatus>,
     pub(super) scripts: ScriptTable,
     /// The credentials that each private repository accepts.
@@ -91,7 +99,8 @@ impl FakeRuntimeState {
             labels: config.labels.clone(),
             annotations: config.annotations.clone(),
         };
-        self.sandboxes.insert(id.clone(), Box::new(status));
+        let keys = LookupKeys::new(Some(&config.pod.uid), Some(&id));
+        self.sandboxes.insert(id.clone(), Keyed::new(keys, status));
         Ok(id)
     }
 
@@ -133,7 +142,8 @@ impl FakeRuntimeState {
         if sandbox_status.state != SandboxState::Ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
-        let taken = self.containers.values().any(|c| {
+        let keys = LookupKeys::new(None, Some(sandbox));
+        let taken = self.containers.values().filter(|c| c.may_match(keys)).any(|c| {
             c.status.sandbox == *sandbox && c.status.name == config.name && c.status.attempt == config.attempt
         });
         if taken {
@@ -175,16 +185,22 @@ impl FakeRuntimeState {
             load,
             checkpoint: (now, 0),
         };
-        self.containers.insert(id.clone(), Box::new(container));
+        let keys = LookupKeys::new(config.labels.get(POD_UID), Some(sandbox));
+        self.containers.insert(id.clone(), Keyed::new(keys, container));
         Ok(id)
     }
 
     pub(super) fn matching(&self, filter: &ContainerFilter) -> impl Iterator<Item = &FakeContainer> {
-        self.containers.values().map(Box::as_ref).filter(|container| filter.matches(&container.status))
+        let keys = LookupKeys::new(filter.labels.get(POD_UID), filter.sandbox.as_ref());
+        let candidates = self.containers.values().filter(move |container| container.may_match(keys));
+        candidates.map(Deref::deref).filter(|container| filter.matches(&container.status))
     }
 
     pub(super) fn container(&mut self, id: &ContainerId) -> Result<&mut FakeContainer> {
-        self.containers.get_mut(id).map(Box::as_mut).ok_or_else(|| Error::not_found("container", &id.0))
+        self.containers
+            .get_mut(id)
+            .map(DerefMut::deref_mut)
+            .ok_or_else(|| Error::not_found("container", &id.0))
     }
 
     /// Returns the container if it is running, and fails with `Conflict` if it is not.
