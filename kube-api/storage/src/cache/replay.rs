@@ -174,7 +174,7 @@ impl WatchCache {
             release_after_cooldown(permit, scanned.max(1.0 - remaining as f64 / budget as f64));
         }
 
-        result.ok()??;
+        result.ok()?.ok()?;
         watcher.set_initial(missed);
         Some(watcher)
     }

@@ -7,9 +7,11 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_schema::error::Result;
 use kube_store::Revision;
 use tokio::time::timeout;
 
+use super::store_changes::expired;
 use crate::cache::filter::ObjectFilter;
 use crate::cache::handle::{READY_TIMEOUT, WatchCache};
 use crate::cache::history::{BackfillFailures, FieldChangeIndex};
@@ -34,50 +36,59 @@ impl WatchCache {
     }
 
     async fn backfill_locked(&self, filter: &ObjectFilter, after: Revision, failures: &mut BackfillFailures) {
+        let kind = &filter.kind.kind;
         let is_needed = || !self.0.state.lock().history.can_resume(filter, after);
 
         if let Some((field, _)) = filter.exact_field()
             && after > failures.index
             && is_needed()
-            && self.backfill_index(filter, field, after).await.is_none()
+            && let Err(error) = self.backfill_index(filter, field, after).await
         {
+            tracing::info!(%kind, field, after, %error, "failed to backfill a watch cache index");
             failures.index = after;
         }
 
-        if after > failures.changes && is_needed() && self.backfill_changes(after).await.is_none() {
+        if after > failures.changes
+            && is_needed()
+            && let Err(error) = self.backfill_changes(after).await
+        {
+            tracing::info!(%kind, after, %error, "failed to backfill the watch cache history");
             failures.changes = after;
         }
     }
 
     /// Extends a field's index, which keeps no objects and so can reach back further than the changes.
-    async fn backfill_index(&self, filter: &ObjectFilter, field: &str, after: Revision) -> Option<()> {
+    async fn backfill_index(&self, filter: &ObjectFilter, field: &str, after: Revision) -> Result<()> {
         let through = self.0.state.lock().history.field_index(&filter.kind, field).start;
         if through <= after {
-            return Some(());
+            return Ok(());
         }
 
         let list_bytes = self.0.state.lock().cached_bytes();
         let mut budget = list_bytes.max(self.0.replay_bytes).max(self.0.history_bytes);
         let mut earlier = FieldChangeIndex::new(&filter.kind, field, after);
         let read = self.read_changes(after, through, &mut budget, |change| earlier.record(&change));
-        timeout(BACKFILL_TIMEOUT, read).await.ok()??;
+        timeout(BACKFILL_TIMEOUT, read).await.map_err(|_| expired("reading the store timed out"))??;
 
         let mut state = self.0.state.lock();
         (state.list_count() == 1)
             .then(|| state.history.field_index(&filter.kind, field).prepend(earlier, through))
+            .ok_or_else(|| expired("the cache has relisted"))
     }
 
-    async fn backfill_changes(&self, after: Revision) -> Option<()> {
+    async fn backfill_changes(&self, after: Revision) -> Result<()> {
         let through = self.0.state.lock().history.start();
         let budget = self.0.state.lock().history_budget(self.0.history_bytes);
-        let mut free = budget.checked_sub(self.0.state.lock().history.bytes)?;
+        let used = self.0.state.lock().history.bytes;
+        let mut free = budget.checked_sub(used).ok_or_else(|| expired("the history is full"))?;
 
         let mut changes = Vec::new();
         let read = self.read_changes(after, through, &mut free, |change| changes.push(change));
-        timeout(BACKFILL_TIMEOUT, read).await.ok()??;
+        timeout(BACKFILL_TIMEOUT, read).await.map_err(|_| expired("reading the store timed out"))??;
 
         let mut state = self.0.state.lock();
         let is_adjacent = state.list_count() == 1 && state.history.start() == through;
-        (is_adjacent && state.history.backfill(after, changes, budget)).then_some(())
+        let is_extended = is_adjacent && state.history.backfill(after, changes, budget);
+        is_extended.then_some(()).ok_or_else(|| expired("the history is full or has advanced"))
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use kube_api_schema::error::{Error, Result};
 use kube_store::{RangeRequest, Revision, WatchProgress, WatchRequest, WatchResponse, WatchStream};
 
 use crate::cache::change::ObjectChange;
@@ -12,7 +13,7 @@ use crate::cache::handle::WatchCache;
 const PROGRESS_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl WatchCache {
-    /// Visits the changes after `after` up to `through`, and subtracts their bytes from `budget`. Returns `None`
+    /// Visits the changes after `after` up to `through`, and subtracts their bytes from `budget`. Fails
     /// if they exceed it, or if any of them may be missing.
     pub(super) async fn read_changes(
         &self,
@@ -20,15 +21,15 @@ impl WatchCache {
         through: Revision,
         budget: &mut usize,
         mut visit: impl FnMut(ObjectChange),
-    ) -> Option<()> {
+    ) -> Result<()> {
         let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
-        let mut stream = self.0.store.watch(request).await.ok()?;
+        let mut stream = self.0.store.watch(request).await?;
 
         // Without a change at or after `through`, only a progress notification marks the end.
         let last_change = self.0.state.lock().history.last_revision();
         let progress = last_change.is_none_or(|last| last < through).then(|| stream.progress());
         if progress.as_ref().is_some_and(|progress| !progress.is_exact()) {
-            return None;
+            return Err(expired("the store's progress notifications are not exact"));
         }
 
         let mut revision = after;
@@ -44,7 +45,7 @@ impl WatchCache {
         }
 
         // A watch may start at the compaction revision itself, whose deletions can be gone.
-        self.check_revision(after).await.ok()
+        self.check_revision(after).await.map_err(Error::from)
     }
 
     /// Fails if the store has compacted `revision` or has not reached it.
@@ -58,23 +59,24 @@ impl WatchCache {
         response: WatchResponse,
         budget: &mut usize,
         visit: &mut impl FnMut(ObjectChange),
-    ) -> Option<()> {
+    ) -> Result<()> {
         for event in response.events {
             let bytes = event.prev.as_ref().unwrap_or(&event.kv).bytes().max(event.kv.bytes());
-            *budget = budget.checked_sub(bytes)?;
+            *budget =
+                budget.checked_sub(bytes).ok_or_else(|| expired("the changes exceed the size limit"))?;
 
             let change =
                 ObjectChange::from_event_with_prev(event, response.revision, |kv| self.intern_entry(kv));
-            if let Some(change) = change.ok()? {
+            if let Some(change) = change? {
                 visit(change);
             }
         }
-        Some(())
+        Ok(())
     }
 }
 
 /// Returns the next response, and requests `progress` while there is none.
-async fn next_response(stream: &mut WatchStream, progress: Option<&WatchProgress>) -> Option<WatchResponse> {
+async fn next_response(stream: &mut WatchStream, progress: Option<&WatchProgress>) -> Result<WatchResponse> {
     // A built-in store always has its history ready, so nothing else would yield during a long replay.
     tokio::task::coop::consume_budget().await;
 
@@ -85,8 +87,15 @@ async fn next_response(stream: &mut WatchStream, progress: Option<&WatchProgress
         };
         tokio::select! {
             biased;
-            response = stream.next() => return response?.ok(),
+            response = stream.next() => {
+                let response = response.ok_or_else(|| expired("the store's watch has ended"))?;
+                return response.map_err(Error::from);
+            }
             () = request_progress => {}
         }
     }
+}
+
+pub(super) fn expired(cause: &str) -> Error {
+    Error::Expired(cause.to_owned())
 }

@@ -222,3 +222,13 @@ async fn backfill_does_not_rely_on_inexact_progress() {
     changed.wait_for(put_pod(&store, 1, 0).await).await.unwrap();
     assert_eq!(resume(&changed, 0, seen).await, Some(vec![WatchEventType::Added]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_backfill_reports_its_cause() {
+    let store = store_with(WatchProgress::inexact);
+    let seen = put_pod(&store, 0, 0).await;
+    let cache = start_cache(&store, LARGE_HISTORY).await;
+
+    let error = cache.backfill_changes(seen).await.unwrap_err();
+    assert!(error.to_string().contains("progress notifications"), "{error}");
+}
