@@ -101,7 +101,7 @@ impl HollowKubelet {
                     let gap =
                         self.client.stats.time_available(std::mem::replace(&mut renewed, Instant::now()));
                     self.client.stats.lease_gap.update(|longest| longest.max(gap));
-                    sleep_until(next).await;
+                    sleep_until(next_renewal(next, renewed)).await;
                     next = Instant::now() + LEASE_RENEW_INTERVAL;
                 }
                 Ok(false) => self.client.back_off().await,
@@ -228,5 +228,25 @@ impl HollowKubelet {
             watches.spawn_local(Reflector::new(&self.client, path).discard_events());
         }
         watches
+    }
+}
+
+/// Returns the time of the next Lease renewal. A kubelet does not make up for one that it has missed in an outage.
+fn next_renewal(scheduled: Instant, renewed: Instant) -> Instant {
+    if scheduled > renewed { scheduled } else { renewed + LEASE_RENEW_INTERVAL }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_lease_renewal_is_not_repeated_at_once() {
+        let early = Instant::now();
+        let scheduled = early + Duration::from_secs(1);
+        let late = scheduled + Duration::from_secs(1);
+
+        assert_eq!(next_renewal(scheduled, early), scheduled);
+        assert_eq!(next_renewal(scheduled, late), late + LEASE_RENEW_INTERVAL);
     }
 }
