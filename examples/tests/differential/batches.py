@@ -52,6 +52,12 @@ def run_batch(context: Context, report: Report, scenarios: list[Scenario]) -> No
     print(f"-- {len(scenarios)} scenarios of {names} took {time.monotonic() - begun:.0f}s", flush=True)
 
 
+def passes_alone(context: Context, scenario: Scenario, attempt: int) -> bool:
+    report = Report(1, None)
+    run_batch(replace(context, home=context.home / f"retry{attempt}-{scenario.name}"), report, [scenario])
+    return bool(report.outcomes) and not any(outcome.is_failure for outcome in report.outcomes)
+
+
 def retry_alone(context: Context, report: Report, scenarios: list[Scenario]) -> None:
     """Repeats each failed scenario on new clusters while nothing else runs. One that agrees there was a race."""
     failed = [outcome for outcome in report.outcomes if outcome.is_failure]
@@ -60,10 +66,10 @@ def retry_alone(context: Context, report: Report, scenarios: list[Scenario]) -> 
 
     for first in failed:
         scenario = next(each for each in scenarios if each.name == first.scenario.name)
-        retry = Report(1, None)
-        run_batch(replace(context, home=context.home / f"retry-{scenario.name}"), retry, [scenario])
 
-        if retry.outcomes and not any(outcome.is_failure for outcome in retry.outcomes):
+        # The default runner repeats a difference by itself.
+        attempts = 1 + (context.options.repeats if all_areas()[scenario.area].runner else 0)
+        if any(passes_alone(context, scenario, attempt) for attempt in range(attempts)):
             first.verdict = "race"
             print(f"RACE {scenario.name}: it passes alone", flush=True)
 

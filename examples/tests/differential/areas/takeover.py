@@ -20,7 +20,7 @@ from ..player import Player
 from ..pod_steps import ALL_READY, REAP
 from ..scenario import Outcome, Scenario
 from ..shapes import WEB, Some, claim_spec, create, node, set_image, template, workload
-from ..values import Object, Shape
+from ..values import Object, Shape, dig
 from ..views import controller_view
 from ..wait import wait_for
 
@@ -81,6 +81,17 @@ def inventory(cluster: Cluster, area: Area) -> dict[str, Object]:
     return found
 
 
+def workload_view(player: Player) -> Object:
+    view = controller_view(player, WORKLOADS.split())
+
+    # Which of these stock reports depends on whether its controller sees the new ReplicaSet before the first pod.
+    progressing = dig(view, "Deployment w.status.conditions.Progressing", {})
+    if progressing.get("reason") in ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated"):
+        progressing.update(reason="<in progress>", message="")
+
+    return view
+
+
 def play_together(cluster: Cluster, area: Area, scenarios: list[Scenario]) -> list[Player]:
     players = [Player(cluster, next(NAMESPACES)) for _ in scenarios]
     for player in players:
@@ -117,7 +128,7 @@ def take_over(swapped: tuple[str, ...], context: Context, area: Area, scenarios:
             before = inventory(cluster, area)
             for player, outcome in zip(players, outcomes):
                 played.append((creator, player, outcome))
-                outcome.stock_states.append(controller_view(player, WORKLOADS.split()))
+                outcome.stock_states.append(workload_view(player))
 
             swap(cluster, swapped, getattr(context.options, successor))
 
