@@ -45,8 +45,11 @@ pub(super) fn inspect(machine: MachineConfig) -> Result<(MachineConfig, DataDir)
     dir.check()?;
     DataDirState::read(&machine.data_dir)?;
 
-    if let Some(record) = ControlPlaneMembership::read(&machine.data_dir)? {
-        check_shared_flags(&machine, &record)?;
+    // Earlier releases started with such a flag, so a refusal would stop the machine in an upgrade.
+    if let Some(record) = ControlPlaneMembership::read(&machine.data_dir)?
+        && let Err(error) = check_shared_flags(&machine, &record)
+    {
+        tracing::warn!("{error}");
     }
     Ok((machine, dir))
 }

@@ -57,7 +57,7 @@ pub(crate) fn check_store_kind(
     }
 }
 
-/// Rejects a flag that the record would override. A non-default value counts as explicit, because a library
+/// Fails for a flag that the record overrides. A non-default value counts as explicit, because a library
 /// caller may set the field directly.
 pub(crate) fn check_shared_flags(
     machine: &MachineConfig,
@@ -72,7 +72,7 @@ pub(crate) fn check_shared_flags(
         let (_, fixed) = &recorded[n];
         if is_explicit && value != fixed {
             let cause = "cannot change once the cluster is set up for high availability";
-            return Err(format!("--{flag} {cause}: use {fixed} instead of {value}").into());
+            return Err(format!("--{flag} {cause}: using {fixed} instead of {value}").into());
         }
     }
     Ok(())
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ha_member_refuses_changed_port_and_authorization_mode() {
+    fn ha_member_reports_changed_port_and_authorization_mode() {
         let mut record = ControlPlaneMembership::example();
         record.secure_port = 7443;
         let check = |change: fn(&mut MachineConfig)| {
@@ -98,9 +98,9 @@ mod tests {
         assert_eq!(check(|_| ()), Ok(()));
         assert_eq!(check(|it| it.control_plane.secure_port = 7443), Ok(()));
         for (result, advice) in [
-            (check(|it| it.control_plane.secure_port = 8443), "use 7443 instead of 8443"),
-            (check(|it| it.explicit.extend(["secure-port".to_owned()])), "use 7443 instead of 6443"),
-            (check(|it| it.control_plane.authorization_modes.truncate(1)), "use Node,RBAC instead of Node"),
+            (check(|it| it.control_plane.secure_port = 8443), "using 7443 instead of 8443"),
+            (check(|it| it.explicit.extend(["secure-port".to_owned()])), "using 7443 instead of 6443"),
+            (check(|it| it.control_plane.authorization_modes.truncate(1)), "using Node,RBAC instead of Node"),
         ] {
             assert!(result.unwrap_err().ends_with(advice), "{advice}");
         }
