@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   annotations:
+    cluster.local/data-dir: DATA_DIR
     cluster.local/options: "{\"added\":[\"--quota-reserve-bytes=67108864\",\"--quota-reserve-prefixes=/registry/masterleases/,/registry/core/serviceaccounts/kube-system/,/registry/core/pods/kube-system/,/registry/coordination.k8s.io/leases/kube-system/,/registry/serviceaccounts/kube-system/,/registry/pods/kube-system/,/registry/leases/kube-system/,/registry/core/events/default/cluster-health.\",\"--quota-backend-bytes=1073741824\"],\"displaced\":[]}"
     cluster.local/program: PROGRAM
   labels:

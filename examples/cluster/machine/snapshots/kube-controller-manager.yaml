@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   annotations:
+    cluster.local/data-dir: DATA_DIR
     cluster.local/generated-flags: "{\"cluster-cidr\":\"10.244.0.0/16\"}"
     cluster.local/options: "{\"added\":[\"--node-monitor-grace-period=20s\"],\"displaced\":[]}"
     cluster.local/program: PROGRAM

@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   annotations:
+    cluster.local/data-dir: DATA_DIR
     cluster.local/program: PROGRAM
   labels:
     component: kube-scheduler

@@ -18,7 +18,7 @@ use crate::resolve::specs::{ControlPlaneArguments, MetricsSpec};
 pub(super) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 const ANNOTATION: &str = "cluster.local/options";
 /// The name prefix of the volumes that a patch adds.
-const VOLUME_PREFIX: &str = "option-";
+pub(super) const VOLUME_PREFIX: &str = "option-";
 /// The mount point of the PKI and the kubeconfigs in a control plane container.
 const KUBERNETES_DIR: &str = "/etc/kubernetes";
 

@@ -7,8 +7,8 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::demo_image::ROLES as IMAGE;
 use serde_json::{Value, json};
 
-use super::generated_flags;
 use super::manifest_patch::ManifestPatch;
+use super::{generated_flags, host_paths};
 use crate::state::membership::ControlPlaneMembership;
 
 /// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
@@ -59,6 +59,7 @@ impl ManifestParams<'_> {
             _ => self.scheduler(),
         };
         generated_flags::record(&mut pod, role, self);
+        host_paths::record(&mut pod, self.data_dir);
         Ok(serde_saphyr::to_string(&pod)?)
     }
 

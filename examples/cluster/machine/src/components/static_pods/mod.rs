@@ -8,6 +8,7 @@
 mod admin;
 mod crashes;
 mod generated_flags;
+mod host_paths;
 mod manifest_dir;
 mod manifest_patch;
 mod manifests;

@@ -34,6 +34,20 @@ fn static_pod_manifests_match_snapshots() {
     }
 }
 
+#[test]
+fn rewritten_manifest_is_saved_with_its_comments() {
+    let dir = tempfile::tempdir().unwrap();
+    let read = |name| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    let mut params = super::manifests::tests::plan("a");
+    let commented = format!("# mine\n{}", params.manifest("etcd").unwrap());
+    manifest_dir::put(dir.path(), "etcd", &commented).unwrap();
+
+    params.data_dir = Path::new("/moved");
+    manifest_dir::write(dir.path(), &params, &["etcd"]).unwrap();
+    assert!(read("etcd.yaml").contains("path: /moved/store"));
+    assert_eq!(read("etcd-commented.yaml.old"), commented);
+}
+
 /// Reads a manifest without the proxy variables, which the API server's pod inherits from the environment.
 fn without_proxies(file: &Path) -> Value {
     let mut pod: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
