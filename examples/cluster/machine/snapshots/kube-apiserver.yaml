@@ -6,6 +6,7 @@ metadata:
     cluster.local/generated-flags: "{\"authorization-mode\":\"Node,RBAC\",\"secure-port\":\"6443\",\"service-cluster-ip-range\":\"10.96.0.0/12\"}"
     cluster.local/options: "{\"added\":[\"--encryption-provider-config=/etc/kubernetes/pki/encryption.yaml\",\"--encryption-provider-config-reload-interval=2s\",\"--builtin-metrics\",\"--event-ttl=2h\",\"--wait-for-etcd\"],\"displaced\":[]}"
     cluster.local/program: PROGRAM
+    cluster.local/proxy-variables: sha256-4f53cda1
   labels:
     component: kube-apiserver
     tier: control-plane

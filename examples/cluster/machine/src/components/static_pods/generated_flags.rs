@@ -130,16 +130,11 @@ mod tests {
             service_cidr: "10.96.0.0/11".to_owned(),
             ..with_mode("RBAC")
         };
-        let without_env = |text: &str| {
-            let mut pod = parse_managed(text).unwrap();
-            pod["spec"]["containers"][0]["env"].take();
-            pod
-        };
 
         for role in [ROLE, "kube-controller-manager"] {
             let edit = |params: &ManifestParams<'_>| params.manifest(role).unwrap().replace("100m", "200m");
             let updated = update(edit(&plan("a")), role, &changed).unwrap();
-            assert_eq!(without_env(&updated), without_env(&edit(&changed)));
+            assert_eq!(parse_managed(&updated), parse_managed(&edit(&changed)));
         }
     }
 

@@ -14,7 +14,7 @@ use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
 use super::manifests::{ManifestParams, with_build_annotation};
-use super::{PROGRAM, ROLES, generated_flags, host_paths, manifest_patch, revision};
+use super::{PROGRAM, ROLES, generated_flags, host_paths, manifest_patch, proxy_variables, revision};
 use crate::config;
 use crate::host::local_node::LocalNode;
 use crate::state::last_runtime::LastRuntime;
@@ -59,6 +59,7 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
         }
         let text = manifest_patch::patch_manifest(text, role, &plan.options)?;
         let text = generated_flags::update(text, role, plan)?;
+        let text = proxy_variables::update(text, role, plan)?;
         let text = host_paths::update(text, plan.data_dir)?;
 
         if let Some(old) = existing.as_deref().filter(|old| loses_comments(old, &text)) {

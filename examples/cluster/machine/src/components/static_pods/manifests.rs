@@ -8,7 +8,7 @@ use kube_cluster_programs::demo_image::ROLES as IMAGE;
 use serde_json::{Value, json};
 
 use super::manifest_patch::ManifestPatch;
-use super::{generated_flags, host_paths};
+use super::{generated_flags, host_paths, proxy_variables};
 use crate::state::membership::ControlPlaneMembership;
 
 /// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
@@ -33,7 +33,7 @@ pub(super) struct ManifestParams<'a> {
     pub(super) secure_port: u16,
     pub(super) cluster_cidr: String,
     pub(super) service_cidr: String,
-    pub(super) cluster_domain: &'a str,
+    pub(super) proxy_variables: Vec<(&'static str, String)>,
     pub(super) authorization_mode: String,
     pub(super) options: Vec<ManifestPatch>,
     /// The ID of this binary's build.
@@ -73,23 +73,13 @@ impl ManifestParams<'_> {
             json!({"name": mount.name, "hostPath": {"path": path.display().to_string()}})
         };
 
-        let mut env = vec![("RUST_LOG", "info,kube_client=off".to_owned())];
-        if name == "kube-apiserver" {
-            env.extend(kube_cluster_programs::reach::proxy::variables([
-                &self.cluster_cidr,
-                &self.service_cidr,
-                &format!(".svc.{}", self.cluster_domain),
-            ]));
-        }
-        let env = Vec::from_iter(env.iter().map(|(name, value)| json!({"name": name, "value": value})));
-
         json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "namespace": "kube-system", "labels": {"component": name, "tier": "control-plane"},
             "annotations": {PROGRAM: self.program}},
         "spec": {"hostNetwork": true, "priorityClassName": "system-node-critical", "priority": 2_000_001_000,
             "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
             "containers": [{"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": command,
-                "env": env,
+                "env": [{"name": "RUST_LOG", "value": "info,kube_client=off"}],
                 "resources": {"requests": {"cpu": "100m"}},
                 "livenessProbe": live, "readinessProbe": ready,
                 "volumeMounts": mounts.iter().map(mounted).collect::<Vec<_>>()}],
@@ -171,7 +161,10 @@ impl ManifestParams<'_> {
         ];
         let port = self.secure_port;
         let probes = [probe("HTTPS", port, "/livez", 10), probe("HTTPS", port, "/readyz", 1)];
-        self.pod("kube-apiserver", flags, &mounts, probes)
+        let mut pod = self.pod("kube-apiserver", flags, &mounts, probes);
+
+        proxy_variables::set(&mut pod, self);
+        pod
     }
 
     fn controller_manager(&self) -> Value {
@@ -256,7 +249,7 @@ pub(crate) mod tests {
             secure_port: 6443,
             cluster_cidr: "10.244.0.0/16".to_owned(),
             service_cidr: "10.96.0.0/12".to_owned(),
-            cluster_domain: "cluster.local",
+            proxy_variables: Vec::new(),
             authorization_mode: "Node,RBAC".to_owned(),
             options: Vec::new(),
             program,

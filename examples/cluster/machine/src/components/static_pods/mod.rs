@@ -12,6 +12,7 @@ mod host_paths;
 mod manifest_dir;
 mod manifest_patch;
 mod manifests;
+mod proxy_variables;
 mod revision;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Namespace;
 use kube_cluster_compose::{ComponentAssembler, Failure, RunningNode, TaskSupervisor, objects};
 use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::reach::proxy;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{demo_image, etcd_member};
 use kube_node::seam::Runtime as Seam;
@@ -221,15 +223,19 @@ fn manifest_params<'a>(
 ) -> ManifestParams<'a> {
     let modes: Vec<String> =
         spec.control_plane.arguments.authorization_modes.iter().map(ToString::to_string).collect();
+    let cluster_cidr = cidrs::comma_separated(&spec.node.ranges.cluster_cidrs());
+    let service_cidr = cidrs::comma_separated(&spec.node.ranges.service_cidrs());
+    let service_domain = format!(".svc.{}", spec.cluster_domain);
+
     ManifestParams {
         data_dir: &spec.node.data_dir,
         node: host,
         membership,
         advertise_address: spec.control_plane.endpoint.address.ip(),
         secure_port: spec.control_plane.endpoint.address.port(),
-        cluster_cidr: cidrs::comma_separated(&spec.node.ranges.cluster_cidrs()),
-        service_cidr: cidrs::comma_separated(&spec.node.ranges.service_cidrs()),
-        cluster_domain: &spec.cluster_domain,
+        proxy_variables: proxy::variables([&cluster_cidr, &service_cidr, &service_domain]),
+        cluster_cidr,
+        service_cidr,
         authorization_mode: modes.join(","),
         options: manifest_patch::manifest_patches(&spec.control_plane.arguments),
         program,

@@ -23,14 +23,17 @@ fn static_pod_manifests_match_snapshots() {
     });
     let spec =
         StaticPodsSpec::new(&machine, &LocalNode::detect(&machine), &SettingSources::new(&machine, None));
-    manifest_dir::write(dir.path(), &manifest_params(&spec, "one", None, "PROGRAM"), &ROLES).unwrap();
+    let mut params = manifest_params(&spec, "one", None, "PROGRAM");
+    params.proxy_variables.clear();
+
+    manifest_dir::write(dir.path(), &params, &ROLES).unwrap();
     for file in ROLES.map(|role| format!("{role}.yaml")) {
         let written = dir.path().join(&file);
         let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("snapshots").join(&file);
         if std::env::var_os("UPDATE_SNAPSHOTS").is_some() {
             std::fs::copy(&written, &snapshot).unwrap();
         }
-        assert_eq!(without_proxies(&written), without_proxies(&snapshot), "{file}");
+        assert_eq!(read_manifest(&written), read_manifest(&snapshot), "{file}");
     }
 }
 
@@ -48,12 +51,8 @@ fn rewritten_manifest_is_saved_with_its_comments() {
     assert_eq!(read("etcd-commented.yaml.old"), commented);
 }
 
-/// Reads a manifest without the proxy variables, which the API server's pod inherits from the environment.
-fn without_proxies(file: &Path) -> Value {
-    let mut pod: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
-    let variables = pod["spec"]["containers"][0]["env"].as_array_mut().unwrap();
-    variables.retain(|variable| !variable["name"].to_string().to_uppercase().contains("PROXY"));
-    pod
+fn read_manifest(file: &Path) -> Value {
+    serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap()
 }
 
 #[test]
