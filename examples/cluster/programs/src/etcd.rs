@@ -102,6 +102,12 @@ impl EtcdFlags {
         merged
     }
 
+    /// Resets the compaction interval to its default.
+    #[doc(hidden)]
+    pub fn reset_compaction_interval(&mut self) {
+        self.etcd_compaction_interval = Self::default().etcd_compaction_interval;
+    }
+
     /// Returns these flags in a form that does not depend on the working directory.
     #[doc(hidden)]
     #[must_use]

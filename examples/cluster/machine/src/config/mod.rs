@@ -62,7 +62,8 @@ pub struct MachineConfig {
     /// cluster's stored values for the rest.
     pub cluster: ClusterSettings,
     /// The names of the flags that count as explicitly set, even if they have their default values: CIDRs,
-    /// cluster-wide settings, `secure-port` and `authorization-mode`.
+    /// cluster-wide settings, `secure-port`, `authorization-mode`, `kubelet-port`, `cgroup-driver` and
+    /// `etcd-compaction-interval`.
     pub explicit: BTreeSet<String>,
     /// Settings for certificates and backups.
     pub maintenance: MaintenanceConfig,

@@ -44,12 +44,16 @@ pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure
     json_file::write(&file, &FormerJoinSettings { node, roles, secure_port, authorization_modes })
 }
 
-/// Fills in the saved settings wherever `machine` has the default.
+/// Fills in the saved settings wherever `machine` has a default that was not set explicitly.
 pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
-    let Some(former) = json_file::read::<FormerJoinSettings>(&machine.data_dir.join(FORMER_JOIN_FILE))?
+    let Some(mut former) = json_file::read::<FormerJoinSettings>(&machine.data_dir.join(FORMER_JOIN_FILE))?
     else {
         return Ok(machine);
     };
+
+    let is_explicit = |flag: &str| machine.explicit.contains(flag);
+    former.node.kubelet_port.take_if(|_| is_explicit("kubelet-port"));
+    former.node.cgroup_driver.take_if(|_| is_explicit("cgroup-driver"));
 
     machine.node = machine.node.or(former.node);
     machine.roles = machine.roles.or(former.roles);
@@ -57,10 +61,10 @@ pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<Machine
 
     let config = &mut machine.control_plane;
     let defaults = ControlPlaneConfig::default();
-    if config.secure_port == defaults.secure_port {
+    if config.secure_port == defaults.secure_port && !is_explicit("secure-port") {
         config.secure_port = former.secure_port;
     }
-    if config.authorization_modes == defaults.authorization_modes {
+    if config.authorization_modes == defaults.authorization_modes && !is_explicit("authorization-mode") {
         config.authorization_modes =
             former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
     }
@@ -69,7 +73,33 @@ pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<Machine
 
 #[cfg(test)]
 mod tests {
+    use kube_node::adapter::cri::CgroupDriver;
+
     use super::*;
+
+    #[test]
+    fn explicit_default_overrides_setting_saved_by_restore() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(crate::state::joined::FILE), "{}").unwrap();
+
+        let mut joined = MachineConfig::new(dir.path());
+        joined.control_plane.secure_port = 7443;
+        joined.control_plane.authorization_modes.truncate(1);
+        joined.node.kubelet_port = Some(1);
+        joined.node.cgroup_driver = Some(CgroupDriver::Systemd);
+        save_former_settings(&joined).unwrap();
+
+        for flag in ["secure-port", "authorization-mode", "kubelet-port", "cgroup-driver"] {
+            let mut machine = MachineConfig::new(dir.path());
+            machine.explicit.insert(flag.to_owned());
+            let machine = with_former_settings(machine).unwrap();
+
+            assert_eq!(machine.control_plane.secure_port == 6443, flag == "secure-port");
+            assert_eq!(machine.control_plane.authorization_modes.len() == 2, flag == "authorization-mode");
+            assert_eq!(machine.kubelet_port() == 10250, flag == "kubelet-port");
+            assert_eq!(machine.cgroup_driver() == CgroupDriver::Cgroupfs, flag == "cgroup-driver");
+        }
+    }
 
     #[test]
     fn restore_on_a_worker_turns_its_tunnel_off() {

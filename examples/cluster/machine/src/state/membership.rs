@@ -98,7 +98,9 @@ impl ControlPlaneMembership {
         machine.node.name = Some(self.node.clone());
 
         match &self.shared_store {
-            Some(SharedStore { etcd: Some(etcd), .. }) if !machine.backends.has_store() => etcd.apply(config),
+            Some(SharedStore { etcd: Some(etcd), .. }) if !machine.backends.has_store() => {
+                etcd.apply(config, &machine.explicit);
+            }
             Some(_) => {}
             None => {
                 config.static_pods = true;

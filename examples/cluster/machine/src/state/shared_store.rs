@@ -1,5 +1,7 @@
 //! The part of a membership record that describes an external or custom store.
 
+use std::collections::BTreeSet;
+
 use kube_cluster_programs::etcd::EtcdFlags;
 use serde::{Deserialize, Serialize};
 
@@ -40,11 +42,36 @@ impl SharedStore {
 }
 
 impl EtcdConnection {
-    /// Fills in the settings that `config` leaves at their defaults.
-    pub(super) fn apply(&self, config: &mut ControlPlaneConfig) {
+    /// Fills in the settings that `config` leaves at their defaults. An explicit default store or prefix is
+    /// replaced too, because the cluster's data is not there.
+    pub(super) fn apply(&self, config: &mut ControlPlaneConfig, explicit: &BTreeSet<String>) {
         if config.store == Store::Embedded {
             config.store = Store::Etcd(self.urls.clone());
         }
-        config.etcd = config.etcd.or(self.flags.clone());
+
+        let mut saved = self.flags.clone();
+        if explicit.contains("etcd-compaction-interval") {
+            saved.reset_compaction_interval();
+        }
+        config.etcd = config.etcd.or(saved);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explicit_default_overrides_saved_compaction_interval() {
+        let flags = serde_json::from_str(r#"{"etcdCompactionInterval": "PT0S"}"#).unwrap();
+        let saved = EtcdConnection { urls: Vec::new(), flags };
+        let with_explicit = |flag: &str| {
+            let mut config = ControlPlaneConfig::default();
+            saved.apply(&mut config, &BTreeSet::from([flag.to_owned()]));
+            config.etcd
+        };
+
+        assert_eq!(with_explicit("secure-port"), saved.flags);
+        assert_eq!(with_explicit("etcd-compaction-interval"), EtcdFlags::default());
     }
 }

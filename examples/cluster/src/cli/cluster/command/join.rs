@@ -111,8 +111,9 @@ impl JoinFlags {
         let (config, mut request) = self.into_config();
         let args =
             Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+        let has_explicit_settings = CLUSTER_WIDE_FLAGS.iter().any(|flag| config.explicit.contains(*flag));
         request.restart_arguments =
-            restart_args_without_token(&args, &config.data_dir, !config.explicit.is_empty());
+            restart_args_without_token(&args, &config.data_dir, has_explicit_settings);
         machine::join(assign!(config; backends), request, shutdown).await
     }
 

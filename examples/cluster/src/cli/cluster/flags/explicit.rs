@@ -6,8 +6,9 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
-/// The flags that all nodes of an HA control plane share.
-const HA_FLAGS: [&str; 2] = ["secure-port", "authorization-mode"];
+/// The flags with a default that a value in the data directory replaces.
+const REMEMBERED_FLAGS: [&str; 5] =
+    ["secure-port", "authorization-mode", "kubelet-port", "cgroup-driver", "etcd-compaction-interval"];
 /// The names of the flags that map to [`ClusterSettings`](kube_cluster_machine::ClusterSettings).
 pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 15] = [
     "disable",
@@ -29,10 +30,10 @@ pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 15] = [
 
 /// Records which CIDR flags and cluster-wide flags were set explicitly instead of defaulted.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TypedRanges([bool; CIDR_FLAGS.len() + HA_FLAGS.len() + CLUSTER_WIDE_FLAGS.len()]);
+pub struct TypedRanges([bool; CIDR_FLAGS.len() + REMEMBERED_FLAGS.len() + CLUSTER_WIDE_FLAGS.len()]);
 
 fn names() -> impl Iterator<Item = &'static str> {
-    CIDR_FLAGS.into_iter().chain(HA_FLAGS).chain(CLUSTER_WIDE_FLAGS)
+    CIDR_FLAGS.into_iter().chain(REMEMBERED_FLAGS).chain(CLUSTER_WIDE_FLAGS)
 }
 
 impl TypedRanges {

@@ -273,6 +273,20 @@ mod tests {
     }
 
     #[test]
+    fn remembered_flags_are_explicit_with_their_defaults() {
+        for (name, default) in [
+            ("secure-port", "6443"),
+            ("authorization-mode", "Node,RBAC"),
+            ("kubelet-port", "10250"),
+            ("cgroup-driver", "cgroupfs"),
+            ("etcd-compaction-interval", "5m"),
+        ] {
+            let config = Flags::parse_from(["cluster", &format!("--{name}={default}")]).config();
+            assert_eq!(Vec::from_iter(&config.explicit), [name]);
+        }
+    }
+
+    #[test]
     fn invalid_maintenance_flags_are_rejected() {
         for invalid in
             ["--tls-san=https://a", "--tls-san=a:6443", "--backup-interval=-1h", "--backup-recipient=age1"]
