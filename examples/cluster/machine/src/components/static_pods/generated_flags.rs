@@ -12,6 +12,8 @@ use super::manifests::ManifestParams;
 
 const ANNOTATION: &str = "cluster.local/generated-flags";
 const SECURE_PORT: &str = "secure-port";
+const SERVICE_CIDR: &str = "service-cluster-ip-range";
+const CLUSTER_CIDR: &str = "cluster-cidr";
 
 /// Flag values by name.
 type Flags = BTreeMap<String, String>;
@@ -46,11 +48,15 @@ pub(super) fn update(text: String, role: &str, params: &ManifestParams<'_>) -> R
 
         let file = params.data_dir.join(format!("manifests/{role}.yaml"));
         let conflict = format!("{} has its own --{name}: to use {new}, set it there too", file.display());
-        match old {
-            Some(_) => return Err(conflict.into()),
-            // Earlier releases kept no record, so the configuration may not have changed at all.
-            None => tracing::warn!("{conflict}"),
+
+        // A member restarts unattended when another machine changes a CIDR, and a refusal would stop its kubelet.
+        let is_cluster_wide =
+            params.membership.is_some() && [SERVICE_CIDR, CLUSTER_CIDR].contains(&name.as_str());
+        // Earlier releases kept no record, so without `old` the configuration may not have changed at all.
+        if old.is_some() && !is_cluster_wide {
+            return Err(conflict.into());
         }
+        tracing::warn!("{conflict}");
     }
 
     annotate(&mut pod, &recorded);
@@ -62,9 +68,9 @@ fn configured(role: &str, params: &ManifestParams<'_>) -> Flags {
         "kube-apiserver" => Flags::from([
             ("authorization-mode".to_owned(), params.authorization_mode.clone()),
             (SECURE_PORT.to_owned(), params.secure_port.to_string()),
-            ("service-cluster-ip-range".to_owned(), params.service_cidr.clone()),
+            (SERVICE_CIDR.to_owned(), params.service_cidr.clone()),
         ]),
-        "kube-controller-manager" => Flags::from([("cluster-cidr".to_owned(), params.cluster_cidr.clone())]),
+        "kube-controller-manager" => Flags::from([(CLUSTER_CIDR.to_owned(), params.cluster_cidr.clone())]),
         _ => Flags::new(),
     }
 }
@@ -111,6 +117,7 @@ mod tests {
     use super::*;
     use crate::config::MachineConfig;
     use crate::resolve::specs::ControlPlaneArguments;
+    use crate::state::membership::ControlPlaneMembership;
 
     const ROLE: &str = "kube-apiserver";
 
@@ -145,6 +152,17 @@ mod tests {
 
         let error = update(edited(), ROLE, &with_mode("AlwaysDeny")).unwrap_err().to_string();
         assert!(error.contains("kube-apiserver.yaml has its own --authorization-mode"), "{error}");
+    }
+
+    #[test]
+    fn ha_member_starts_with_edited_cidr_in_manifest() {
+        let edited = plan("a").manifest(ROLE).unwrap().replace("=10.96.0.0/12", "=10.96.0.0/13");
+        let alone = ManifestParams { service_cidr: "10.96.0.0/11".to_owned(), ..plan("a") };
+        update(edited.clone(), ROLE, &alone).unwrap_err();
+
+        let membership = ControlPlaneMembership::example();
+        let member = ManifestParams { membership: Some(&membership), ..alone };
+        assert!(update(edited, ROLE, &member).unwrap().contains("=10.96.0.0/13"));
     }
 
     #[test]
