@@ -104,7 +104,10 @@ const DIRS: &[(&str, &str)] = &[
     ("kubelet/pods", POD_UID),
     ("layers", "[0-9a-f]{24}"),
     ("logs", "[a-z0-9-]+_[a-z0-9.-]+_[0-9a-f-]{32,36}"),
-    ("manifests", r"(etcd(-alone)?|kube-(apiserver|controller-manager|scheduler))\.yaml(\.old)?"),
+    (
+        "manifests",
+        r"(etcd(-alone)?|kube-(apiserver|controller-manager|scheduler))(-commented)?\.yaml(\.old)?",
+    ),
     ("network", r"cni(\.sock)?|(cni|cni-plugin|host|wireguard)\.json"),
     ("network/leases", "[0-9.]+|[0-9a-f]*:[0-9a-f:]+"),
     ("pki", PKI),

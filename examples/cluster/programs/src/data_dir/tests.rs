@@ -122,6 +122,16 @@ fn removal_keeps_user_files_with_generated_names() {
 }
 
 #[test]
+fn removal_deletes_saved_copy_of_commented_manifest() {
+    let mine = "manifests/etcd-commented.yaml.old";
+    let own = "manifests/kube-apiserver-commented.yaml.old";
+    let dir = dir_with(0o700, &format!("{STATE} {mine} {own}=cluster.local/program"));
+
+    Removal::all(dir.path()).run().unwrap();
+    assert_files(dir.path(), mine, own);
+}
+
+#[test]
 fn removal_deletes_only_the_generated_encryption_configuration() {
     for (provider, is_kept) in [("secretbox", false), ("aescbc", true)] {
         let keys = serde_json::json!({provider: {"keys": [{"name": "key-1", "secret": "c2VjcmV0"}]}});
