@@ -15,6 +15,25 @@ use crate::gated_network::GatedNetwork;
 use crate::{ComponentAssembler, rbac};
 
 /// A node's NetworkPolicy enforcer. Pass it to [`Node::network_policies`](crate::Node::network_policies).
+///
+/// On this node, which needs root, no pod starts before its policies are in nftables:
+///
+/// ```no_run
+/// # use kube_cluster_compose as kube_cluster;
+/// use std::sync::Arc;
+///
+/// use kube_cluster::{Failure, NetworkPolicyEnforcer, Node};
+/// use kube_node::seam::NetworkPlugin;
+///
+/// # #[cfg(feature = "embedded")]
+/// async fn edge_node(network: Arc<dyn NetworkPlugin>) -> Result<Node, Failure> {
+///     let nftables = kube_netproxy::Nftables::new(Default::default())?;
+///     let policies = NetworkPolicyEnforcer::new(Arc::new(nftables));
+///
+///     let node = Node::embedded("edge", "/var/lib/edge", policies.guard(network)).await?;
+///     Ok(node.network_policies(policies))
+/// }
+/// ```
 #[must_use]
 pub struct NetworkPolicyEnforcer {
     dataplane: Arc<dyn Dataplane>,

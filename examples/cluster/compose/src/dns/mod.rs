@@ -37,6 +37,25 @@ pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
 
 /// A DNS server for the cluster domain. Pass it to [`Builder::dns`](crate::Builder::dns) or
 /// [`Node::dns`](crate::Node::dns).
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use kube_cluster::{Cluster, ClusterDnsServer};
+/// use kube_netproxy::dns::Config;
+///
+/// // Without `upstreams`, the server refuses names outside the cluster.
+/// let config = Config { ttl: 5, ..Config::default() };
+/// let dns = ClusterDnsServer::bind("127.0.0.1:0".parse()?, config).await?;
+/// let port = dns.local_addr().port();
+///
+/// let cluster = Cluster::builder().dns(dns).start().await?;
+/// println!("dig @127.0.0.1 -p {port} kubernetes.default.svc.cluster.local");
+/// cluster.stop().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use]
 pub struct ClusterDnsServer {
     udp: UdpSocket,

@@ -27,6 +27,28 @@ pub use {classes::remove_classes, peers::label_node};
 /// [`Builder::ingress`](crate::Builder::ingress) or [`ComponentAssembler::start_ingress`].
 ///
 /// Requires the `ingress` feature.
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), kube_cluster::Failure> {
+/// use k8s_openapi::api::networking::v1::IngressClass;
+/// use kube::Api;
+/// use kube_cluster::{Cluster, IngressController};
+/// use tokio::net::TcpListener;
+///
+/// // Serves plain HTTP, also for charts that expect the class `nginx`.
+/// let http = TcpListener::bind("127.0.0.1:0").await?;
+/// let mut ingress = IngressController::new(Some(http), None);
+/// ingress.classes.push("nginx".into());
+///
+/// let cluster = Cluster::builder().ingress(ingress).start().await?;
+/// let classes = Api::<IngressClass>::all(cluster.admin());
+/// assert!(classes.get_opt("nginx").await?.is_some());
+/// cluster.stop().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use]
 #[non_exhaustive]
 pub struct IngressController {
