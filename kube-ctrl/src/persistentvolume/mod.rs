@@ -107,6 +107,12 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     annotation(&claim.metadata, BIND_COMPLETED).is_some() || phase == Some("Bound")
 }
 
+/// Whether a bound PVC names a PV, whatever the PV's `claimRef` says.
+fn has_bound_claim(claims: &Informer<PersistentVolumeClaim>, volume: &PersistentVolume) -> bool {
+    let name = volume.metadata.name.as_deref().unwrap_or_default();
+    claims.by_index(BY_BINDING, name).iter().any(|claim| is_bound(claim))
+}
+
 /// Whether a PVC must leave a PV without a `claimRef` to one of the `others` that name it, whose data it holds.
 fn must_yield(claim: &PersistentVolumeClaim, others: &[Arc<PersistentVolumeClaim>]) -> bool {
     let rank = |claim: &PersistentVolumeClaim| {
@@ -148,10 +154,7 @@ impl ClaimBinder {
         let Some(is_selected) = find::volume_selector(claim) else { return Vec::new() };
         let fits = |volume: &PersistentVolume| find::mismatch(volume, claim).is_none();
         // A manually bound PV may lack a `claimRef`, so check that no bound PVC names it.
-        let is_free = |volume: &PersistentVolume| {
-            let name = volume.metadata.name.as_deref().unwrap_or_default();
-            !self.claims.by_index(BY_BINDING, name).iter().any(|claim| is_bound(claim))
-        };
+        let is_free = |volume: &PersistentVolume| !has_bound_claim(&self.claims, volume);
         // If one PV does not fit, no other with its index key does, so the search ends there too.
         let ends_search =
             |volume: &PersistentVolume| !fits(volume) || (is_selected(volume) && is_free(volume));
@@ -250,7 +253,9 @@ impl Reconcile for ClaimBinder {
 impl VolumeBinder {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { informers: informers.clone(), claims: informers.get(), volumes: informers.get() }
+        let claims = informers.get();
+        claims.index(BY_BINDING, claim_index_keys);
+        Self { informers: informers.clone(), claims, volumes: informers.get() }
     }
 
     /// Looks up the PVC that a PV references. A cache miss is confirmed with the API server, since the cache
@@ -284,12 +289,20 @@ impl Reconcile for VolumeBinder {
         wiring.watch::<PersistentVolumeClaim>(move |change| {
             let claim = change.latest().map(|claim| Key::of(claim.as_ref()).to_string());
             let reserved = claim.iter().flat_map(|claim| volumes.by_index(BY_BINDING, claim));
-            reserved.map(|volume| Key::of(volume.as_ref())).collect()
+            let named = change.latest().and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref());
+            reserved.map(|volume| Key::of(volume.as_ref())).chain(named.map(Key::cluster)).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<VolumeView>> {
         let Some(volume) = self.volumes.get(key) else { return Ok(None) };
+
+        // The PVC will restore the `claimRef`. If the PV were `Available` until then, it would lose its
+        // protection from deletion.
+        if claim_of(&volume).is_none() && has_bound_claim(&self.claims, &volume) {
+            return Ok(None);
+        }
+
         let claim = self.resolve_claim_ref(&volume).await?;
         Ok(Some(VolumeView { volume, claim }))
     }

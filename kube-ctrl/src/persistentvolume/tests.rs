@@ -324,3 +324,20 @@ fn pv_without_claim_ref_returns_to_its_bound_pvc() {
     assert_eq!(claims.each_ref().map(|claim| must_yield(claim, &claims)), [true, true, false]);
     assert_eq!(claims.each_ref().map(|claim| must_yield(claim, &claims[..2])), [true, false, false]);
 }
+
+#[tokio::test]
+async fn pv_without_claim_ref_stays_bound_while_its_pvc_exists() {
+    let bound = [
+        ("metadata/resourceVersion", json!("1")),
+        ("spec/volumeName", json!("v")),
+        ("status/phase", json!("Bound")),
+    ];
+    let binder = VolumeBinder::new(&Informers::unresponsive());
+    binder.volumes.replace(vec![Arc::unwrap_or_clone(volume("v", &bound))], 1);
+    binder.claims.replace(vec![Arc::unwrap_or_clone(claim(&bound))], 1);
+    assert!(binder.observe(&Key::cluster("v")).await.unwrap().is_none());
+
+    binder.claims.replace(Vec::new(), 2);
+    let view = binder.observe(&Key::cluster("v")).await.unwrap().unwrap();
+    assert_eq!(summarize(volume::plan(&view)), ["v Available"]);
+}
