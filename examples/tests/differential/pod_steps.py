@@ -31,6 +31,9 @@ def act_on_pods(
     elif pick is not None and pods:
         pods = [pods[pick % len(pods)]]
 
+    if action == "ready":
+        player.state["pods made ready"] = len(pods)
+
     responses = [act(player, pod, action, body) for pod in pods]
     return [response | {"object": None} for response in responses if action == "evict"]
 

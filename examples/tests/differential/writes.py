@@ -6,7 +6,7 @@ from typing import Any
 from .kinds import url
 from .normalize import scrubbed
 from .player import Player
-from .values import Object, dig
+from .values import Object, dig, text
 from .views import response_view
 
 # In stock's note, this ends a scenario at a difference of intended.toml, after which the objects are no longer alike.
@@ -37,7 +37,15 @@ def write_view(player: Player, response: Any) -> Any:
     if any(count > 1 for count in view["managers"].values()):
         view["note"] = f"{DIVERGES}: two entries for one manager"
 
+    if null_maps(item) < null_maps(before):
+        view["note"] = f"{DIVERGES}: the write replaced a map that had become null"
+
     return view
+
+
+def null_maps(item: Object | None) -> int:
+    """Counts the nulls in a Widget's schemaless field, where no scenario writes one."""
+    return text(dig(item, "spec.free", {})).count("null")
 
 
 def object_url(item: Object) -> str:

@@ -56,12 +56,14 @@ def binding_response(player: Player, response: Any) -> Any:
 
 
 def took_bound_volume(stock: Object, product: Object) -> bool:
-    """Tells whether stock gave away the volume of a claim that the product keeps bound to it."""
+    """Tells whether stock gave away or deleted the volume of a claim that the product keeps bound to it."""
     for key, claim in stock.items():
         if dig(claim, "status.phase") == "Lost" and dig(product, f"{key}.status.phase") == "Bound":
-            holder = f"{PV} {claim['spec']['volumeName']}.spec.claimRef.name"
+            volume = f"{PV} {claim['spec']['volumeName']}"
+            holder = f"{volume}.spec.claimRef.name"
             name = claim["metadata"]["name"]
-            if dig(product, holder) == name != dig(stock, holder, name):
+            deleted = volume not in stock and dig(product, f"{volume}.metadata.deletionTimestamp")
+            if dig(product, holder) == name and (deleted or dig(stock, holder, name) != name):
                 return True
 
     return False

@@ -1,12 +1,15 @@
 """Rollouts and scaling of Deployments."""
 
+import re
 from collections.abc import Iterator
 from random import Random
 
 from ..area import Area
+from ..player import Player
 from ..pod_steps import ALL_READY, ONE_READY, POD_FAILURE, REAP
 from ..shapes import EITHER, call, change, create, draw, no_wait, node, set_image, workload
 from ..values import Object, Shape, dig
+from ..views import controller_view, event_view
 
 
 def deployments(rng: Random) -> Iterator[Shape]:
@@ -53,6 +56,20 @@ def pruned_while_scaling_up(stock: Object, product: Object) -> bool:
     return any(sizes) and sizes == [spec["replicas"]]
 
 
+def without_sizes(message: str) -> str:
+    return re.sub(r" from \d+ to \d+$", " from N to M", message)
+
+
+def deployment_view(player: Player, kinds: list[str]) -> Object:
+    """Once several pods became ready together during a rollout, the sizes of its steps depend on timing."""
+    if player.state.pop("pods made ready", 0) > 1 and len(player.cluster.hashes[player.namespace]) > 1:
+        player.state["event message"] = without_sizes
+
+    return controller_view(player, kinds) | event_view(player, player.state.get("event message", str))
+
+
 AREAS = {
-    "deployment": Area(deployments, "Deployment ReplicaSet Pod", events=True, shows_stock_fault=pruned_while_scaling_up)
+    "deployment": Area(
+        deployments, "Deployment ReplicaSet Pod Event", deployment_view, shows_stock_fault=pruned_while_scaling_up
+    )
 }

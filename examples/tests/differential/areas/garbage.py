@@ -52,17 +52,18 @@ def repeat_foreground_deletion(stock: Player, _: Player, outcome: Outcome, diffe
             stock.call("delete", owner["kind"], owner["name"], options)
 
 
+def owners_of(item: Object) -> dict[str, bool]:
+    """Returns each owner's key, and whether the object blocks its deletion."""
+    references = dig(item, "metadata.ownerReferences", [])
+    return {f"{each['kind']} {each['name']}": each["blockOwnerDeletion"] for each in references}
+
+
 def saw_false_cycle(stock: Object, product: Object) -> bool:
     """Tells whether stock unblocked an object's owners because of a dependent whose foreground deletion is over."""
-
-    def owners(item: Object) -> dict[str, bool]:
-        references = dig(item, "metadata.ownerReferences", [])
-        return {f"{each['kind']} {each['name']}": each["blockOwnerDeletion"] for each in references}
-
     for key in stock.keys() & product.keys():
-        blocking = owners(product[key])
-        is_unblocked = any(blocking.values()) and owners(stock[key]) == dict.fromkeys(blocking, False)
-        dependents = [item["metadata"] for item in product.values() if key in owners(item)]
+        blocking = owners_of(product[key])
+        is_unblocked = any(blocking.values()) and owners_of(stock[key]) == dict.fromkeys(blocking, False)
+        dependents = [item["metadata"] for item in product.values() if key in owners_of(item)]
         finalizers = [each["finalizers"] for each in dependents if "deletionTimestamp" in each]
 
         if is_unblocked and finalizers and not any("foregroundDeletion" in each for each in finalizers):
@@ -71,8 +72,23 @@ def saw_false_cycle(stock: Object, product: Object) -> bool:
     return False
 
 
+def missed_new_dependent(stock: Object, product: Object) -> bool:
+    """Tells whether only stock has left an object alone whose owners all wait in foreground deletion."""
+    for key in stock.keys() - product.keys():
+        finalizers = [dig(stock, f"{owner}.metadata.finalizers", []) for owner in owners_of(stock[key])]
+        is_garbage = finalizers and all("foregroundDeletion" in each for each in finalizers)
+        if is_garbage and not dig(stock[key], "metadata.deletionTimestamp"):
+            return True
+
+    return False
+
+
+def shows_stock_fault(stock: Object, product: Object) -> bool:
+    return saw_false_cycle(stock, product) or missed_new_dependent(stock, product)
+
+
 AREAS = {
     "garbage": Area(
-        garbage, "ConfigMap Secret Widget", break_tie=repeat_foreground_deletion, shows_stock_fault=saw_false_cycle
+        garbage, "ConfigMap Secret Widget", break_tie=repeat_foreground_deletion, shows_stock_fault=shows_stock_fault
     )
 }
