@@ -5,7 +5,7 @@ use kube_api_kinds::apply::{
     self, ApiVersions, FieldManager, LiveObject, ManagedFieldsOperation, ManagedFieldsScope,
 };
 use kube_api_kinds::kinds::ResourceOrSubresource;
-use kube_api_kinds::kinds::scale::{to_scale, with_scale};
+use kube_api_kinds::kinds::scale::{set_replicas, to_scale, with_scale};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta};
@@ -89,6 +89,11 @@ impl ScaleWrite<'_> {
         let (desired, schema_warnings) = check_body(self.subject, self.body_type, submitted, self.options)?;
         warnings.extend(schema_warnings);
         let object = with_replicas(self.subject, self.body_type, &live.object, &desired)?;
+
+        if missing_replicas(self.subject, &live.object).is_some() {
+            // Any count changes an unset one, even zero, which a Scale omits.
+            set_replicas(&mut current, "/spec/replicas", -1);
+        }
 
         let managers = applied.unwrap_or_else(|| {
             let manager = self.manager(ManagedFieldsOperation::Update);

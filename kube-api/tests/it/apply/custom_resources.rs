@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::apply;
+use super::{apply, assert_managed_fields};
 use crate::custom::{CRDS, WIDGETS, definition, widget};
 use crate::raw::{AdminFixture, TestResponse, admin};
 
@@ -59,6 +59,20 @@ async fn scale_does_not_take_unset_replicas_for_zero() {
 
     admin.patch(&scale, "merge-patch", json!({"spec": {"replicas": 0}})).await.ok();
     admin.get(&scale).await.ok();
+}
+
+#[tokio::test]
+async fn scale_to_zero_releases_unset_replicas() {
+    let admin = server_with_widget(&schema()).await;
+    let path = format!("{WIDGETS}/a");
+    let fields = json!({"f:spec": {"f:replicas": {}, "f:selector": {}}});
+    let mut object = admin.get(&path).await.ok();
+    object["metadata"]["managedFields"][0]["fieldsV1"] = fields.clone();
+    assert_managed_fields(&admin.patch(&path, "merge-patch", object).await.ok(), &[("one Apply", fields)]);
+
+    admin.patch(&format!("{path}/scale"), "merge-patch", json!({"spec": {"replicas": 0}})).await.ok();
+    let scaled = admin.get(&path).await.ok();
+    assert_managed_fields(&scaled, &[("one Apply", json!({"f:spec": {"f:selector": {}}}))]);
 }
 
 #[tokio::test]
