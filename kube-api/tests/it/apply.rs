@@ -20,7 +20,7 @@ use tower::ServiceExt;
 use crate::raw::{AdminFixture, TestResponse, admin};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
-const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
+pub(crate) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 async fn apply(admin: &AdminFixture, target: &str, config: &Value) -> TestResponse {
     admin.call(Method::PATCH, target, "application/apply-patch+yaml", config.to_string()).await
@@ -34,7 +34,7 @@ fn deployment(spec: Value) -> Value {
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
 }
 
-fn web_deployment(image: &str) -> Value {
+pub(crate) fn web_deployment(image: &str) -> Value {
     let container = json!({"name": "web", "image": image, "ports": [{"containerPort": 80}]});
     deployment(json!({
         "selector": {"matchLabels": {"app": "web"}},

@@ -11,6 +11,7 @@ use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 use test_support::Deadline;
 
+use crate::apply::{DEPLOYMENTS, web_deployment};
 use crate::custom::WIDGETS;
 use crate::hooks::{FakeWebhookServer, patch_response};
 use crate::raw::{AdminFixture, admin};
@@ -392,6 +393,22 @@ async fn admission_webhook_selects_scale_by_parent_labels_and_sees_zero_replicas
         admin.patch(&format!("{WIDGETS}/a/scale"), "merge-patch", json!({"spec": {"replicas": 0}})).await;
     assert_eq!(scaled.headers["warning"], r#"299 - "{\"replicas\":0}""#);
     assert_eq!(hooks.count("labelled"), 1);
+}
+
+#[tokio::test]
+async fn scale_with_invalid_label_from_client_or_webhook_is_refused() {
+    let admin = admin().await;
+    admin.post(DEPLOYMENTS, web_deployment("v1")).await.ok();
+    let scale = format!("{DEPLOYMENTS}/web/scale");
+    let labelled = json!({"metadata": {"labels": {"a b": "x"}}});
+    assert_eq!(admin.patch(&scale, "merge-patch", labelled).await.code, 422);
+
+    let patch = json!([{"op": "add", "path": "/metadata/labels", "value": {"a b": "x"}}]);
+    let hooks = FakeWebhookServer::start(move |_, _| Some(patch_response(&patch))).await;
+    let rules =
+        json!([{"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"], "operations": ["*"]}]);
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("label", json!({"rules": rules}))]).await;
+    assert_eq!(admin.patch(&scale, "merge-patch", json!({"spec": {"replicas": 2}})).await.code, 422);
 }
 
 #[tokio::test]

@@ -1,10 +1,25 @@
 //! Converts between an object and its `Scale` subresource.
 
-use kube_api_schema::object::{map_mut, text};
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::{map_mut, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value, json};
 
 use super::Kind;
+use super::metadata::{validate_annotations, validate_labels};
+
+/// Validates the labels and annotations of a `Scale`. As upstream, that of a custom resource is exempt.
+#[doc(hidden)]
+pub fn validate_scale_metadata(kind: &Kind, scale: &Value) -> Result<()> {
+    let mut errors = validate_labels(scale.at("/metadata/labels"), "metadata.labels");
+    errors.extend(validate_annotations(scale.at("/metadata/annotations"), "metadata.annotations"));
+    if errors.is_empty() || kind.strategy.crd_versions().is_some() {
+        return Ok(());
+    }
+
+    let name = meta(scale, "name").to_owned();
+    Err(Error::Invalid { kind: "Scale".to_owned(), group: "autoscaling".to_owned(), name, errors })
+}
 
 /// Returns the object with the desired replica count of a `Scale`, without validating it.
 #[doc(hidden)]

@@ -67,6 +67,7 @@ impl MatchedApiVersion {
         checked
             .map_err(|error| Error::internal(error.for_kind(&request_kind.kind, &request_kind.version)))?;
         if attrs.review.subresource == "scale" {
+            scale::validate_scale_metadata(request_kind, &object)?;
             return Ok(scale::with_scale(request_kind, attrs.object.unwrap_or_default(), &object));
         }
         if sub_schema.is_none() {

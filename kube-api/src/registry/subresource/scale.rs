@@ -5,7 +5,7 @@ use kube_api_kinds::apply::{
     self, ApiVersions, FieldManager, LiveObject, ManagedFieldsOperation, ManagedFieldsScope,
 };
 use kube_api_kinds::kinds::ResourceOrSubresource;
-use kube_api_kinds::kinds::scale::{set_replicas, to_scale, with_scale};
+use kube_api_kinds::kinds::scale::{set_replicas, to_scale, validate_scale_metadata, with_scale};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta};
@@ -88,6 +88,7 @@ impl ScaleWrite<'_> {
         let applied = submitted.managed_fields.take();
         let (desired, schema_warnings) = check_body(self.subject, self.body_type, submitted, self.options)?;
         warnings.extend(schema_warnings);
+        validate_scale_metadata(&self.subject.kind, &desired)?;
         let object = with_replicas(self.subject, self.body_type, &live.object, &desired)?;
 
         if missing_replicas(self.subject, &live.object).is_some() {
