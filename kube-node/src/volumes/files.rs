@@ -27,11 +27,13 @@ pub(super) fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     path.parent().map_or(Ok(()), dirs::make)?;
     // Write in place instead of replacing the file, because running containers have this inode mounted.
     let mut file = open_shared(path, OpenOptions::new().write(true).create(true).truncate(false))?;
-    // On ext4, truncating even an empty file makes closing it start a disk write.
-    if file.metadata()?.len() > 0 {
-        file.set_len(0)?;
-    }
     file.write_all(content)?;
+
+    // Truncate last, so that they never read an empty file, and only if needed: on ext4 it can start a disk write.
+    let length = content.len() as u64;
+    if file.metadata()?.len() > length {
+        file.set_len(length)?;
+    }
     file.set_permissions(Permissions::from_mode(mode))
 }
 
@@ -40,6 +42,21 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn hosts_file_is_never_empty_while_rewritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("hosts");
+        let rewrite = || write(&path, b"localhost", 0o644).unwrap();
+        rewrite();
+
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| (0..5000).for_each(|_| rewrite()));
+            while !writer.is_finished() {
+                assert_eq!(std::fs::read_to_string(&path).unwrap(), "localhost");
+            }
+        });
+    }
 
     #[test]
     fn open_shared_accepts_only_regular_files() {
