@@ -12,7 +12,7 @@ from ...context import NAMESPACES, Context
 from ...player import Player
 from ...runner import PairRunner
 from ...scenario import Outcome, Scenario
-from ...values import Object
+from ...values import Object, Step, dig
 from ...wait import HarnessError
 from .canary import Canary
 from .events import EventLog
@@ -85,6 +85,11 @@ class PodAttempt:
                 continue
 
             stock, product = self.settle()
+            if self.stock_forgot_restart(step):
+                self.outcome.ended_at = "a fault of stock"
+                self.outcome.scenario = replace(scenario, steps=scenario.steps[:index])
+                return
+
             self.outcome.stock_states.append(stock)
             self.outcome.product_state = product
             self.context.record(self.outcome, differences(stock, product))
@@ -94,6 +99,17 @@ class PodAttempt:
 
             if not stock["at-rest"]:
                 raise HarnessError(f"neither pod came to rest after {step['do']}")
+
+    def stock_forgot_restart(self, step: Step) -> bool:
+        """Tells whether a back-off kept only stock from restarting a container that its liveness probe stopped."""
+        if step.get("probe") != "livenessProbe":
+            return False
+
+        stock, product = self.players
+        name = step["container"]
+        has_completed = dig(stock.status(name), "state.terminated.exitCode") == 0
+        was_restarted = product.status(name)["restartCount"] > stock.status(name)["restartCount"]
+        return has_completed and was_restarted and stock.restarts_after(name, 1) and stock.has_event("BackOff", name)
 
     def settle(self) -> list[Object]:
         """Waits until both pods are at rest and equal, or their differences have outlasted a canary."""

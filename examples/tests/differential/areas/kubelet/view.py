@@ -49,6 +49,10 @@ def pod_view(player: PodPlayer) -> Object:
         if "deleted" in result and "waiting" in state:
             state["waitingWhenDeleted"] = state.pop("waiting")  # for intended.toml
 
+        modes = dig(result[f"container {name}"], "sees.modes", {})
+        for path in [each for each in modes if each.endswith("/token") and "container debug" in result]:
+            modes[f"{path}WhileDebugged"] = modes.pop(path)  # for intended.toml
+
     if status.get("message", "").startswith("Pod was rejected"):
         result = {"rejected": result}
 
@@ -83,6 +87,9 @@ def messages_by_reason(player: PodPlayer, level: str) -> Object | None:
             message = pattern.sub(wording, message)
 
         subject = dig(event, "involvedObject.fieldPath", "pod").removeprefix("spec.")
+        if message == "Readiness probe failed: " and player.has_event("Killing", subject):
+            continue  # the probe was killed with its container, before it wrote anything
+
         is_about_sandbox = event["reason"] == "DNSConfigForming" or "failed to construct FQDN" in message
         if is_about_sandbox and player.has_event("FailedMount") and not player.has_event("Pulled"):
             subject = "unmounted"  # for intended.toml
