@@ -246,6 +246,15 @@ def break_tie(stock: Player, product: Player, outcome: Outcome, difference: Diff
 
     if theirs in scores and scores[theirs] == scores.get(ours):
         recreate_pod(product, outcome, name, {"spec": {"nodeName": theirs}})
+        for player in (stock, product):
+            player.state["moved"] = name
+
+
+def without_moved_claims(player: Player, view: Object) -> Object:
+    """Drops which volumes the claims of a moved pod got, since they were chosen for its first node."""
+    pod = player.cluster.objects[player.namespace].get(("Pod", player.state.pop("moved", "")))
+    claims = {f"{PVC} {dig(each, 'persistentVolumeClaim.claimName')}" for each in dig(pod, "spec.volumes", [])}
+    return {key: bool(item["volume"]) if key in claims else item for key, item in view.items()}
 
 
 # One scenario runs at a time, since the scheduler must see no other scenario's nodes.
@@ -265,5 +274,7 @@ SCHEDULING = Area(
 AREAS = {
     "scheduler": SCHEDULING,
     "preemption": replace(SCHEDULING, generate=lambda rng: scheduling(rng, preempt=True)),
-    "scheduler-volumes": replace(SCHEDULING, generate=lambda rng: scheduling(rng, volumes=True)),
+    "scheduler-volumes": replace(
+        SCHEDULING, generate=lambda rng: scheduling(rng, volumes=True), without_choice=without_moved_claims
+    ),
 }
