@@ -170,7 +170,7 @@ fn plan(
             return Err(Refusal::NeedsForce("this machine is a node of a cluster: run `cluster leave` first, or use --force and `kubectl delete node`".into()));
         }
         Ok(_) => {
-            return Err(Refusal::NeedsForce("this machine is an etcd member, and the others may lose their quorum without it: run `cluster leave` first. \
+            return Err(Refusal::NeedsForce("this machine is a control plane node; if it is an etcd member, the others may lose their quorum without it: run `cluster leave` first. \
                 Use --force for the last member, or if the whole cluster goes"
                 .into()));
         }

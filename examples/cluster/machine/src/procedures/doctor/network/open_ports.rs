@@ -6,6 +6,7 @@ use kube_node::network::mesh::Mode;
 use crate::components::node::mesh;
 use crate::config::MachineConfig;
 use crate::host::pod_network::PodNetworkSpec;
+use crate::state::membership::{CLIENT_PORT, ControlPlaneMembership, PEER_PORT};
 
 /// Returns the commands for `firewall`, if it is ufw or firewalld.
 pub(super) fn commands(firewall: &str, machine: &MachineConfig) -> Option<String> {
@@ -33,10 +34,18 @@ fn ports(machine: &MachineConfig) -> Vec<String> {
         cluster.ingress_http_port,
         cluster.ingress_https_port,
     ];
-    let tcp = tcp.into_iter().filter(|port| *port != 0).map(|port| format!("{port}/tcp"));
+    let tcp = tcp.into_iter().filter(|port| *port != 0).chain(etcd_ports(machine));
+    let tcp = tcp.map(|port| format!("{port}/tcp"));
 
     let udp = mesh::config(&PodNetworkSpec::detect(machine), "").tunnel_ports();
     tcp.chain(udp.into_iter().map(|port| format!("{port}/udp"))).collect()
+}
+
+fn etcd_ports(machine: &MachineConfig) -> Vec<u16> {
+    match ControlPlaneMembership::read_etcd_member(&machine.data_dir) {
+        Ok(Some(_)) => vec![CLIENT_PORT, PEER_PORT],
+        _ => Vec::new(),
+    }
 }
 
 fn firewalld_changes(machine: &MachineConfig) -> Vec<String> {
@@ -64,4 +73,19 @@ fn firewalld_changes(machine: &MachineConfig) -> Vec<String> {
 fn accept_rule(pods: IpNet) -> String {
     let family = if pods.addr().is_ipv4() { "ipv4" } else { "ipv6" };
     format!("--add-rich-rule='rule family={family} destination address={pods} accept'")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn firewall_hint_opens_etcd_ports_only_on_a_member() {
+        let dir = tempfile::tempdir().unwrap();
+        let hint = || commands("ufw", &MachineConfig::new(dir.path())).unwrap();
+        assert!(!hint().contains("2379"));
+
+        ControlPlaneMembership::example().write(dir.path()).unwrap();
+        assert!(hint().contains("ufw allow 2379/tcp; ufw allow 2380/tcp"));
+    }
 }
