@@ -86,7 +86,7 @@ pub struct Flags {
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     pub ingress_https_port: u16,
     /// Install the Gateway API CRDs, if they are missing, and a GatewayClass named `cluster`. Gateways are
-    /// served on the same addresses and ports as Ingresses.
+    /// served at the addresses of Ingresses, and at load balancer addresses of their own.
     #[arg(long)]
     pub gateway_api: bool,
     /// Do not deploy the demo application at the first start.
