@@ -78,7 +78,8 @@ async fn kubectl_port_forward_reaches_pod_and_service() {
         let (_kubectl, ports) = start_port_forward(&cluster, over, "service/web :8000", 1).await;
         assert_eq!((ports[0].1, echo(ports[0].0, "hello").await.as_str()), (81, "hello"));
         let (mut kubectl, ports) = start_port_forward(&cluster, over, "pod/web :1", 1).await;
-        assert_eq!(echo(ports[0].0, "anybody?").await, "");
+        // No payload: if kubectl closed the connection before reading it, the kernel would reset the connection.
+        assert_eq!(echo(ports[0].0, "").await, "");
         // `kubectl port-forward` in this version exits after the first error.
         let mut errors = String::new();
         with_timeout(kubectl.stderr.take().unwrap().read_to_string(&mut errors)).await.unwrap();
