@@ -1,4 +1,4 @@
-"""The console's page in headless Chromium. .ci/end-to-end-console starts a cluster with shop.yaml, and then this."""
+"""The console's page in headless Chromium. .ci/scenarios/console starts a cluster with shop.yaml, and then this."""
 
 import json
 import os

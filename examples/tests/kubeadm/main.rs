@@ -13,7 +13,7 @@ use std::process::Command;
 use cluster::{Cluster, Origin};
 use shell::{assert_refused, progress, shell};
 
-const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/isolated");
+const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/lib/isolated");
 const IS_ISOLATED: &str = "KUBEADM_TEST_IS_ISOLATED";
 
 /// They go back in the same order, so that each of ours meets both API servers, as does each stock one.

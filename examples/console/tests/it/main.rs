@@ -1,4 +1,4 @@
-//! Tests the console's API against a cluster with simulated nodes. `.ci/end-to-end-console` tests the page in
+//! Tests the console's API against a cluster with simulated nodes. `.ci/scenarios/console` tests the page in
 //! Chromium.
 
 mod access;

@@ -1,4 +1,4 @@
-//! Two workers behind one masqueraded address. `.ci/end-to-end-paths` covers their pods' traffic.
+//! Two workers behind one masqueraded address. `.ci/scenarios/paths` covers their pods' traffic.
 
 use serde_json::json;
 use test_support::{require_programs, require_root};

@@ -109,7 +109,7 @@ def register(cluster: Cluster, port: int) -> None:
 def add_address() -> None:
     links = json.loads(subprocess.check_output(["ip", "-json", "address"]))
     if any(link["ifname"] != "lo" and link["addr_info"] for link in links):
-        raise HarnessError("the mock metrics API needs its own network namespace: use .ci/differential")
+        raise HarnessError("the mock metrics API needs its own network namespace: use .ci/checks/differential")
 
     subprocess.run(["ip", "address", "replace", f"{ADDRESS}/32", "dev", "lo"], check=True)
 

@@ -23,7 +23,7 @@ from .servers import NODE_IP, PROBE_PORT, ProbeHandler, RelayHandler, Server
 
 Runtime = Literal["containerd", "embedded"]
 
-ISOLATED = Path(__file__).parents[5] / ".ci" / "isolated"
+ISOLATED = Path(__file__).parents[5] / ".ci" / "lib" / "isolated"
 POD_CIDR = "10.244.0.0/22"
 GATES_ON_IN_1_36 = "--feature-gates=ContainerRestartRules=true,HostnameOverride=true,EnvFiles=true"
 RESOLV_CONF = "nameserver 192.0.2.53\nsearch lan.test. cluster.local\noptions timeout:1 ndots:2\noptions timeout:3\n"
