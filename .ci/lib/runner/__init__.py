@@ -1,0 +1,1 @@
+"""Runs the parts of .ci/parts. See .ci/README.md."""
