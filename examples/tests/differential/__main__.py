@@ -33,7 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seeds", type=seed_range, default="1-10", help="default: 1-10")
     add("--jobs", type=int, default=12, help="scenarios at once; the scheduler's always run one at a time")
     add("--batches", type=int, default=1, help="pairs of clusters at once")
-    add("--repeats", type=int, default=2, help="how often a difference must come again to count")
+    add("--repeats", type=int, default=6, help="replays in which stock may give a result that differed")
     add("--ignore", type=regex, default="(?!)", metavar="REGEX", help="play on past differences that match")
     add("--shrink", action="store_true", help="drop the steps that a difference does not need")
     add("--save", type=Path, metavar="FOLDER", help="write each scenario's steps and states here")

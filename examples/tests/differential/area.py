@@ -46,15 +46,15 @@ class Area:
     jobs: int | None = None
     # A scenario ends early if stock's error message contains this. List the fault in intended.toml.
     stock_fault: str = ""
-    # Recognizes such a fault in stock's and the product's view.
-    shows_stock_fault: Callable[[Object, Object], bool] | None = None
+    # Recognizes such a fault in stock's and the product's view, and returns the keys that it affects.
+    affected_by_stock_fault: Callable[[Object, Object], set[str]] | None = None
     # Tells from stock's player that there is no need to wait for a controller's heartbeat.
     settled: Callable[[Player], bool] | None = None
     # Gets stock's and the product's player while they differ, to align a choice that stock made at random.
     break_tie: Callable[[Player, Player, Outcome, Difference], None] | None = None
     # Removes from a view a random choice that cannot be aligned. A scenario ends early if nothing else differs.
     without_choice: Callable[[Player, Object], Object] | None = None
-    # Replaces the whole runner. It gets all of the area's scenarios, and yields an outcome for each.
+    # Replaces the whole runner. It gets all of the area's scenarios, and yields what `judge` says of each.
     runner: Callable[[Context, Area, list[Scenario]], Iterator[Outcome]] | None = None
 
 

@@ -12,7 +12,8 @@ from .player import Player
 from .scenario import Outcome
 from .values import Object, Step, dig
 from .views import event_view, response_view
-from .wait import HarnessError
+from .wait import HarnessError, StockStalled
+from .writes import may_diverge
 
 SETTLE_TIMEOUT = 6.0  # seconds without a change after which unequal states count as settled
 EVENT_TIMEOUT = 40.0  # the same if events differ: a controller writes them one at a time, for all scenarios
@@ -27,43 +28,54 @@ class Attempt:
     product: Player
 
     def run(self) -> None:
-        players = (self.stock, self.product)
         scenario = self.outcome.scenario
-        for player in players:
-            player.enter()
+        for player in (self.stock, self.product):
+            with player.cluster.attributing_timeouts():
+                player.enter()
 
         for index, step in enumerate(scenario.steps):
-            responses = [self.play(player, step) for player in players]
-            stock, product = self.settle() if self.area.programs and not step.get("no_wait") else ({}, {})
-            stock["response"], product["response"] = responses
-
-            if reason := self.reason_to_end(stock, product):
-                self.outcome.ended_at = reason
-                self.outcome.scenario = replace(scenario, steps=scenario.steps[:index])
-                return
-
+            stock, product = self.play_on_both(step)
             self.outcome.stock_states.append(stock)
-            self.context.record(self.outcome, differences(stock, product))
-            if self.outcome.found:
+            self.outcome.product_state = product
+            self.outcome.ended_at = self.reason_to_end(stock, product)
+
+            if not self.outcome.ended_at:
+                self.context.record(self.outcome, differences(stock, product))
+
+            if self.outcome.ended_at or self.outcome.found:
                 self.outcome.scenario = replace(scenario, steps=scenario.steps[: index + 1])
-                self.outcome.product_state = product
                 return
+
+    def play_on_both(self, step: Step) -> tuple[Object, Object]:
+        stock_response = self.play(self.stock, step)
+        product_response = self.play(self.product, step)
+        stock, product = self.settle() if self.area.programs and not step.get("no_wait") else ({}, {})
+        return stock | {"response": stock_response}, product | {"response": product_response}
 
     def reason_to_end(self, stock: Object, product: Object) -> str:
-        if self.area.stock_fault and self.area.stock_fault in dig(stock, "response.note", ""):
+        """Names the listed cause that leaves the clusters unlike, if it explains every difference."""
+        found = self.context.unlisted(self.outcome.scenario.area, stock, product)
+        is_marked = self.area.stock_fault and self.area.stock_fault in dig(stock, "response.note", "")
+        if is_marked and all(may_diverge(stock["response"], product["response"], each) for each in found):
             return "a fault of stock or another intended difference"
 
-        if self.area.shows_stock_fault and self.area.shows_stock_fault(stock, product):
+        if not found:
+            return ""
+
+        affected = self.area.affected_by_stock_fault
+        if affected and {each.path[0] for each in found} <= affected(stock, product):
             return "a fault of stock"
 
         mask = self.area.without_choice
-        if mask and stock != product and mask(self.stock, stock) == mask(self.product, product):
+        if mask and mask(self.stock, stock) == mask(self.product, product):
             return "a random choice of stock"
 
         return ""
 
     def play(self, player: Player, step: Step) -> Any:
-        response = player.play(step)
+        with player.cluster.attributing_timeouts():
+            response = player.play(step)
+
         if self.area.response_view:
             return self.area.response_view(player, response)
 
@@ -83,6 +95,8 @@ class Attempt:
 
         while self.stock.cluster.processes and time.monotonic() < begun + 400:
             time.sleep(min(self.area.quiet / 2, 0.2))
+            self.product.cluster.check_crashes()
+
             changed_at = max(begun, *(player.cluster.changed_at[player.namespace] for player in players))
             idle = time.monotonic() - changed_at
             heartbeats = min(sum(at > changed_at for at in player.cluster.heartbeats[-20:]) for player in players)
@@ -94,11 +108,7 @@ class Attempt:
             if changed_at != seen_at:
                 seen_at = changed_at
                 stock, product = (self.view(player) for player in players)
-                found = [
-                    each
-                    for each in differences(stock, product)
-                    if not self.context.is_ignored(self.outcome.scenario.area, each)
-                ]
+                found = self.context.unlisted(self.outcome.scenario.area, stock, product)
                 if not found and "busy" not in stock:
                     return stock, product
 
@@ -110,6 +120,9 @@ class Attempt:
                         self.area.break_tie(self.stock, self.product, self.outcome, difference)
             elif idle >= timeout + self.area.quiet and heartbeats >= 5:
                 return stock, product
+
+        if max(self.stock.cluster.heartbeats, default=0) < begun:
+            raise StockStalled("its controllers answered no heartbeat")
 
         raise HarnessError("the clusters did not settle")
 

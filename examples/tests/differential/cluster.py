@@ -5,24 +5,27 @@ import itertools
 import json
 import os
 import re
+import signal
 import socket
 import ssl
 import subprocess
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from .config import API_SERVER, CONTROLLERS, DEFAULT_CONFIG, GATES_ON_IN_1_35, SCHEDULER, ClusterConfig
+from .crashes import Crash, CrashMonitor
 from .fixtures import shared_objects
 from .kinds import url
 from .shapes import create, pod_spec
 from .values import Object, Step, condition, dig, text, without_volatile_text
-from .wait import HarnessError, wait_for
+from .wait import HarnessError, StockStalled, wait_for
 
 VERBS = {
     "get": ("GET", "json"),
@@ -34,6 +37,7 @@ VERBS = {
     "json": ("PATCH", "json-patch+json"),
     "apply": ("PATCH", "apply-patch+yaml"),
 }
+SYSTEM_ETCD = Path("etcd")
 PORTS = iter(range(20000, 30000))  # below the ephemeral range, where a connection could take one before its server
 
 
@@ -62,6 +66,7 @@ class Cluster:
         self.store_url = f"http://127.0.0.1:{free_port()}"
         self.token = os.urandom(16).hex()
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.monitors: list[CrashMonitor] = []  # of the product's programs, including stopped ones
         self.objects: dict[str, dict[tuple[str, str], Object]] = defaultdict(dict)  # by namespace, kind and name
         self.changed_at: dict[str, float] = defaultdict(float)  # by namespace
         self.first_rejection: dict[str, str] = {}  # the scheduler's first message, by pod UID
@@ -131,10 +136,35 @@ class Cluster:
         if self.closed:
             raise HarnessError("the cluster is closed")
 
-        with (self.home / f"{name}.log").open("ab") as log:
+        path = self.home / f"{name}.log"
+        with path.open("ab") as log:
+            offset = log.tell()
             command = [str(binary), *flags.split()]
             environment = os.environ | {"GOGC": "300"}
-            self.processes[name] = subprocess.Popen(command, cwd=self.home, env=environment, stdout=log, stderr=log)
+            process = subprocess.Popen(command, cwd=self.home, env=environment, stdout=log, stderr=log)
+
+        self.processes[name] = process
+        if binary != SYSTEM_ETCD and not is_stock(binary):
+            self.monitors.append(CrashMonitor(binary.name, process, path, offset))
+
+    def check_crashes(self) -> None:
+        if crashes := [crash for monitor in self.monitors if (crash := monitor.poll())]:
+            raise Crash("\n".join(crashes))
+
+    @contextmanager
+    def attributing_timeouts(self) -> Iterator[None]:
+        """Turns a timeout into StockStalled if no program of the product has run in this cluster."""
+        try:
+            yield
+        except TimeoutError as error:
+            if self.monitors:
+                raise
+
+            raise StockStalled(str(error)) from error
+
+    @cached_property
+    def has_stock_controllers(self) -> bool:
+        return is_stock(self.binaries / CONTROLLERS)
 
     def boot(self) -> None:
         stores = (self.binaries / name for name in ("kube-store", "etcd"))
@@ -144,7 +174,7 @@ class Cluster:
             f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer} --initial-cluster=default={peer} "
             "--unsafe-no-fsync"
         )
-        self.spawn("store", next(filter(Path.exists, stores), Path("etcd")), flags)
+        self.spawn("store", next(filter(Path.exists, stores), SYSTEM_ETCD), flags)
         self.start(API_SERVER)
 
         for step in shared_objects():
@@ -194,6 +224,7 @@ class Cluster:
         self.spawn(program, binary, self.config.command_line(program, self.flags(program, stock), stock=stock))
 
         def get(path: str) -> tuple[int, Object]:
+            self.check_crashes()
             if self.processes[program].poll() is not None:
                 raise HarnessError(f"{binary} exited: {(self.home / f'{program}.log').read_text()[-1000:]}")
 
@@ -214,6 +245,10 @@ class Cluster:
 
     def stop(self, program: str) -> None:
         if process := self.processes.pop(program, None):
+            for monitor in self.monitors:
+                if monitor.process is process:
+                    monitor.expect_exit(-signal.SIGKILL)
+
             process.kill()
             process.wait()
 

@@ -9,10 +9,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from .cluster import Cluster
-from .compare import Difference
+from .compare import Difference, differences
 from .config import DEFAULT_CONFIG, ClusterConfig
 from .intended import intended_patterns
+from .races import is_listed_race
 from .scenario import Outcome
+from .values import Object
 
 NAMESPACES = map("tw{:05}".format, itertools.count())
 
@@ -26,7 +28,7 @@ class Context:
 
     @contextmanager
     def cluster(self, binaries: Path, name: str, config: ClusterConfig = DEFAULT_CONFIG) -> Iterator[Cluster]:
-        """Yields a cluster that `prepare` starts, and stops it afterwards."""
+        """Yields a cluster that `prepare` starts, and stops it afterwards. Then raises any crash in it."""
         cluster = Cluster(binaries, self.home / name, not self.options.no_rbac, config)
         self.clusters.add(cluster)
         cluster.closed = self.closed
@@ -39,14 +41,24 @@ class Context:
             if not self.options.keep:
                 shutil.rmtree(cluster.home / "store", ignore_errors=True)
 
+            cluster.check_crashes()
+
     def is_ignored(self, area: str, difference: Difference) -> bool:
         return any(map(difference.matches, [self.options.ignore, *intended_patterns(area)]))
 
+    def is_listed(self, area: str, difference: Difference) -> bool:
+        return self.is_ignored(area, difference) or is_listed_race(area, difference)
+
+    def unlisted(self, area: str, stock: Object, product: Object) -> list[Difference]:
+        return [each for each in differences(stock, product) if not self.is_listed(area, each)]
+
     def record(self, outcome: Outcome, found: Iterable[Difference]) -> None:
-        """Adds differences to an outcome, which differs unless all are intended or ignored."""
+        """Adds differences to an outcome, which differs unless all are listed."""
         for difference in found:
             if self.is_ignored(outcome.scenario.area, difference):
                 outcome.ignored.setdefault(difference.kind, difference)
+            elif is_listed_race(outcome.scenario.area, difference):
+                outcome.races.setdefault(difference.kind, difference)
             else:
                 outcome.found.append(difference)
                 outcome.verdict = "differ"

@@ -7,6 +7,7 @@ from collections import Counter
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+from .judge import run_failure
 from .scenario import Outcome
 from .values import text
 
@@ -37,7 +38,9 @@ def write_outcome(outcome: Outcome, folder: Path | None) -> None:
     if outcome.verdict != "agree":
         print(f"{outcome.verdict.upper()} {scenario.name} at step {len(scenario.steps)} {outcome.note}")
         print(f"    after {text(scenario.steps[-1:])[:240]}")
-        for difference in list({each.kind: each for each in outcome.found}.values())[:8]:
+        print(f"    attempts: {', '.join(outcome.attempts)}")
+        by_kind = {each.kind: each for each in outcome.found} or outcome.races
+        for difference in list(by_kind.values())[:8]:
             print(f"    {difference}")
 
         sys.stdout.flush()
@@ -61,8 +64,12 @@ def summarize(outcomes: list[Outcome]) -> bool:
 
     for outcome in outcomes:
         if outcome.is_failure:
-            print(f"FAILED {outcome.scenario.name}: {outcome.found[0] if outcome.found else outcome.note[-400:]}")
+            cause = outcome.found[0] if outcome.verdict == "differ" else outcome.note
+            print(f"FAILED {outcome.scenario.name}: {cause}")
+        elif outcome.verdict == "undecided":
+            print(f"UNDECIDED {outcome.scenario.name}: {outcome.note}")
 
-    counted = [outcome.verdict for outcome in outcomes if outcome.verdict != "race"]
-    print(f"{counted.count('agree')}/{len(counted)} scenarios agree")
-    return set(counted) == {"agree"}
+    failure = run_failure(outcomes)
+    print(f"{len(outcomes)} scenarios: {count_verdicts(outcomes)}")
+    print(f"FAILED: {failure}" if failure else "PASSED")
+    return not failure

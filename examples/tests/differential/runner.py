@@ -1,8 +1,6 @@
 """The default runner, which plays scenarios on a pair of clusters."""
 
-import http.client
 import time
-import traceback
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import ExitStack
@@ -11,11 +9,11 @@ from dataclasses import dataclass, replace
 from .area import Area, all_areas
 from .attempt import Attempt
 from .cluster import Cluster
-from .compare import differences
 from .context import NAMESPACES, Context
+from .judge import judge
 from .player import Player
+from .pressure import PressureMeter
 from .scenario import Outcome, Scenario
-from .wait import HarnessError
 
 
 def run_on_pair(context: Context, area: Area, scenarios: list[Scenario]) -> Iterator[Outcome]:
@@ -28,8 +26,10 @@ def run_on_pair(context: Context, area: Area, scenarios: list[Scenario]) -> Iter
         stock = stack.enter_context(context.cluster(context.options.stock, f"{name}/stock", area.config))
         product = stack.enter_context(context.cluster(context.options.product, f"{name}/product", area.config))
         with ThreadPoolExecutor() as pool:
-            for started in [pool.submit(cluster.prepare, area.programs, kinds) for cluster in (stock, product)]:
-                started.result()
+            stock_started = pool.submit(stock.prepare, area.programs, kinds)
+            product.prepare(area.programs, kinds)
+            with stock.attributing_timeouts():
+                stock_started.result()
 
         if area.setup:
             stack.enter_context(area.setup(stock))
@@ -58,25 +58,15 @@ class PairRunner:
         return replace(outcome, seconds=time.monotonic() - begun)
 
     def evaluate(self, scenario: Scenario) -> Outcome:
-        first = self.attempt(scenario)
-        if first.verdict != "differ":
-            return first
+        """Replays a scenario that differs, at two speeds, until stock has given each result of the product."""
+        attempts = [self.attempt(scenario)]
+        outcome = judge(attempts, self.context.is_listed)
 
-        for _ in range(self.context.options.repeats):
-            again = self.attempt(first.scenario, slowly=True)
-            if again.verdict == "error":
-                return again
+        while outcome.verdict == "differ" and len(attempts) <= self.context.options.repeats:
+            attempts.append(self.attempt(outcome.scenario, slowly=len(attempts) % 2 == 0))
+            outcome = judge(attempts, self.context.is_listed)
 
-            if not {each.kind for each in first.found} & {each.kind for each in again.found}:
-                steady = not any(differences(first.stock_states[: len(again.stock_states)], again.stock_states))
-                return replace(first, verdict="race", note=f"{'the product' if steady else 'stock'} varies")
-
-            if any(
-                each.stock == other.product for each in first.found for other in again.found if each.path == other.path
-            ):
-                return replace(first, verdict="race", note="stock varies")
-
-        return self.shrink(first) if self.context.options.shrink else first
+        return self.shrink(outcome) if outcome.verdict == "differ" and self.context.options.shrink else outcome
 
     def shrink(self, outcome: Outcome) -> Outcome:
         """Drops each step without which the same kind of difference remains."""
@@ -89,22 +79,27 @@ class PairRunner:
         return outcome
 
     def attempt(self, scenario: Scenario, slowly: bool = False) -> Outcome:
-        area = all_areas()[scenario.area]
-        namespace = next(NAMESPACES)
-        area = replace(area, quiet=area.quiet * (2 if slowly else 1))
-        stock = Player(self.stock, namespace)
-        product = Player(self.product, namespace)
         outcome = Outcome(scenario)
-        attempt = Attempt(self.context, outcome, area, stock, product)
+        meter = PressureMeter()
 
         try:
             try:
-                attempt.run()
+                self.play(outcome, slowly)
             finally:
-                attempt.clean_up()
-        except (HarnessError, OSError, http.client.HTTPException) as error:
-            return replace(outcome, verdict="error", note=str(error))
-        except Exception:  # a fault in one area must not end a long run
-            return replace(outcome, verdict="error", note=traceback.format_exc())
+                self.stock.check_crashes()
+                self.product.check_crashes()
+        except Exception as error:  # a fault in one area must not end a long run
+            return outcome.interrupted(error, meter.read())
 
         return outcome
+
+    def play(self, outcome: Outcome, slowly: bool) -> None:
+        area = all_areas()[outcome.scenario.area]
+        area = replace(area, quiet=area.quiet * (2 if slowly else 1))
+        namespace = next(NAMESPACES)
+        attempt = Attempt(self.context, outcome, area, Player(self.stock, namespace), Player(self.product, namespace))
+
+        try:
+            attempt.run()
+        finally:
+            attempt.clean_up()

@@ -9,6 +9,10 @@ class HarnessError(Exception):
     """A scenario could not be played, which says nothing about agreement."""
 
 
+class StockStalled(HarnessError):
+    """Stock missed a deadline, through no fault of the product."""
+
+
 def wait_for(what: str, condition: Callable[[], object], seconds: float = 400) -> None:
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
@@ -18,4 +22,4 @@ def wait_for(what: str, condition: Callable[[], object], seconds: float = 400) -
 
         time.sleep(0.2)
 
-    raise HarnessError(f"timed out waiting for {what}")
+    raise TimeoutError(f"timed out waiting for {what}")

@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import Any
 
+from .compare import Difference
 from .kinds import url
 from .normalize import scrubbed
 from .player import Player
@@ -41,6 +42,14 @@ def write_view(player: Player, response: Any) -> Any:
         view["note"] = f"{DIVERGES}: the write replaced a map that had become null"
 
     return view
+
+
+def may_diverge(stock: Object, product: Object, difference: Difference) -> bool:
+    """Tells whether a difference can follow from the cause for which stock's response is marked with DIVERGES."""
+    if stock["code"] != product["code"]:
+        return bool(stock["code"] >= 400 and product["code"] < 500)
+
+    return True
 
 
 def null_maps(item: Object | None) -> int:

@@ -2,17 +2,12 @@
 
 from collections.abc import Iterator
 from random import Random
-from typing import Any
 
 from ..area import Area
 from ..kinds import PV, PVC
-from ..player import Player
 from ..pod_steps import pods
 from ..shapes import SELECT_WEB, WEB, Some, call, change, claim_spec, create, no_wait, node, pod_spec, volume_spec
 from ..values import Object, Shape, dig
-from ..views import response_view
-
-SKIPS_RESERVED = "may skip the reserved volume"
 
 
 def volume_binding(rng: Random) -> Iterator[Shape]:
@@ -38,44 +33,51 @@ def volume_binding(rng: Random) -> Iterator[Shape]:
     yield from [(remove, remove, use, create(PVC, claims, spec=spec), change(PV, volumes, claimRef=None))] * 7
 
 
-def may_skip_reserved_volume(claim: Object, volumes: list[Object]) -> bool:
+def skipped_reserved_volume(claim: str, stock: Object, product: Object) -> bool:
     """Stock searches volumes in groups of equal access modes, and stops at the first group with a match."""
-    name = claim["metadata"]["name"]
-    specs = [each["spec"] for each in volumes if set(each["spec"]["accessModes"]) >= set(claim["spec"]["accessModes"])]
-    reserved = [set(each["accessModes"]) for each in specs if dig(each, "claimRef.name") == name]
-    usable = [set(each["accessModes"]) for each in specs if dig(each, "claimRef.name", name) == name]
-    return any(one != other and len(other) <= len(one) for one in reserved for other in usable)
+    reserved = dig(stock, f"{volume_of(product, claim)}.spec")
+    taken = dig(stock, f"{volume_of(stock, claim)}.spec")
+    if not taken or holder_of(stock, volume_of(product, claim)) != claim:
+        return False
+
+    reserved_modes = set(reserved["accessModes"])
+    taken_modes = set(taken["accessModes"])
+    return taken_modes != reserved_modes and len(taken_modes) <= len(reserved_modes)
 
 
-def binding_response(player: Player, response: Any) -> Any:
-    is_new_claim = dig(response, "code") == 201 and dig(response, "object.kind") == PVC
-    if is_new_claim and may_skip_reserved_volume(response["object"], player.all(PV)):
-        return {"code": 201, "note": SKIPS_RESERVED}
-
-    return response_view(player, response)
-
-
-def took_bound_volume(stock: Object, product: Object) -> bool:
+def took_bound_volume(claim: str, stock: Object, product: Object) -> bool:
     """Tells whether stock gave away or deleted the volume of a claim that the product keeps bound to it."""
-    for key, claim in stock.items():
-        if dig(claim, "status.phase") == "Lost" and dig(product, f"{key}.status.phase") == "Bound":
-            volume = f"{PV} {claim['spec']['volumeName']}"
-            holder = f"{volume}.spec.claimRef.name"
-            name = claim["metadata"]["name"]
-            deleted = volume not in stock and dig(product, f"{volume}.metadata.deletionTimestamp")
-            if dig(product, holder) == name and (deleted or dig(stock, holder, name) != name):
-                return True
+    volume = volume_of(product, claim)
+    if dig(stock, f"{claim}.status.phase") != "Lost" or volume_of(stock, claim) != volume:
+        return False
 
-    return False
+    deleted = volume not in stock and dig(product, f"{volume}.metadata.deletionTimestamp")
+    return bool(deleted) or holder_of(stock, volume) in stock.keys() - {claim}
+
+
+def affected_by_stock_fault(stock: Object, product: Object) -> set[str]:
+    affected: set[str] = set()
+    for claim in product:
+        volume = volume_of(product, claim)
+        if dig(product, f"{claim}.status.phase") != "Bound" or holder_of(product, volume) != claim:
+            continue
+
+        if skipped_reserved_volume(claim, stock, product) or took_bound_volume(claim, stock, product):
+            affected |= {claim, volume, volume_of(stock, claim), holder_of(stock, volume)}
+
+    return affected
+
+
+def volume_of(view: Object, claim: str) -> str:
+    return f"{PV} {dig(view.get(claim), 'spec.volumeName')}"
+
+
+def holder_of(view: Object, volume: str) -> str:
+    return f"{PVC} {dig(view.get(volume), 'spec.claimRef.name')}"
 
 
 AREAS = {
     "binding": Area(
-        volume_binding,
-        f"{PV} {PVC} Pod",
-        response_view=binding_response,
-        cleanup=f"Pod {PVC} {PV}",
-        stock_fault=SKIPS_RESERVED,
-        shows_stock_fault=took_bound_volume,
+        volume_binding, f"{PV} {PVC} Pod", cleanup=f"Pod {PVC} {PV}", affected_by_stock_fault=affected_by_stock_fault
     )
 }

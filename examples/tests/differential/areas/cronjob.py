@@ -80,7 +80,7 @@ def cron_view(player: Player, _: list[str]) -> Object:
 
     # With a stale cache, stock misses a Job that it has deleted itself.
     events = event_view(player)
-    for key in [key for key in events if "SuccessfulDelete" in key]:
+    for key in [key for key in events if "SuccessfulDelete" in key and player.cluster.has_stock_controllers]:
         events.pop(key.replace("SuccessfulDelete Deleted job", "MissingJob Active job went missing:"), None)
 
     return controller_view(player, ["CronJob", "Job"]) | events | {"lastScheduleTime": times}

@@ -46,14 +46,18 @@ def deployments(rng: Random) -> Iterator[Shape]:
         yield {"do": "sleep", "seconds": 4}
 
 
-def pruned_while_scaling_up(stock: Object, product: Object) -> bool:
-    """Tells whether stock deleted a paused Deployment's last ReplicaSet, which the product has scaled up."""
+def pruned_while_scaling_up(stock: Object, product: Object) -> set[str]:
+    """Recognizes that stock deleted a paused Deployment's last ReplicaSet, which the product has scaled up."""
     spec = dig(stock, "Deployment w.spec", {})
     if not spec.get("paused") or spec["revisionHistoryLimit"] or any(key.startswith("ReplicaSet ") for key in stock):
-        return False
+        return set()
 
     sizes = [item["spec"]["replicas"] for key, item in product.items() if key.startswith("ReplicaSet ")]
-    return any(sizes) and sizes == [spec["replicas"]]
+    is_scaled_up = any(sizes) and sizes == [spec["replicas"]] == [dig(product, "Deployment w.status.replicas")]
+    if not is_scaled_up or dig(product, "Deployment w.spec") != spec:
+        return set()
+
+    return {key for key in stock | product if key.startswith(("Deployment ", "ReplicaSet ", "Pod ", "Event/ReplicaSet/"))}
 
 
 def without_sizes(message: str) -> str:
@@ -70,6 +74,6 @@ def deployment_view(player: Player, kinds: list[str]) -> Object:
 
 AREAS = {
     "deployment": Area(
-        deployments, "Deployment ReplicaSet Pod Event", deployment_view, shows_stock_fault=pruned_while_scaling_up
+        deployments, "Deployment ReplicaSet Pod Event", deployment_view, affected_by_stock_fault=pruned_while_scaling_up
     )
 }

@@ -58,8 +58,8 @@ def owners_of(item: Object) -> dict[str, bool]:
     return {f"{each['kind']} {each['name']}": each["blockOwnerDeletion"] for each in references}
 
 
-def saw_false_cycle(stock: Object, product: Object) -> bool:
-    """Tells whether stock unblocked an object's owners because of a dependent whose foreground deletion is over."""
+def in_false_cycle(stock: Object, product: Object) -> Iterator[str]:
+    """Yields the objects whose owners stock unblocked because of a dependent whose foreground deletion is over."""
     for key in stock.keys() & product.keys():
         blocking = owners_of(product[key])
         is_unblocked = any(blocking.values()) and owners_of(stock[key]) == dict.fromkeys(blocking, False)
@@ -67,28 +67,37 @@ def saw_false_cycle(stock: Object, product: Object) -> bool:
         finalizers = [each["finalizers"] for each in dependents if "deletionTimestamp" in each]
 
         if is_unblocked and finalizers and not any("foregroundDeletion" in each for each in finalizers):
-            return True
-
-    return False
+            yield key
 
 
-def missed_new_dependent(stock: Object, product: Object) -> bool:
-    """Tells whether only stock has left an object alone whose owners all wait in foreground deletion."""
+def missed_dependents(stock: Object, product: Object) -> Iterator[str]:
+    """Yields the objects that only stock has left alone although all their owners wait in foreground deletion."""
     for key in stock.keys() - product.keys():
         finalizers = [dig(stock, f"{owner}.metadata.finalizers", []) for owner in owners_of(stock[key])]
         is_garbage = finalizers and all("foregroundDeletion" in each for each in finalizers)
         if is_garbage and not dig(stock[key], "metadata.deletionTimestamp"):
-            return True
-
-    return False
+            yield key
 
 
-def shows_stock_fault(stock: Object, product: Object) -> bool:
-    return saw_false_cycle(stock, product) or missed_new_dependent(stock, product)
+def reachable(keys: set[str], edges: set[tuple[str, str]]) -> set[str]:
+    found = keys | {end for start, end in edges if start in keys}
+    return keys if found == keys else reachable(found, edges)
+
+
+def affected_by_stock_fault(stock: Object, product: Object) -> set[str]:
+    """Both faults decide whether an object's owners go. A missed object also keeps its dependents."""
+    to_owner = {(key, owner) for view in (stock, product) for key, item in view.items() for owner in owners_of(item)}
+    to_dependent = {(owner, key) for key, owner in to_owner}
+
+    kept = reachable(set(missed_dependents(stock, product)), to_dependent)
+    return reachable(kept | set(in_false_cycle(stock, product)), to_owner)
 
 
 AREAS = {
     "garbage": Area(
-        garbage, "ConfigMap Secret Widget", break_tie=repeat_foreground_deletion, shows_stock_fault=shows_stock_fault
+        garbage,
+        "ConfigMap Secret Widget",
+        break_tie=repeat_foreground_deletion,
+        affected_by_stock_fault=affected_by_stock_fault,
     )
 }

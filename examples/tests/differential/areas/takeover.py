@@ -15,6 +15,7 @@ from ..cluster import Cluster
 from ..compare import differences
 from ..config import API_SERVER, CONTROLLERS
 from ..context import NAMESPACES, Context
+from ..judge import judge
 from ..kinds import PVC
 from ..player import Player
 from ..pod_steps import ALL_READY, REAP
@@ -22,9 +23,10 @@ from ..scenario import Outcome, Scenario
 from ..shapes import WEB, Some, claim_spec, create, node, set_image, template, workload
 from ..values import Object, Shape, dig
 from ..views import controller_view
-from ..wait import wait_for
+from ..wait import HarnessError, wait_for
 
 WORKLOADS = "Deployment StatefulSet DaemonSet Job"
+CLUSTER_NUMBERS = itertools.count()
 
 
 def live_workload(rng: Random) -> Iterator[Shape]:
@@ -67,7 +69,12 @@ def live_workload(rng: Random) -> Iterator[Shape]:
 
 def wait_until_quiet(cluster: Cluster, seconds: float) -> None:
     begun = time.monotonic()
-    wait_for("quiet", lambda: max(cluster.heartbeats, default=0) > max([begun, *cluster.changed_at.values()]) + seconds)
+
+    def is_quiet() -> bool:
+        cluster.check_crashes()
+        return max(cluster.heartbeats, default=0) > max([begun, *cluster.changed_at.values()]) + seconds
+
+    wait_for("quiet", is_quiet)
 
 
 def inventory(cluster: Cluster, area: Area) -> dict[str, Object]:
@@ -84,10 +91,9 @@ def inventory(cluster: Cluster, area: Area) -> dict[str, Object]:
 def workload_view(player: Player) -> Object:
     view = controller_view(player, WORKLOADS.split())
 
-    # Which of these stock reports depends on whether its controller sees the new ReplicaSet before the first pod.
-    progressing = dig(view, "Deployment w.status.conditions.Progressing", {})
-    if progressing.get("reason") in ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated"):
-        progressing.update(reason="<in progress>", message="")
+    # races.toml accepts a reason only with its own message.
+    if progressing := dig(view, "Deployment w.status.conditions.Progressing"):
+        progressing["reason"] += f" {progressing.pop('message', '')}"
 
     return view
 
@@ -115,12 +121,12 @@ def swap(cluster: Cluster, programs: tuple[str, ...], binaries: Path) -> None:
         cluster.start(program, binaries)
 
 
-def take_over(swapped: tuple[str, ...], context: Context, area: Area, scenarios: list[Scenario]) -> Iterator[Outcome]:
+def attempt(swapped: tuple[str, ...], context: Context, area: Area, scenarios: list[Scenario]) -> list[Outcome]:
     """Plays each scenario under stock, swaps, plays it again in a second namespace, and swaps back."""
-    outcomes = [Outcome(scenario) for scenario in scenarios]
+    outcomes = [Outcome(scenario, note="read: before | after", stock_states=[{}]) for scenario in scenarios]
     played: list[tuple[str, Player, Outcome]] = []
 
-    with context.cluster(context.options.stock, scenarios[0].area) as cluster:
+    with context.cluster(context.options.stock, f"{scenarios[0].area}-{next(CLUSTER_NUMBERS)}") as cluster:
         cluster.prepare(area.programs, f"{area.kinds} {WORKLOADS}")
 
         for creator, successor in (("stock", "product"), ("product", "stock")):
@@ -128,20 +134,47 @@ def take_over(swapped: tuple[str, ...], context: Context, area: Area, scenarios:
             before = inventory(cluster, area)
             for player, outcome in zip(players, outcomes):
                 played.append((creator, player, outcome))
-                outcome.stock_states.append(workload_view(player))
+                state = outcome.stock_states[0] if creator == "stock" else outcome.product_state
+                state["second-copy"] = workload_view(player)
 
             swap(cluster, swapped, getattr(context.options, successor))
 
             after = inventory(cluster, area)
             for origin, player, outcome in played:
                 label = f"made-by-{origin}-passed-to-{successor}"
-                changes = differences(before[player.namespace], after[player.namespace])
-                context.record(outcome, (replace(each, path=(label, *each.path)) for each in changes))
+                record_changes(outcome, label, before[player.namespace], after[player.namespace])
 
     for outcome in outcomes:
-        first, second = outcome.stock_states
-        context.record(outcome, differences(first, second, ("second-copy",)))
-        yield replace(outcome, note="read: before | after")
+        context.record(outcome, differences(outcome.stock_states[0], outcome.product_state))
+
+    return outcomes
+
+
+def record_changes(outcome: Outcome, label: str, before: Object, after: Object) -> None:
+    """Records what a swap changed. No replay can excuse it, since stock's side is always empty."""
+    if not before:
+        raise HarnessError(f"{outcome.scenario.name} made nothing to take over")
+
+    outcome.stock_states[0][label] = []
+    outcome.product_state[label] = [str(change) for change in differences(before, after)]
+
+
+def take_over(swapped: tuple[str, ...], context: Context, area: Area, scenarios: list[Scenario]) -> Iterator[Outcome]:
+    attempts: dict[str, list[Outcome]] = defaultdict(list)
+
+    while scenarios:
+        played = attempt(swapped, context, area, scenarios)
+        scenarios = []
+
+        for latest in played:
+            own = attempts[latest.scenario.name]
+            own.append(latest)
+            outcome = judge(own, context.is_listed)
+
+            if outcome.verdict == "differ" and len(own) <= context.options.repeats:
+                scenarios.append(outcome.scenario)
+            else:
+                yield outcome
 
 
 TAKEOVER = Area(live_workload, f"Pod ReplicaSet ControllerRevision EndpointSlice {PVC}", quiet=1.3)

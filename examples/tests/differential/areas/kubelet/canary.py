@@ -42,6 +42,7 @@ def has_run(player: PodPlayer, name: str) -> bool:
     if player.api.cluster.closed:
         raise HarnessError("the cluster is closed")
 
+    player.api.cluster.check_crashes()
     pod = player.api.cluster.objects[player.api.namespace].get(("Pod", name))
     reasons = {event["reason"] for event in player.events() if event["involvedObject"]["name"] == name}
     return dig(pod, "status.phase") == "Succeeded" and "Started" in reasons

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Literal
 
 from ...cluster import Cluster, is_stock
+from ...crashes import CrashMonitor
 from ...kinds import url
 from ...shapes import create
 from ...values import Object, condition, text
@@ -67,6 +68,11 @@ class Node:
             pipe = subprocess.PIPE
             process = subprocess.Popen(self.command(), bufsize=0, cwd=self.home, stdin=pipe, stdout=pipe, stderr=log)
             stack.enter_context(process)
+            if not is_stock(self.kubelet):
+                monitor = CrashMonitor("kubelet", process, self.home / "kubelet.log")
+                self.cluster.monitors.append(monitor)
+                stack.callback(monitor.expect_exit, 0)
+
             if not (process.stdin and process.stdout and process.stdout.readline()):
                 raise self.failure()
 

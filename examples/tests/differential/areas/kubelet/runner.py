@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from ...area import Area
-from ...compare import Difference, differences
+from ...compare import differences
 from ...config import API_SERVER, ClusterConfig
 from ...context import NAMESPACES, Context
 from ...player import Player
 from ...runner import PairRunner
 from ...scenario import Outcome, Scenario
 from ...values import Object, Step, dig
-from ...wait import HarnessError
+from ...wait import HarnessError, StockStalled
 from .canary import Canary
 from .events import EventLog
 from .node import GATES_ON_IN_1_36, Node, Runtime, can_run_nodes
@@ -35,7 +35,9 @@ def run_on_nodes(runtime: Runtime, context: Context, area: Area, scenarios: list
 
     options = context.options
     with context.cluster(options.stock, scenarios[0].area, CONFIG) as cluster:
-        cluster.prepare((), "Pod")
+        with cluster.attributing_timeouts():
+            cluster.prepare((), "Pod")
+
         stock = Node(cluster, "stock-node", options.stock / "kubelet", "containerd")
         product = Node(cluster, "product-node", options.product / "kubelet", runtime)
         log = EventLog(cluster)
@@ -53,19 +55,15 @@ class NodePairRunner(PairRunner):
     new_players: Callable[[], list[PodPlayer]]
     canary: Canary
 
-    def attempt(self, scenario: Scenario, slowly: bool = False) -> Outcome:
+    def play(self, outcome: Outcome, slowly: bool) -> None:
         players = self.new_players()
-        outcome = Outcome(scenario, note=f"in {' and '.join(player.api.namespace for player in players)}")
+        outcome.note = f"in {' and '.join(player.api.namespace for player in players)}"
 
         try:
             PodAttempt(self.context, outcome, players, self.canary).run()
-        except (HarnessError, OSError) as error:
-            return replace(outcome, verdict="error", note=str(error)[-600:])
         finally:
             for player in players:
                 player.remove()
-
-        return outcome
 
 
 @dataclass
@@ -82,33 +80,39 @@ class PodAttempt:
 
         for index, step in enumerate(scenario.steps):
             if not any([player.play(step) for player in self.players]):
+                self.outcome.stock_states.append({})
                 continue
 
             stock, product = self.settle()
-            if self.stock_forgot_restart(step):
-                self.outcome.ended_at = "a fault of stock"
-                self.outcome.scenario = replace(scenario, steps=scenario.steps[:index])
-                return
-
             self.outcome.stock_states.append(stock)
             self.outcome.product_state = product
-            self.context.record(self.outcome, differences(stock, product))
-            if self.outcome.found:
+
+            if self.stock_forgot_restart(step, stock, product):
+                self.outcome.ended_at = "a fault of stock"
+            else:
+                self.context.record(self.outcome, differences(stock, product))
+
+            if self.outcome.ended_at or self.outcome.found:
                 self.outcome.scenario = replace(scenario, steps=scenario.steps[: index + 1])
                 return
 
             if not stock["at-rest"]:
-                raise HarnessError(f"neither pod came to rest after {step['do']}")
+                raise StockStalled(f"neither pod came to rest after {step['do']}")
 
-    def stock_forgot_restart(self, step: Step) -> bool:
+    def stock_forgot_restart(self, step: Step, stock_view: Object, product_view: Object) -> bool:
         """Tells whether a back-off kept only stock from restarting a container that its liveness probe stopped."""
-        if step.get("probe") != "livenessProbe":
+        if step.get("probe") != "livenessProbe" or not product_view["at-rest"]:
             return False
 
         stock, product = self.players
         name = step["container"]
+        found = self.context.unlisted(self.outcome.scenario.area, stock_view, product_view)
+        unexplained = {each.path[0] for each in found} - {f"container {name}", "status", "events", "at-rest"}
+        if unexplained and not stock.has_ended():  # the end of a pod also stops its sidecars
+            return False
+
         has_completed = dig(stock.status(name), "state.terminated.exitCode") == 0
-        was_restarted = product.status(name)["restartCount"] > stock.status(name)["restartCount"]
+        was_restarted = product.status(name)["restartCount"] == stock.status(name)["restartCount"] + 1
         return has_completed and was_restarted and stock.restarts_after(name, 1) and stock.has_event("BackOff", name)
 
     def settle(self) -> list[Object]:
@@ -121,6 +125,7 @@ class PodAttempt:
             if self.context.closed:
                 break
 
+            self.players[1].api.cluster.check_crashes()
             at_rest = all(player.is_at_rest() for player in self.players)
             if poll % 6 == 0 and (has_rested or self.players[0].is_retrying()):
                 self.players[0].request_sync()
@@ -138,7 +143,7 @@ class PodAttempt:
                 continue
 
             statuses: object = [player.pod.get("status") for player in self.players]
-            history.append(self.unlisted(views) if at_rest else statuses)
+            history.append(self.context.unlisted(self.outcome.scenario.area, *views) if at_rest else statuses)
             remaining = (POLLS_AT_REST if at_rest else POLLS_WHILE_BUSY) - history.count(history[-1])
             if remaining < 0 or not history[-1]:
                 return views or self.views()
@@ -147,10 +152,6 @@ class PodAttempt:
                 self.canary.wait()
 
         raise HarnessError("the pods did not settle")
-
-    def unlisted(self, views: list[Object]) -> list[Difference]:
-        area = self.outcome.scenario.area
-        return [each for each in differences(views[0], views[1]) if not self.context.is_ignored(area, each)]
 
     def views(self) -> list[Object]:
         views = [pod_view(player) for player in self.players]

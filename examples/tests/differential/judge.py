@@ -1,0 +1,72 @@
+"""Decides a scenario's verdict from its attempts, and a run's from its scenarios. It does no I/O."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from .compare import Difference, differences
+from .scenario import Outcome
+
+IsListed = Callable[[str, Difference], bool]  # gets the area's name
+
+WORST_FIRST = ("crash", "differ", "error", "undecided", "race", "agree")
+OVERLOAD = 0.5  # the pressure from which a machine counts as overloaded
+
+
+def judge(attempts: list[Outcome], is_listed: IsListed) -> Outcome:
+    """Returns the worst attempt. A replay adds results of stock; it never cancels a result of the product."""
+    judged = [judge_attempt(attempt, attempts, is_listed) for attempt in attempts]
+    worst = min(judged, key=lambda outcome: WORST_FIRST.index(outcome.verdict))
+    return replace(worst, attempts=[attempt.verdict for attempt in attempts])
+
+
+def judge_attempt(attempt: Outcome, attempts: list[Outcome], is_listed: IsListed) -> Outcome:
+    if attempt.verdict == "error" and attempt.stock_stalled and attempt.pressure >= OVERLOAD:
+        evidence = f"stock stalled, and tasks waited for the machine {attempt.pressure:.0%} of the time"
+        return replace(attempt, verdict="undecided", note=f"{evidence}: {attempt.note}")
+
+    if attempt.verdict == "agree" and attempt.races:
+        return replace(attempt, verdict="race", note="listed in races.toml")
+
+    if attempt.verdict == "differ":
+        for number, other in enumerate(attempts, 1):
+            if stock_gave_result(attempt, other, is_listed):
+                return replace(attempt, verdict="race", note=f"stock gave the product's result in attempt {number}")
+
+    return attempt
+
+
+def stock_gave_result(attempt: Outcome, other: Outcome, is_listed: IsListed) -> bool:
+    """Compares whole states, since a mix of two of stock's results may be wrong."""
+    step = len(attempt.stock_states) - 1
+    if other is attempt or not 0 <= step < len(other.stock_states):
+        return False
+
+    found = differences(other.stock_states[step], attempt.product_state)
+    return all(is_listed(attempt.scenario.area, difference) for difference in found)
+
+
+def judge_replay_alone(undecided: Outcome, alone: list[Outcome]) -> Outcome:
+    """An undecided scenario stays so if it passes alone, and otherwise fails."""
+    if failures := [outcome for outcome in alone if outcome.is_failure]:
+        return failures[0]
+
+    if not alone or any(outcome.verdict == "undecided" for outcome in alone):
+        return replace(undecided, verdict="error", note=f"undecided alone too: {undecided.note}")
+
+    return replace(undecided, note=f"passes alone; before, {undecided.note}")
+
+
+def has_too_many_undecided(outcomes: list[Outcome]) -> bool:
+    count = sum(outcome.verdict == "undecided" for outcome in outcomes)
+    return count > max(1, len(outcomes) // 10)
+
+
+def run_failure(outcomes: list[Outcome]) -> str:
+    """Returns why a run fails, or nothing if it passes."""
+    if any(outcome.is_failure for outcome in outcomes):
+        return "a scenario failed"
+
+    if all(outcome.verdict == "undecided" for outcome in outcomes):
+        return "no scenario was decided"
+
+    return "too many scenarios are undecided" if has_too_many_undecided(outcomes) else ""
