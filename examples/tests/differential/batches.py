@@ -48,7 +48,7 @@ def run_batch(context: Context, report: Report, scenarios: list[Scenario]) -> No
     except Exception as error:  # the other batches still run
         teardown = Scenario(scenarios[0].area, f"{scenarios[0].name}-teardown", [])
         for scenario in unfinished.values() or [teardown]:
-            report.add(judge([Outcome(scenario).interrupted(error, meter.read())], context.is_listed))
+            report.add(judge([Outcome(scenario).interrupted(error, meter.read())], context.is_ignored))
 
     names = ", ".join(sorted({scenario.area for scenario in scenarios}))
     print(f"-- {len(scenarios)} scenarios of {names} took {time.monotonic() - begun:.0f}s", flush=True)

@@ -12,7 +12,6 @@ from .cluster import Cluster
 from .compare import Difference, differences
 from .config import DEFAULT_CONFIG, ClusterConfig
 from .intended import intended_patterns
-from .races import is_listed_race
 from .scenario import Outcome
 from .values import Object
 
@@ -46,19 +45,14 @@ class Context:
     def is_ignored(self, area: str, difference: Difference) -> bool:
         return any(map(difference.matches, [self.options.ignore, *intended_patterns(area)]))
 
-    def is_listed(self, area: str, difference: Difference) -> bool:
-        return self.is_ignored(area, difference) or is_listed_race(area, difference)
-
     def unlisted(self, area: str, stock: Object, product: Object) -> list[Difference]:
-        return [each for each in differences(stock, product) if not self.is_listed(area, each)]
+        return [each for each in differences(stock, product) if not self.is_ignored(area, each)]
 
     def record(self, outcome: Outcome, found: Iterable[Difference]) -> None:
-        """Adds differences to an outcome, which differs unless all are listed."""
+        """Adds differences to an outcome, which differs unless all are intended or ignored."""
         for difference in found:
             if self.is_ignored(outcome.scenario.area, difference):
                 outcome.ignored.setdefault(difference.kind, difference)
-            elif is_listed_race(outcome.scenario.area, difference):
-                outcome.races.setdefault(difference.kind, difference)
             else:
                 outcome.found.append(difference)
                 outcome.verdict = "differ"

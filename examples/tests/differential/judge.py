@@ -1,48 +1,51 @@
-"""Decides a scenario's verdict from its attempts, and a run's from its scenarios. It does no I/O."""
+"""Decides a scenario's verdict from its attempts, and a run's from its scenarios."""
 
 from collections.abc import Callable
 from dataclasses import replace
 
 from .compare import Difference, differences
+from .races import is_listed_race
 from .scenario import Outcome
 
-IsListed = Callable[[str, Difference], bool]  # gets the area's name
+IsIgnored = Callable[[str, Difference], bool]  # gets the area's name
 
 WORST_FIRST = ("crash", "differ", "error", "undecided", "race", "agree")
 OVERLOAD = 0.5  # the pressure from which a machine counts as overloaded
 
 
-def judge(attempts: list[Outcome], is_listed: IsListed) -> Outcome:
+def judge(attempts: list[Outcome], is_ignored: IsIgnored) -> Outcome:
     """Returns the worst attempt. A replay adds results of stock; it never cancels a result of the product."""
-    judged = [judge_attempt(attempt, attempts, is_listed) for attempt in attempts]
+    judged = [judge_attempt(attempt, attempts, is_ignored) for attempt in attempts]
     worst = min(judged, key=lambda outcome: WORST_FIRST.index(outcome.verdict))
     return replace(worst, attempts=[attempt.verdict for attempt in attempts])
 
 
-def judge_attempt(attempt: Outcome, attempts: list[Outcome], is_listed: IsListed) -> Outcome:
+def judge_attempt(attempt: Outcome, attempts: list[Outcome], is_ignored: IsIgnored) -> Outcome:
     if attempt.verdict == "error" and attempt.stock_stalled and attempt.pressure >= OVERLOAD:
         evidence = f"stock stalled, and tasks waited for the machine {attempt.pressure:.0%} of the time"
         return replace(attempt, verdict="undecided", note=f"{evidence}: {attempt.note}")
 
-    if attempt.verdict == "agree" and attempt.races:
+    if attempt.verdict != "differ":
+        return attempt
+
+    if all(is_listed_race(attempt.scenario, difference) for difference in attempt.found):
         return replace(attempt, verdict="race", note="listed in races.toml")
 
-    if attempt.verdict == "differ":
-        for number, other in enumerate(attempts, 1):
-            if stock_gave_result(attempt, other, is_listed):
-                return replace(attempt, verdict="race", note=f"stock gave the product's result in attempt {number}")
+    for number, other in enumerate(attempts, 1):
+        if stock_gave_result(attempt, other, is_ignored):
+            return replace(attempt, verdict="race", note=f"stock gave the product's result in attempt {number}")
 
     return attempt
 
 
-def stock_gave_result(attempt: Outcome, other: Outcome, is_listed: IsListed) -> bool:
+def stock_gave_result(attempt: Outcome, other: Outcome, is_ignored: IsIgnored) -> bool:
     """Compares whole states, since a mix of two of stock's results may be wrong."""
     step = len(attempt.stock_states) - 1
     if other is attempt or not 0 <= step < len(other.stock_states):
         return False
 
     found = differences(other.stock_states[step], attempt.product_state)
-    return all(is_listed(attempt.scenario.area, difference) for difference in found)
+    return all(is_ignored(attempt.scenario.area, difference) for difference in found)
 
 
 def judge_replay_alone(undecided: Outcome, alone: list[Outcome]) -> Outcome:

@@ -4,10 +4,11 @@ import re
 import tomllib
 from dataclasses import dataclass
 from fnmatch import fnmatch
-from functools import cache
 from pathlib import Path
 
 from .compare import Difference
+from .scenario import Scenario
+from .values import text
 
 
 @dataclass(frozen=True)
@@ -17,19 +18,18 @@ class Race:
     reason: str
     accepts: list[str]
     rejects: list[str]
+    after: str = ""
+
+    def applies_to(self, scenario: Scenario) -> bool:
+        return any(fnmatch(scenario.area, glob) for glob in self.areas) and self.after in text(scenario.steps[-1:])
+
+    def matches(self, difference: Difference) -> bool:
+        return difference.matches(re.compile(rf"\A(?:{self.pattern})\Z"))
 
 
-@cache
-def load_races() -> list[Race]:
-    source = Path(__file__).with_name("races.toml").read_text()
-    return [Race(**entry) for entry in tomllib.loads(source)["race"]]
+RACES = [Race(**entry) for entry in tomllib.loads(Path(__file__).with_name("races.toml").read_text())["race"]]
 
 
-@cache
-def race_patterns(area: str) -> list[re.Pattern[str]]:
-    races = [race for race in load_races() if any(fnmatch(area, glob) for glob in race.areas)]
-    return [re.compile(rf"\A(?:{race.pattern})\Z") for race in races]
-
-
-def is_listed_race(area: str, difference: Difference) -> bool:
-    return any(map(difference.matches, race_patterns(area)))
+def is_listed_race(scenario: Scenario, difference: Difference) -> bool:
+    """`scenario` ends with the step that differed."""
+    return any(race.applies_to(scenario) and race.matches(difference) for race in RACES)

@@ -39,8 +39,7 @@ def write_outcome(outcome: Outcome, folder: Path | None) -> None:
         print(f"{outcome.verdict.upper()} {scenario.name} at step {len(scenario.steps)} {outcome.note}")
         print(f"    after {text(scenario.steps[-1:])[:240]}")
         print(f"    attempts: {', '.join(outcome.attempts)}")
-        by_kind = {each.kind: each for each in outcome.found} or outcome.races
-        for difference in list(by_kind.values())[:8]:
+        for difference in list({each.kind: each for each in outcome.found}.values())[:8]:
             print(f"    {difference}")
 
         sys.stdout.flush()

@@ -60,11 +60,11 @@ class PairRunner:
     def evaluate(self, scenario: Scenario) -> Outcome:
         """Replays a scenario that differs, at two speeds, until stock has given each result of the product."""
         attempts = [self.attempt(scenario)]
-        outcome = judge(attempts, self.context.is_listed)
+        outcome = judge(attempts, self.context.is_ignored)
 
         while outcome.verdict == "differ" and len(attempts) <= self.context.options.repeats:
             attempts.append(self.attempt(outcome.scenario, slowly=len(attempts) % 2 == 0))
-            outcome = judge(attempts, self.context.is_listed)
+            outcome = judge(attempts, self.context.is_ignored)
 
         return self.shrink(outcome) if outcome.verdict == "differ" and self.context.options.shrink else outcome
 

@@ -26,7 +26,6 @@ class Outcome:
     ended_at: str = ""  # why the remaining steps of an agreeing scenario were not compared
     found: list[Difference] = field(default_factory=list)
     ignored: dict[str, Difference] = field(default_factory=dict)  # one example by kind
-    races: dict[str, Difference] = field(default_factory=dict)  # the same for races.toml
     stock_states: list[Object] = field(default_factory=list)  # by step
     product_state: Object = field(default_factory=dict)
     seconds: float = 0

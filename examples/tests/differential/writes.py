@@ -1,5 +1,7 @@
 """The view of a write: its response, its field managers, and whether it changed the resourceVersion."""
 
+import json
+import re
 from collections import Counter
 from typing import Any
 
@@ -13,6 +15,10 @@ from .views import response_view
 # In stock's note, this ends a scenario at a difference of intended.toml, after which the objects are no longer alike.
 DIVERGES = "(an intended difference)"
 REFUSED_ONLY_BY_STOCK = ('Invalid value: "null"', "one IP for each IP family", "transitioned to non-terminated")
+DIVERGING_FIELDS = re.compile(
+    r"response\.(written|managers|\w+\.owners|Widget\.(spec\.free|metadata\.generation)"
+    r"|webhook\.object\.metadata\.(labels|annotations|namespace|managedFields))\b"
+)
 
 
 def write_view(player: Player, response: Any) -> Any:
@@ -47,9 +53,14 @@ def write_view(player: Player, response: Any) -> Any:
 def may_diverge(stock: Object, product: Object, difference: Difference) -> bool:
     """Tells whether a difference can follow from the cause for which stock's response is marked with DIVERGES."""
     if stock["code"] != product["code"]:
-        return bool(stock["code"] >= 400 and product["code"] < 500)
+        # Where stock fails inside an apply, the product may go on to find a conflict or an invalid result.
+        is_later_refusal = stock["code"] == 500 and product["code"] in (409, 422)
+        return bool(stock["code"] >= 400 and product["code"] in (200, 201) or is_later_refusal)
 
-    return True
+    if difference.kind == "response.causes":
+        return set(json.loads(product["causes"])) <= set(json.loads(stock["causes"]))
+
+    return bool(DIVERGING_FIELDS.match(difference.kind))
 
 
 def null_maps(item: Object | None) -> int:

@@ -70,6 +70,18 @@ def in_false_cycle(stock: Object, product: Object) -> Iterator[str]:
             yield key
 
 
+def deleted_after_false_cycle(stock: Object, product: Object) -> Iterator[str]:
+    """Yields such objects that stock then deleted in the background, because their unblocked owners had gone."""
+    for key in product.keys() - stock.keys():
+        owners = {owner for owner, blocks in owners_of(product[key]).items() if blocks}
+        chain = [dig(product, f"{each}.metadata.finalizers", []) for each in (key, *owners)]
+        is_waiting = owners and all("foregroundDeletion" in finalizers for finalizers in chain)
+        is_blocked = any(owners_of(item).get(key) and dig(item, "metadata.deletionTimestamp") for item in stock.values())
+
+        if is_waiting and is_blocked and not owners & stock.keys():
+            yield key
+
+
 def missed_dependents(stock: Object, product: Object) -> Iterator[str]:
     """Yields the objects that only stock has left alone although all their owners wait in foreground deletion."""
     for key in stock.keys() - product.keys():
@@ -90,7 +102,8 @@ def affected_by_stock_fault(stock: Object, product: Object) -> set[str]:
     to_dependent = {(owner, key) for key, owner in to_owner}
 
     kept = reachable(set(missed_dependents(stock, product)), to_dependent)
-    return reachable(kept | set(in_false_cycle(stock, product)), to_owner)
+    unblocked = {*in_false_cycle(stock, product), *deleted_after_false_cycle(stock, product)}
+    return reachable(kept | unblocked, to_owner)
 
 
 AREAS = {

@@ -169,7 +169,7 @@ def take_over(swapped: tuple[str, ...], context: Context, area: Area, scenarios:
         for latest in played:
             own = attempts[latest.scenario.name]
             own.append(latest)
-            outcome = judge(own, context.is_listed)
+            outcome = judge(own, context.is_ignored)
 
             if outcome.verdict == "differ" and len(own) <= context.options.repeats:
                 scenarios.append(outcome.scenario)

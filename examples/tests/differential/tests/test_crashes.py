@@ -4,6 +4,7 @@ from argparse import Namespace
 from pathlib import Path
 from unittest.mock import patch
 
+from differential.areas.kubelet.shims import link_logs, watching_shims
 from differential.cluster import Cluster
 from differential.context import Context
 from differential.crashes import Crash
@@ -59,3 +60,13 @@ class Crashes(unittest.TestCase):
             self.spawn(cluster)
             with self.assertRaises(TimeoutError), cluster.attributing_timeouts():
                 raise TimeoutError
+
+    def test_shim_panic_outlives_its_log(self):
+        log = self.home / "lib/kubelet/sandboxes/1/shim.log"
+        log.parent.mkdir(parents=True)
+        log.touch()
+
+        with self.assertRaisesRegex(Crash, "shim panicked"), watching_shims(self.home):
+            link_logs(self.home, self.home / "shim-logs")
+            log.write_text("thread 'main' panicked at lib.rs:1:1")
+            log.unlink()

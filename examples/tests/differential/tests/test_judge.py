@@ -39,7 +39,7 @@ def interrupted(error, pressure=1):
 class ScenarioVerdict(unittest.TestCase):
     def check(self, expected, *attempts):
         for order in (attempts, attempts[::-1]):
-            self.assertEqual(judge(list(order), context().is_listed).verdict, expected)
+            self.assertEqual(judge(list(order), context().is_ignored).verdict, expected)
 
     def test_race_if_stock_gives_our_result(self):
         self.check("race", played(A, B), played(B, B))

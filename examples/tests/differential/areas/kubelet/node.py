@@ -21,6 +21,7 @@ from ...values import Object, condition, text
 from ...wait import HarnessError, wait_for
 from .images import image, image_archive
 from .servers import NODE_IP, PROBE_PORT, ProbeHandler, RelayHandler, Server
+from .shims import watching_shims
 
 Runtime = Literal["containerd", "embedded"]
 
@@ -72,6 +73,7 @@ class Node:
                 monitor = CrashMonitor("kubelet", process, self.home / "kubelet.log")
                 self.cluster.monitors.append(monitor)
                 stack.callback(monitor.expect_exit, 0)
+                stack.enter_context(watching_shims(self.home))
 
             if not (process.stdin and process.stdout and process.stdout.readline()):
                 raise self.failure()
