@@ -14,12 +14,14 @@ from pathlib import Path
 from typing import Literal
 
 from ...cluster import Cluster, is_stock
+from ...crashes import CrashMonitor
 from ...kinds import url
 from ...shapes import create
 from ...values import Object, condition, text
 from ...wait import HarnessError, wait_for
 from .images import image, image_archive
 from .servers import NODE_IP, PROBE_PORT, ProbeHandler, RelayHandler, Server
+from .shims import watching_shims
 
 Runtime = Literal["containerd", "embedded"]
 
@@ -67,6 +69,12 @@ class Node:
             pipe = subprocess.PIPE
             process = subprocess.Popen(self.command(), bufsize=0, cwd=self.home, stdin=pipe, stdout=pipe, stderr=log)
             stack.enter_context(process)
+            if not is_stock(self.kubelet):
+                monitor = CrashMonitor("kubelet", process, self.home / "kubelet.log")
+                self.cluster.monitors.append(monitor)
+                stack.callback(monitor.expect_exit, 0)
+                stack.enter_context(watching_shims(self.home))
+
             if not (process.stdin and process.stdout and process.stdout.readline()):
                 raise self.failure()
 
