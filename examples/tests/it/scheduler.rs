@@ -168,7 +168,8 @@ async fn metrics_endpoint_uses_delegated_authn_and_authz() {
     let get_with_token = async |token: Option<&str>, path: &str| {
         process.get(&server.component_client(process.port, token), path).await.map(|text| text.len() > 1)
     };
-    assert_eq!(get_with_token(None, "/readyz").await, Ok(true), "health is no secret");
+    // Health checks need no token.
+    process.wait_for_body("/readyz", |response| response == "ok").await;
     for path in ["/metrics", "/configz", "/nothing"] {
         assert_eq!(get_with_token(None, path).await, Err(403), "{path}");
     }

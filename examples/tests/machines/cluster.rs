@@ -10,7 +10,8 @@ use super::network::{CONTROL_PLANES, MACHINES, Network, address, except};
 use super::shell::{Output, ensure, eventually, progress, shell};
 use super::writer::Writer;
 
-pub(crate) const STOCK: &str = env!("CARGO_BIN_EXE_cluster");
+/// A shell word for the binary under test. `.ci/long` sets the variable to the release build.
+pub(crate) const STOCK: &str = concat!("${CLUSTER_BINARY:-", env!("CARGO_BIN_EXE_cluster"), "}");
 pub(crate) const IMAGE: &str = "localhost/demo:latest";
 
 /// Thresholds for a host whose disk is nearly full.

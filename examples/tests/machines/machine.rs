@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::network::{Network, address, host_number};
 use super::shell::{Output, eventually, shell, sleep};
 
-const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/lib/isolated");
+pub(crate) const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/lib/isolated");
 
 pub(crate) struct Machine {
     pub(crate) name: &'static str,

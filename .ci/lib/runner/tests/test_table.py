@@ -6,6 +6,8 @@ from runner.inputs import read_checkout
 from runner.schedule import startable
 from runner.table import parse_table
 
+MACHINE_SCENARIOS = Path("examples/tests/machines/scenarios")
+
 
 class ParsingTest(unittest.TestCase):
     def test_bad_row_is_refused_with_its_line(self):
@@ -46,7 +48,7 @@ class RepositoryTest(unittest.TestCase):
         self.assertEqual(scripts - used, set())
 
     def test_every_machine_scenario_belongs_to_a_part(self):
-        modules = {path.stem for path in Path("examples/tests/machines/scenarios").iterdir()} - {"mod"}
+        modules = {path.stem for path in MACHINE_SCENARIOS.iterdir()} - {"mod"}
         self.assertEqual(modules, set(re.findall(r"on_machines (\w+)", Path(".ci/parts").read_text())))
 
     def test_scenario_lists_the_pages_that_it_executes(self):
@@ -59,7 +61,7 @@ class RepositoryTest(unittest.TestCase):
 
     def executed_pages(self, command):
         paths = re.findall(r"\.ci/(?:scenarios|checks)/\S+", command)
-        paths += [f"examples/tests/machines/scenarios/{name}.rs" for name in re.findall(r"on_machines (\w+)", command)]
+        paths += [path for path in MACHINE_SCENARIOS.glob("*.rs") if command == f"on_machines {path.stem}"]
 
         code = "".join(re.sub(r"(?m)^\s*(#|//).*", "", Path(path).read_text()) for path in paths)
         return re.findall(r"[\w-]+\.md\b", code.replace("lib/tour", "README.md"))

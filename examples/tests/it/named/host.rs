@@ -56,18 +56,9 @@ impl Host {
 
         let dir = tempfile::tempdir().unwrap();
         let uid = (user as u32).to_string();
+        let binary = std::env::var("CLUSTER_BINARY").unwrap_or(env!("CARGO_BIN_EXE_cluster").into());
         let mut command = Command::new("unshare");
-        command.args([
-            "--net",
-            "--mount",
-            "sh",
-            "-ec",
-            SET_UP,
-            "-",
-            env!("CARGO_BIN_EXE_cluster"),
-            &uid,
-            HOST_IP,
-        ]);
+        command.args(["--net", "--mount", "sh", "-ec", SET_UP, "-", &binary, &uid, HOST_IP]);
 
         let namespaces =
             command.current_dir(&dir).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

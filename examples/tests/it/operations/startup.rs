@@ -23,10 +23,19 @@ fn unavailable_webhook(resources: &str) -> Value {
             "rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": [resources]}]}]})
 }
 
+/// A start does not wait for all built-in objects. The GatewayClass is created after its CRDs.
+async fn start_with_built_in_objects(machine: &mut MachineFixture) {
+    machine.start("--gateway-api").await;
+    for object in BUILT_IN_OBJECTS.into_iter().chain(["gatewayclasses"]) {
+        wait_until(|| machine.kubectl(&format!("get -o name {object}")).is_ok_and(|names| !names.is_empty()))
+            .await;
+    }
+}
+
 #[tokio::test]
 async fn restart_succeeds_while_admission_webhook_is_down() {
     let Some(mut machine) = MachineFixture::new().await else { return };
-    machine.start("--gateway-api").await;
+    start_with_built_in_objects(&mut machine).await;
     machine.create(&unavailable_webhook("*")).unwrap();
     machine.start("--gateway-api").await;
     assert!(machine.log().contains(" is Ready"));
@@ -36,7 +45,7 @@ async fn restart_succeeds_while_admission_webhook_is_down() {
 #[tokio::test]
 async fn rejected_built_in_objects_are_logged_and_retried() {
     let Some(mut machine) = MachineFixture::new().await else { return };
-    machine.start("--gateway-api").await;
+    start_with_built_in_objects(&mut machine).await;
     machine.create(&unavailable_webhook("*/*")).unwrap();
     wait_until(|| machine.kubectl("create configmap probe --dry-run=server").is_err()).await;
     for object in BUILT_IN_OBJECTS.into_iter().chain(["nodes --all"]) {

@@ -47,7 +47,7 @@ exec containerd --config containerd.toml
 "#;
 
 #[test]
-#[ignore = "takes minutes: .ci/long ha_containerd"]
+#[ignore = "takes minutes: .ci/long ha-containerd"]
 fn survives_loss_of_any_machine() {
     if !require_root() || !require_programs(&["kubectl", "curl", "containerd", "ctr", "runc", "busybox"]) {
         return;

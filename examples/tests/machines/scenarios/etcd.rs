@@ -28,7 +28,7 @@ const SERVER_TLS: &str = "--client-cert-auth --trusted-ca-file ../tls/ca.crt \
     --cert-file ../tls/member.crt --key-file ../tls/member.key";
 
 #[test]
-#[ignore = "takes minutes: .ci/long ha_etcd"]
+#[ignore = "takes minutes: .ci/long ha-etcd"]
 fn survives_loss_of_any_machine() {
     if !require_root() || !require_programs(&["kubectl", "curl", "etcd", "etcdctl", "openssl"]) {
         return;

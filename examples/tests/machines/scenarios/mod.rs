@@ -2,6 +2,7 @@
 
 mod containerd;
 mod etcd;
+mod kubeadm;
 mod nat;
 mod node_balancers;
 mod rollout;

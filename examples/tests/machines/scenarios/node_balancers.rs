@@ -10,7 +10,7 @@ use crate::shell::{Output, ensure, eventually, progress};
 const BOTH: &[&str] = &["one", "worker"];
 
 #[test]
-#[ignore = "takes minutes: .ci/long node_balancers"]
+#[ignore = "takes minutes: .ci/long node-balancers"]
 fn services_take_only_free_ports() {
     if !require_root() || !require_programs(&["kubectl", "curl", "python3"]) {
         return;

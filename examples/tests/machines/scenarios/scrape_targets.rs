@@ -24,7 +24,7 @@ const TARGETS: [Target; 5] = [
 ];
 
 #[test]
-#[ignore = "takes minutes: .ci/long scrape_targets"]
+#[ignore = "takes minutes: .ci/long scrape-targets"]
 fn all_answer_in_process_and_as_static_pods() {
     if !require_root() || !require_programs(&["kubectl", "curl"]) {
         return;

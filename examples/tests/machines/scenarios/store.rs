@@ -5,17 +5,17 @@ use std::path::Path;
 use test_support::{require_programs, require_root};
 
 use super::etcd::{assert_join_refused, client_urls, start_member};
-use crate::cluster::{Backend, Cluster, STOCK};
+use crate::cluster::{Backend, Cluster};
 use crate::network::{MACHINES, except};
 use crate::shell::eventually;
 
 #[test]
-#[ignore = "takes minutes: .ci/long ha_store"]
+#[ignore = "takes minutes: .ci/long ha-store"]
 fn survives_loss_of_any_machine() {
     if !require_root() || !require_programs(&["kubectl", "curl", "etcd", "etcdctl"]) {
         return;
     }
-    let example = Path::new(STOCK).with_file_name("examples/shared_store");
+    let example = Path::new(env!("CARGO_BIN_EXE_cluster")).with_file_name("examples/shared_store");
     assert!(example.exists(), "run `cargo build --example shared_store` first");
 
     let urls = client_urls("http");

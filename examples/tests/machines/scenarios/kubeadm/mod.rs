@@ -1,19 +1,17 @@
 //! Swaps the components of a kubeadm cluster for ours, one at a time and back, under a stock kubelet on containerd.
 //!
 //! `OUR_BINARIES` and `STOCK_BINARIES` name the directories of the binaries. Needs root.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 
 mod cluster;
-#[path = "../machines/shell.rs"]
-mod shell;
 
-use std::env;
 use std::process::Command;
+use std::{env, thread};
 
 use cluster::{Cluster, Origin};
-use shell::{assert_refused, progress, shell};
 
-const ISOLATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/lib/isolated");
+use crate::machine::ISOLATED;
+use crate::shell::{assert_refused, progress, shell};
+
 const IS_ISOLATED: &str = "KUBEADM_TEST_IS_ISOLATED";
 
 /// They go back in the same order, so that each of ours meets both API servers, as does each stock one.
@@ -64,7 +62,7 @@ fn rerun_isolated() {
     let status = Command::new(ISOLATED)
         .args(["unshare", "--net", "--uts"])
         .arg(env::current_exe().unwrap())
-        .args(["--ignored", "--nocapture"])
+        .args(["--ignored", "--nocapture", "--exact", thread::current().name().unwrap()])
         .current_dir(&dir)
         .env(IS_ISOLATED, "1")
         .env("HOME", dir.path())
