@@ -10,7 +10,7 @@ from pathlib import Path
 from .driver import Driver
 from .inputs import read_checkout
 from .report import minutes, print_failure, print_table, print_test_totals
-from .results import Results
+from .results import ACCEPTED, Results
 from .table import Table, Tier, parse_table, with_needs
 
 RUN_BUDGET_MINUTES = 60
@@ -40,7 +40,7 @@ def parse_arguments(tier: Tier, table: Table, arguments: list[str]) -> argparse.
 def print_summary(driver: Driver, tier: Tier, wall_seconds: float) -> None:
     for name, result in driver.finished.items():
         if result.is_failure:
-            print_failure(name, result, driver.results.log(name))
+            print_failure(name, result.verdict, driver.results.log(name))
 
     cpu_seconds = sum(result.cpu_seconds for result in driver.finished.values())
     print(f"\n== total: {minutes(wall_seconds)}, CPU {minutes(cpu_seconds)}")
@@ -57,15 +57,16 @@ def main(tier: Tier, results: Results, arguments: list[str]) -> int:
     checkout = read_checkout()
 
     shown = with_needs(table, options.parts)
-    remaining = [name for name in options.parts if not results.has_passed(name, checkout.fingerprint(table, name))]
+    verdicts = {part.name: results.verdict(part.name, checkout.fingerprint(table, part.name)) for part in shown}
     if options.status:
         print_table(shown, table, checkout, results)
-        return 1 if remaining else 0
+        return 0 if ACCEPTED.issuperset(verdicts.values()) else 1
 
-    results.folder.mkdir(parents=True, exist_ok=True)
+    remaining = [name for name, verdict in verdicts.items() if verdict != "passed"]
     driver = Driver(table, checkout, results, options.jobs)
     try:
-        driver.run(with_needs(table, remaining) if options.resume else shown)
+        with results.locked():
+            driver.run(with_needs(table, remaining) if options.resume else shown)
     except KeyboardInterrupt:
         return 130
     finally:

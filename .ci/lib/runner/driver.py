@@ -6,12 +6,13 @@ import time
 from dataclasses import dataclass, field
 
 from .inputs import Checkout, read_checkout
-from .report import print_part
+from .report import print_failure, print_part
 from .results import Result, Results, Verdict
 from .schedule import startable
 from .table import Load, Part, Table, Tier
 
 NOT_RUN_STATUS = 77  # of `not_run` in .ci/lib/setup
+EDITED = "edited during the run"  # a fingerprint that matches no checkout
 
 # Where the kernel groups processes by session, a nice value counts only within the group.
 LOWER_PRIORITY = "renice -n 19 $$ >/dev/null; echo 19 2>/dev/null >/proc/self/autogroup || true; "
@@ -63,7 +64,10 @@ class Driver:
 
     def wait_for_one(self) -> None:
         pid, status, usage = os.wait4(-1, 0)
-        job = self.running.pop(pid)
+        job = self.running.pop(pid, None)
+        if job is None:  # an orphan, if this is a container's first process
+            return
+
         job.process.returncode = os.waitstatus_to_exitcode(status)
         wall_seconds = time.monotonic() - job.started_at
 
@@ -75,8 +79,9 @@ class Driver:
 
     def finish(self, part: Part, verdict: Verdict, wall_seconds: float = 0, cpu_seconds: float = 0) -> None:
         fingerprint = self.checkout.fingerprint(self.table, part.name)
-        if fingerprint != read_checkout().fingerprint(self.table, part.name):
-            fingerprint = "edited during the run"
+        was_edited = fingerprint != read_checkout().fingerprint(self.table, part.name)
+        if was_edited or any(self.finished[name].fingerprint == EDITED for name in part.needs):
+            fingerprint = EDITED
 
         result = Result(verdict, self.checkout.commit, fingerprint, wall_seconds, cpu_seconds)
         self.finished[part.name] = result
@@ -89,6 +94,7 @@ class Driver:
 
         for job in self.running.values():
             job.process.wait()
+            print_failure(job.part.name, "interrupted", self.results.log(job.part.name))
 
 
 def command_line(part: Part) -> list[str]:

@@ -54,8 +54,8 @@ def print_test_totals(log: str) -> None:
         print(f"{count:>7} {reason}")
 
 
-def print_failure(name: str, result: Result, log: str) -> None:
+def print_failure(name: str, verdict: str, log: str) -> None:
     """Repeats the first failure of a log, or else its end, for those who see only the end of the output."""
     first = re.search(r"^(FAILED |---- .* stdout ----)", log, re.MULTILINE)
     lines = log[first.start() :].splitlines()[:30] if first else log.splitlines()[-30:]
-    print(f"\n== {name}: {result.verdict}", *lines, sep="\n")
+    print(f"\n== {name}: {verdict}", *lines, sep="\n")

@@ -1,12 +1,17 @@
 """Keeps the last result and log of each part."""
 
+import fcntl
 import json
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Literal
 
 # A part is blocked if one that it needs did not pass.
 Verdict = Literal["passed", "not run", "FAILED", "TIMEOUT", "BLOCKED"]
+ACCEPTED = {"passed", "not run"}
 
 
 @dataclass(frozen=True)
@@ -19,7 +24,7 @@ class Result:
 
     @property
     def is_failure(self) -> bool:
-        return self.verdict not in ("passed", "not run")
+        return self.verdict not in ACCEPTED
 
 
 @dataclass(frozen=True)
@@ -45,6 +50,19 @@ class Results:
         for suffix in ("json", "log", "cpu"):
             self.path(name, suffix).write_text("")
 
-    def has_passed(self, name: str, fingerprint: str) -> bool:
+    def verdict(self, name: str, fingerprint: str) -> Verdict | None:
+        """Returns the last verdict, if it still holds."""
         result = self.get(name)
-        return result is not None and result.verdict == "passed" and result.fingerprint == fingerprint
+        return result.verdict if result and result.fingerprint == fingerprint else None
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Two runs would replace each other's builds and results."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        with (self.folder / "lock").open("w") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                sys.exit(f"another run uses {self.folder}: wait for it, or set KUBE_CI_CACHE")
+
+            yield

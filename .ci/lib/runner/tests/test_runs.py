@@ -37,6 +37,11 @@ class RunTest(unittest.TestCase):
         self.assertEqual([self.results.get(name).verdict for name in ("build", "a", "b")], ["FAILED", "BLOCKED", "passed"])
         self.check(1, "build")
 
+    def test_second_run_is_refused(self):
+        self.commit(".ci/parts", "a long 1m shared - - true")
+        with self.results.locked(), self.assertRaisesRegex(SystemExit, "another run"):
+            self.check(0, "")
+
     def test_timeout_fails(self):
         self.commit(".ci/parts", "a long 1s shared - - sleep infinity")
         self.assertIn("a: TIMEOUT", self.check(1, "a"))
@@ -44,7 +49,8 @@ class RunTest(unittest.TestCase):
     def test_only_a_long_part_may_be_not_run(self):
         self.commit(".ci/parts", "a long 1m shared - - exit 77", "b run 1m shared - - exit 77")
         self.assertIn("a: not run", self.check(0, "a"))
-        self.check(1, "", "--status")
+        self.check(0, "", "--status")
+        self.check(0, "a")
         self.check(1, "b", tier=Tier.RUN)
 
     def test_change_voids_the_parts_that_it_can_affect(self):
