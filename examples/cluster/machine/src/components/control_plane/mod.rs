@@ -77,7 +77,7 @@ pub(crate) async fn start(
     let mut startup = builder.start_api_server().await?;
     if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {
         return Err(
-            "Backends::cluster has replaced the store, which backups would miss: use Backends::store".into(),
+            "CustomBackends::cluster has replaced the store, which backups would miss: use CustomBackends::store".into(),
         );
     }
 
