@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::compile::NodeBalancer;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
-use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Protocol, Result};
+use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Protocol, Result, Ruleset};
 
 /// The proxy's sync status.
 #[derive(Debug, Clone, Default)]
@@ -87,7 +87,10 @@ pub struct Proxy {
     host_ports: Option<watch::Receiver<BTreeSet<(Protocol, u16)>>>,
     /// The addresses in the status of the proxy's own Node.
     node_addresses: Vec<IpAddr>,
+    sync_handlers: Vec<SyncHandler>,
 }
+
+type SyncHandler = Box<dyn FnMut(&Ruleset) + Send + Sync>;
 
 /// How long startup waits for the ServiceCIDRs. A proxy without permission to list them runs without them.
 const SERVICE_CIDR_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -120,6 +123,7 @@ impl Proxy {
             excluded_networks: None,
             host_ports: None,
             node_addresses: Vec::new(),
+            sync_handlers: Vec::new(),
         }
     }
 
@@ -167,6 +171,13 @@ impl Proxy {
     #[must_use]
     pub fn with_health_checks(mut self, ports: HealthPorts) -> Self {
         self.health = Some(ports);
+        self
+    }
+
+    /// Calls `handler` after each successful sync, with the rules that the dataplane now has. It must not block.
+    #[must_use]
+    pub fn on_sync(mut self, handler: impl FnMut(&Ruleset) + Send + Sync + 'static) -> Self {
+        self.sync_handlers.push(Box::new(handler));
         self
     }
 
@@ -322,6 +333,7 @@ impl Proxy {
         }
         match self.dataplane.apply(ruleset).await {
             Ok(applied) => {
+                self.sync_handlers.iter_mut().for_each(|handler| handler(ruleset));
                 let services = ruleset.len();
                 if self.status.borrow().failures > 0 {
                     tracing::info!("able to sync the Service rules again");

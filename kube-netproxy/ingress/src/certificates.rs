@@ -36,15 +36,24 @@ impl fmt::Debug for Identity {
 /// # Errors
 /// Returns [`Error::Certificate`] if the certificate or key is invalid, or they do not match.
 pub(crate) fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
-    let invalid = |error: &dyn fmt::Display| Error::Certificate(error.to_string());
-    let chain: Vec<_> =
-        CertificateDer::pem_slice_iter(cert).collect::<Result<_, _>>().map_err(|error| invalid(&error))?;
+    let invalid = |cause: &str| Error::Certificate(cause.to_owned());
+
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(cert).collect();
+    let chain = chain.map_err(|_| invalid("the certificate is not valid PEM"))?;
     if chain.is_empty() {
-        return Err(Error::Certificate("no certificate found".into()));
+        return Err(invalid("no PEM certificate found"));
     }
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| invalid(&error))?;
-    let parse_certified_key = CertifiedKey::from_der(chain, key, &crypto_provider());
-    parse_certified_key.map(Arc::new).map_err(|error| invalid(&error))
+    let key =
+        PrivateKeyDer::from_pem_slice(key).map_err(|_| invalid("no unencrypted PEM private key found"))?;
+
+    // The messages of rustls are worded for a handshake, and would blame a peer.
+    CertifiedKey::from_der(chain, key, &crypto_provider()).map(Arc::new).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => invalid("the private key does not match the first certificate"),
+        rustls::Error::InvalidCertificate(cause) => {
+            invalid(&format!("the certificate cannot be parsed: {cause}"))
+        }
+        _ => invalid("the private key is malformed, or of an unsupported type or size"),
+    })
 }
 
 /// TLS certificates, keyed by host name.

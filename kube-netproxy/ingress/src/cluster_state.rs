@@ -12,7 +12,6 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
-use kube::core::Request;
 use kube::{Client, Resource};
 use kube_ctrl_informer::{Cached, Informer, Key, Source, decode};
 use tokio::sync::Notify;
@@ -21,12 +20,12 @@ use crate::Config;
 use crate::destinations::{BackendAddressAuthorizer, DestinationInformers};
 use crate::gateway::{
     BackendTlsPolicy, GatewayApiObject, GatewayApiSpec, GatewayClassSpec, GatewayDesiredState,
-    GatewayReconcileInput, GatewayRoute, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ListenerKey,
-    ListenerSetSpec, RegexCache, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
+    GatewayReconcileInput, GatewayRoute, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ListenerSetSpec,
+    RegexCache, Replicas, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
     build_plan, ca_config_maps,
 };
 use crate::secrets::CertificateCache;
-use crate::watches::ConfigMapWatches;
+use crate::watches::{ConfigMapWatches, is_list_forbidden};
 
 /// Maximum number of Gateway sockets, so that users who can create Gateways cannot exhaust the process's file
 /// descriptors.
@@ -138,7 +137,7 @@ impl IngressInformers {
         &self,
         config: &Config,
         (ports, addresses): (SharedListenerPorts, &[IpAddr]),
-        is_open: &dyn Fn(&ListenerKey) -> bool,
+        replicas: Replicas<'_>,
         destinations: &BackendAddressAuthorizer,
         secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
         cache: &mut GatewayCertAndRegexCache,
@@ -160,7 +159,7 @@ impl IngressInformers {
                 .gateway_ports
                 .clone()
                 .map_or(MAX_GATEWAY_SOCKETS, |range| range.len().min(MAX_GATEWAY_SOCKETS)),
-            is_open,
+            replicas,
             now: Timestamp::now(),
             classes: gateways.classes.list(),
             gateways: gateways.gateways.list(),
@@ -176,9 +175,9 @@ impl IngressInformers {
             pattern: &|text| patterns.borrow_mut().get(text),
             ca_bundle: &|key| cache.config_maps.ca_bundle(key),
             certificate: &|key| {
-                let secret = secret(key)?;
-                used.borrow_mut().insert(key.clone());
-                certificates.borrow_mut().get(key, &secret)
+                let secret = secret(key);
+                used.borrow_mut().extend(secret.is_some().then(|| key.clone()));
+                certificates.borrow_mut().get(key, secret.as_deref())
             },
         });
         certificates.borrow_mut().retain(|key| used.borrow().contains(key));
@@ -242,15 +241,11 @@ async fn watch_kind<S: GatewayApiSpec>(
 /// slow API server, backends that have a BackendTLSPolicy would get plaintext.
 async fn settled_or_forbidden<S: GatewayApiSpec>(informer: &Informer<GatewayApiObject<S>>, client: &Client) {
     while tokio::time::timeout(PERMISSION_CHECK_INTERVAL, informer.settled()).await.is_err() {
-        if is_list_forbidden(client, GatewayApiObject::<S>::url_path(&(), None)).await {
+        if is_list_forbidden(client, GatewayApiObject::<S>::url_path(&(), None), ListParams::default()).await
+        {
             return;
         }
     }
-}
-
-async fn is_list_forbidden(client: &Client, path: String) -> bool {
-    let Ok(request) = Request::new(path).list(&ListParams::default().limit(1)) else { return false };
-    matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
 }
 
 /// Runs an informer, notifying `changed` on every change. Never returns.

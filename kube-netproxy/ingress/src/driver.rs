@@ -22,7 +22,7 @@ use crate::cluster_state::IngressInformers;
 use crate::gateway::{ListenerKey, SharedListenerPorts, SocketProtocol};
 use crate::listen::ProxyServer;
 use crate::problems::WarningEventReporter;
-use crate::{Config, Error, Metrics, Peers};
+use crate::{Config, Error, ForwardedPort, Metrics, Peers};
 
 /// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
 ///
@@ -68,6 +68,8 @@ pub struct IngressProxy {
     metrics: Metrics,
     runtimes: Vec<Handle>,
     peers: Option<watch::Receiver<Peers>>,
+    forwarded_ports: Option<watch::Receiver<BTreeSet<ForwardedPort>>>,
+    confirmed_listeners: watch::Sender<BTreeSet<String>>,
     secrets: watch::Sender<BTreeSet<Key>>,
     config_maps: watch::Sender<BTreeSet<Key>>,
 }
@@ -99,6 +101,8 @@ impl IngressProxy {
             metrics: Metrics::default(),
             runtimes: Vec::new(),
             peers: None,
+            forwarded_ports: None,
+            confirmed_listeners: watch::Sender::default(),
             secrets: watch::Sender::default(),
             config_maps: watch::Sender::default(),
         })
@@ -131,6 +135,22 @@ impl IngressProxy {
     #[deprecated(note = "renamed to `with_peers`")]
     pub fn among(self, peers: watch::Receiver<Peers>) -> Self {
         self.with_peers(peers)
+    }
+
+    /// Makes a Gateway wait to be `Programmed` until `ports` shows that this node forwards its dedicated address.
+    /// Default: it waits only for its sockets, its address and its EndpointSlice.
+    #[must_use]
+    pub fn with_forwarded_ports(mut self, ports: watch::Receiver<BTreeSet<ForwardedPort>>) -> Self {
+        self.forwarded_ports = Some(ports);
+        self
+    }
+
+    /// Returns a receiver for the IDs of up to 1,024 Gateway listeners that this replica serves, and that are not
+    /// `Programmed` yet. Pass them to the leader as [`Peer::confirmed_listeners`](crate::Peer::confirmed_listeners)
+    /// if both have a [`Config::gateway_endpoint`]. An ID is 12 hexadecimal digits. The leader's own set is empty.
+    #[must_use]
+    pub fn confirmed_listeners(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.confirmed_listeners.subscribe()
     }
 
     /// Takes the default certificate from `resolver` instead of [`Config::fallback`], so that it can be renewed while the proxy runs.

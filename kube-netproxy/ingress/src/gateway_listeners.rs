@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::ForwardedPort;
 use crate::certificates::{CertificateResolver, CertificateSource, HostCertificates};
 use crate::cluster_state::IngressInformers;
-use crate::gateway::{GatewayService, ListenerKey, SharedListenerPorts, SocketProtocol};
+use crate::gateway::{GatewayService, ListenerKey, ListenerPath, SharedListenerPorts, SocketProtocol};
 use crate::listen::ProxyServer;
 use crate::upstream::BoxError;
 use crate::writer::ApiWriter;
@@ -42,6 +43,12 @@ impl GatewayListeners {
 
     pub(crate) fn is_open(&self, listener_key: &ListenerKey) -> bool {
         self.open.contains_key(listener_key)
+    }
+
+    /// Whether a listener's socket is open at its target port, and this node forwards to it, if that is known.
+    pub(crate) fn serves(&self, path: &ListenerPath, forwarded: Option<&BTreeSet<ForwardedPort>>) -> bool {
+        self.open.get(&path.listener_key).is_some_and(|socket| socket.port == path.target_port)
+            && forwarded.is_none_or(|forwarded| path.is_forwarded(self.ip, forwarded))
     }
 
     /// Reconciles the sockets, Services and EndpointSlices of the given Gateways, and deletes those of other

@@ -67,6 +67,7 @@ mod connection;
 mod destinations;
 mod driver;
 mod forward;
+mod forwarded_port;
 mod gateway;
 mod gateway_listeners;
 mod headers;
@@ -92,6 +93,7 @@ pub use backend::Backend;
 pub use certificates::Identity;
 pub use config::{Config, Error};
 pub use driver::IngressProxy;
+pub use forwarded_port::ForwardedPort;
 #[doc(hidden)]
 pub use gateway::REVISION_ANNOTATION as GATEWAY_CRD_REVISION_ANNOTATION;
 pub use gateway::{definitions as gateway_definitions, gateway_class};

@@ -1,6 +1,6 @@
 //! Support for several proxy replicas that serve one cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
@@ -29,9 +29,18 @@ pub struct Peer {
     pub addresses: Vec<IpAddr>,
     /// Whether the replica is ready to receive traffic.
     pub ready: bool,
+    /// The replica's latest [`confirmed_listeners`](crate::IngressProxy::confirmed_listeners). Default: `None`,
+    /// Gateways do not wait for it. The leader's own entry must have `None`.
+    pub confirmed_listeners: Option<BTreeSet<String>>,
 }
 
 impl Peers {
+    /// Returns the first ready node that has yet to confirm a listener.
+    pub(crate) fn first_unconfirmed(&self, id: &str) -> Option<&str> {
+        let is_behind = |peer: &Peer| peer.confirmed_listeners.as_ref().is_some_and(|ids| !ids.contains(id));
+        self.nodes.iter().find(|(_, peer)| peer.ready && is_behind(peer)).map(|(node, _)| node.as_str())
+    }
+
     /// Returns the addresses of the ready replicas, for Ingress and Gateway statuses.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         let ready = self.nodes.values().filter(|peer| peer.ready);

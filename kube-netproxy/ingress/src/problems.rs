@@ -4,8 +4,6 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::api::networking::v1::Ingress;
-use kube_ctrl_informer::Key;
 use kube_ctrl_informer::events::{EventRecord, Recorder, Severity};
 use tokio::time::Instant;
 
@@ -23,17 +21,6 @@ impl WarningEvent {
     pub(crate) fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
     }
-}
-
-/// Returns a problem for each Secret in `spec.tls` that does not exist.
-pub(crate) fn missing_certificates(ingress: &Ingress, exists: impl Fn(&Key) -> bool) -> Vec<WarningEvent> {
-    let entries = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
-    let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
-    let keys = entries.filter_map(|tls| Some(Key::new(namespace, tls.secret_name.as_ref()?)));
-    let missing = |key| {
-        WarningEvent::new("SecretNotFound", format!("Secret {key} of type kubernetes.io/tls not found"))
-    };
-    keys.filter(|key| !exists(key)).map(missing).collect()
 }
 
 /// Records each problem as an Event once per report interval, however often routes are rebuilt.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::ListParams;
+use kube::core::Request;
 use kube::{Client, Resource};
 use kube_ctrl_informer::{Cached, Informer, Key, Source, decode, seed_for};
 use parking_lot::Mutex;
@@ -19,6 +21,9 @@ use crate::upstream::CaBundle;
 
 /// How long a route rebuild waits for a new watch to sync. Until it has synced, its object counts as missing.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// The first and the longest delay before an object that the proxy may not read is requested again.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 pub(crate) type SecretWatches = NamedWatches<Secret, HashMap<AuthSecretFormat, Arc<BasicAuthUsers>>>;
 pub(crate) type ConfigMapWatches = NamedWatches<ConfigMap, Option<CaBundle>>;
@@ -67,7 +72,11 @@ impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> Name
         let informer = Informer::<K>::default();
         informer.on_change(move |_| changed.notify_one());
         let followed = informer.clone();
-        let task = tokio::spawn(async move { followed.follow(source, decode::<K>).await });
+        let permitted = wait_for_permission::<K>(client.clone(), key.clone());
+        let task = tokio::spawn(async move {
+            permitted.await;
+            followed.follow(source, decode::<K>).await;
+        });
         NamedWatch { informer, parsed: Mutex::new(None), _task: AbortOnDropHandle::new(task) }
     }
 }
@@ -95,4 +104,28 @@ impl ConfigMapWatches {
             parsed.clone()
         })?
     }
+}
+
+/// Waits until the proxy may read an object. A worker is refused one that does not exist, which an informer would
+/// report as a fault of its permissions.
+async fn wait_for_permission<K: Resource<DynamicType = ()>>(client: Client, key: Key) {
+    let path = K::url_path(&(), Some(&key.namespace));
+    let by_name = ListParams::default().fields(&format!("metadata.name={}", key.name));
+    let mut delay = INITIAL_BACKOFF;
+
+    while is_list_forbidden(&client, path.clone(), by_name.clone()).await {
+        if delay < MAX_BACKOFF && delay * 2 >= MAX_BACKOFF {
+            tracing::warn!(
+                "waiting for {} {key}, which is missing, unusable or not shared with this proxy",
+                K::kind(&())
+            );
+        }
+        tokio::time::sleep(delay).await;
+        delay = MAX_BACKOFF.min(delay * 2);
+    }
+}
+
+pub(crate) async fn is_list_forbidden(client: &Client, path: String, params: ListParams) -> bool {
+    let Ok(request) = Request::new(path).list(&params.limit(1)) else { return false };
+    matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
 }

@@ -30,8 +30,21 @@ const MAX_FRAMES_PER_TICK: usize = 4096;
 /// # Errors
 /// Fails if the sockets cannot be opened. Later failures are logged and retried.
 pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: CancellationToken) -> Result<()> {
+    run_with_status(offered, watch::Sender::default(), shutdown).await
+}
+
+/// Like [`run`], and publishes in `settled` the offered addresses whose first election is over: some machine has
+/// claimed them, or this one is not on their subnet and takes no part.
+///
+/// # Errors
+/// Fails if the sockets cannot be opened.
+pub async fn run_with_status(
+    offered: watch::Receiver<BTreeSet<IpAddr>>,
+    settled: watch::Sender<BTreeSet<IpAddr>>,
+    shutdown: CancellationToken,
+) -> Result<()> {
     let sockets = VirtualIpSockets::open().map_err(Error::io("open a packet socket"))?;
-    let mut announcer = VirtualIpAnnouncer { sockets, addresses: BTreeMap::new() };
+    let mut announcer = VirtualIpAnnouncer { sockets, addresses: BTreeMap::new(), settled: BTreeSet::new() };
     let mut interfaces = Vec::new();
     let mut links_refreshed = None::<Instant>;
     let mut claimed = Instant::now();
@@ -50,6 +63,9 @@ pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: Cancellat
             }
             last_error = failed;
         }
+        if *settled.borrow() != announcer.settled {
+            settled.send_replace(announcer.settled.clone());
+        }
     }
     announcer.offer(&BTreeSet::new(), &interfaces);
     Ok(())
@@ -58,6 +74,7 @@ pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: Cancellat
 struct VirtualIpAnnouncer {
     sockets: VirtualIpSockets,
     addresses: BTreeMap<IpAddr, (EthernetSubnet, ElectionState)>,
+    settled: BTreeSet<IpAddr>,
 }
 
 impl VirtualIpAnnouncer {
@@ -65,8 +82,12 @@ impl VirtualIpAnnouncer {
     /// other elections.
     fn offer(&mut self, offered: &BTreeSet<IpAddr>, links: &[EthernetSubnet]) {
         let mut before = std::mem::take(&mut self.addresses);
+        self.settled.retain(|address| offered.contains(address));
         for address in offered {
-            let Some(link) = links.iter().find(|link| link.network.contains(address)) else { continue };
+            let Some(link) = links.iter().find(|link| link.network.contains(address)) else {
+                self.settled.insert(*address);
+                continue;
+            };
             let state =
                 before.remove(address).map_or(ElectionState::Standby(Instant::now()), |(_, state)| state);
             self.addresses.insert(*address, (*link, state));
@@ -103,6 +124,7 @@ impl VirtualIpAnnouncer {
         else {
             return;
         };
+        self.settled.insert(address);
         if std::mem::replace(state, state.on_claim(link.mac, other, address, now)).is_holding()
             && !state.is_holding()
         {
@@ -115,7 +137,7 @@ impl VirtualIpAnnouncer {
 
     /// Renews the lifetime of the virtual IPs that this machine holds, and broadcasts claims for them. A
     /// failure for one address does not affect the others.
-    fn claim(&self, now: Instant) -> io::Result<()> {
+    fn claim(&mut self, now: Instant) -> io::Result<()> {
         let mut result = Ok(());
         let mut by_link = BTreeMap::<MacAddress, (&EthernetSubnet, Vec<IpAddr>)>::new();
         for (address, (link, state)) in self.addresses.iter().filter(|(_, (_, state))| state.is_holding()) {
@@ -123,6 +145,7 @@ impl VirtualIpAnnouncer {
                 result = Err(error);
                 continue;
             }
+            self.settled.insert(*address);
             by_link.entry(link.mac).or_insert((link, Vec::new())).1.push(*address);
             if state.should_advertise(now) {
                 result = result.and(self.sockets.send(link, &frame::advertisement(link.mac, *address)));

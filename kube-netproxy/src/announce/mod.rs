@@ -20,4 +20,4 @@ mod election;
 mod frame;
 mod link;
 
-pub use driver::run;
+pub use driver::{run, run_with_status};

@@ -21,11 +21,11 @@ use crate::access::{IngressReferenceLookups, auth_secret};
 use crate::certificates::CertificateSource;
 use crate::cluster_state::{GatewayCertAndRegexCache, IngressInformers};
 use crate::destinations::{BackendAddressAuthorizer, PodWatch};
-use crate::gateway::{GatewayDesiredState, SharedListenerPorts};
+use crate::gateway::{GatewayDesiredState, PendingListener, Replicas, SharedListenerPorts};
 use crate::gateway_listeners::GatewayListeners;
 use crate::listen::ProxyServer;
 use crate::ownership::{HostOwners, ingress_claims};
-use crate::problems::{REPORT_INTERVAL, WarningEvent, WarningEventReporter, missing_certificates};
+use crate::problems::{REPORT_INTERVAL, WarningEvent, WarningEventReporter};
 use crate::routes::{Routes, served_ingresses};
 use crate::secrets::CertificateCache;
 use crate::tuning::PathRegexCache;
@@ -38,6 +38,8 @@ const DEBOUNCE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Delay before a failed write is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The maximum number of listeners that a replica reports at once. The rest follow when these are `Programmed`.
+const MAX_CONFIRMED: usize = 1024;
 
 /// State that is kept between route rebuilds.
 struct RouteReconciler<'r> {
@@ -54,6 +56,8 @@ struct RouteReconciler<'r> {
     /// Whether some of those are not watched yet, so that their certificates come with the next rebuild.
     awaits_secrets: bool,
     gateway_listeners: Option<GatewayListeners>,
+    /// The IDs of the pending Gateway listeners that this proxy serves.
+    confirmed: BTreeSet<String>,
     pod_watch: Option<PodWatch>,
 }
 
@@ -68,23 +72,8 @@ impl IngressProxy {
         mut reporter: WarningEventReporter,
     ) {
         state.wait_for_sync(&self.client, &self.config).await;
-        let (ingress_certificates, gateway_cache, patterns, secrets, tls_secret_keys) = Default::default();
-        let gateway_listeners =
-            self.config.gateway_endpoint.map(|ip| GatewayListeners::new(server.clone(), ip));
-        let mut this = RouteReconciler {
-            proxy: self,
-            state,
-            server,
-            ports,
-            ingress_certificates,
-            gateway_cache,
-            patterns,
-            secrets,
-            tls_secret_keys,
-            awaits_secrets: false,
-            gateway_listeners,
-            pod_watch: None,
-        };
+        let mut this = RouteReconciler::new(self, state, server, ports);
+        let mut forwarded_rx = self.forwarded_ports.clone();
         let mut peers_rx = self.peers.clone();
         let mut pacer = Pacer::new(MAX_PAUSE);
         loop {
@@ -94,11 +83,17 @@ impl IngressProxy {
             let (plan, problems) = this.install_routes(&ingresses, peers.as_ref(), changed).await;
             let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
             let next_rebuild = Instant::now() + pause;
-            if !this.awaits_secrets {
+            if this.awaits_secrets {
+                changed.notify_one();
+            } else {
                 server.forwarder.loaded.send_replace(true);
                 self.ready.send_replace(true);
             }
             let succeeded = if peers.as_ref().is_none_or(|peers| peers.leads) {
+                if this.awaits_secrets {
+                    // Events and statuses would call a Secret missing that has not been requested yet.
+                    continue;
+                }
                 reporter.report(problems);
                 this.write(&ingresses, &plan, peers.as_ref()).await
             } else {
@@ -110,9 +105,11 @@ impl IngressProxy {
                 .await
                     != Some(false)
             };
+            this.confirm_listeners(&plan.pending, peers.as_ref(), changed);
             tokio::select! {
                 () = changed.notified() => {}
                 Some(Ok(())) = OptionFuture::from(peers_rx.as_mut().map(|peers| peers.changed())) => {}
+                Some(Ok(())) = OptionFuture::from(forwarded_rx.as_mut().map(|ports| ports.changed())) => {}
                 () = tokio::time::sleep(if succeeded { REPORT_INTERVAL } else { RETRY_DELAY }) => {}
             }
             tokio::time::sleep_until(next_rebuild.max(Instant::now() + DEBOUNCE)).await;
@@ -120,7 +117,33 @@ impl IngressProxy {
     }
 }
 
-impl RouteReconciler<'_> {
+impl<'r> RouteReconciler<'r> {
+    fn new(
+        proxy: &'r IngressProxy,
+        state: &'r IngressInformers,
+        server: &'r Arc<ProxyServer>,
+        ports: SharedListenerPorts,
+    ) -> Self {
+        Self {
+            proxy,
+            state,
+            server,
+            ports,
+            ingress_certificates: CertificateCache::default(),
+            gateway_cache: GatewayCertAndRegexCache::default(),
+            patterns: PathRegexCache::default(),
+            secrets: SecretWatches::default(),
+            tls_secret_keys: BTreeSet::new(),
+            awaits_secrets: false,
+            gateway_listeners: proxy
+                .config
+                .gateway_endpoint
+                .map(|ip| GatewayListeners::new(server.clone(), ip)),
+            confirmed: BTreeSet::new(),
+            pod_watch: None,
+        }
+    }
+
     /// Installs the new routes and certificates. Returns the Gateways' desired state with its pending API
     /// writes, and the problems to report as Events.
     async fn install_routes(
@@ -151,20 +174,22 @@ impl RouteReconciler<'_> {
             &IngressReferenceLookups { find: &find, users: &users, destinations: &destinations },
             &mut self.patterns,
         );
-        for (ingress, problems) in ingresses.iter().zip(&mut problems) {
-            problems.extend(missing_certificates(ingress, |key| certificate(key).is_some()));
-        }
         let addresses = peers.map_or_else(|| proxy.config.addresses.clone(), Peers::addresses);
+        let sockets = self.gateway_listeners.as_ref();
+        let is_open = |listener: &_| sockets.is_some_and(|sockets| sockets.is_open(listener));
         let mut plan = state.plan_gateways(
             &proxy.config,
             (self.ports, &addresses),
-            &|listener| self.gateway_listeners.as_ref().is_some_and(|sockets| sockets.is_open(listener)),
+            Replicas { is_open: &is_open, confirmed: &self.confirmed, peers: sockets.and(peers) },
             &destinations,
             &certificate,
             &mut self.gateway_cache,
         );
         plan.claims.extend(ingresses.iter().flat_map(|ingress| ingress_claims(ingress)));
         plan.certificates.extend(self.ingress_certificates.for_ingresses(ingresses, &certificate));
+        for (ingress, problems) in ingresses.iter().zip(&mut problems) {
+            problems.extend(self.ingress_certificates.problems(ingress));
+        }
         let owners = Arc::new(HostOwners::new(take(&mut plan.claims), take(&mut plan.certificates)));
         proxy.certificates.replace(CertificateSource::Shared(owners.clone()));
         *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes.with_owners(owners.clone()));
@@ -173,11 +198,30 @@ impl RouteReconciler<'_> {
         proxy.secrets.send_if_modified(|published| std::mem::replace(published, used) != *published);
         self.awaits_secrets =
             std::mem::replace(&mut self.tls_secret_keys, requested) != self.tls_secret_keys && by_name;
-        if self.awaits_secrets {
-            changed.notify_one();
-        }
         let problems = problems_by_object(ingresses, problems).chain(owners.conflicts());
         (plan, problems.chain(destinations.take_refusals()).collect())
+    }
+
+    /// Records the pending listeners that this proxy now serves: for its next rebuild if it leads, or else for the leader.
+    fn confirm_listeners(&mut self, pending: &[PendingListener], peers: Option<&Peers>, changed: &Notify) {
+        let Some(sockets) = &self.gateway_listeners else { return };
+        let forwarded = self.proxy.forwarded_ports.as_ref().map(|ports| ports.borrow());
+        let is_served = |listener: &&PendingListener| {
+            listener.path.as_ref().is_none_or(|path| sockets.serves(path, forwarded.as_deref()))
+        };
+        let confirmed = BTreeSet::from_iter(pending.iter().filter(is_served).map(|it| it.id.clone()));
+
+        let mut report = BTreeSet::new();
+        if peers.is_some_and(|peers| !peers.leads) {
+            report.extend(confirmed.iter().take(MAX_CONFIRMED).cloned());
+        } else if !confirmed.is_subset(&self.confirmed) {
+            changed.notify_one();
+        }
+
+        self.confirmed = confirmed;
+        self.proxy
+            .confirmed_listeners
+            .send_if_modified(|published| std::mem::replace(published, report) != *published);
     }
 
     /// Creates the authorizer of one rebuild, after starting or stopping the watch of pods.

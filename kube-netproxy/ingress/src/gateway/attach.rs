@@ -101,7 +101,7 @@ fn attach_to_gateway(
         if compiled.accepted.is_none() {
             listener.attached.insert((route.kind, route.name()));
         }
-        if !listener.is_programmed() {
+        if !listener.is_servable {
             continue;
         }
         for (listener_key, host) in listener

@@ -30,6 +30,9 @@ pub(super) struct ValidatedListener<'a> {
     /// Whether the listener restricts access in an unsupported way. It then fails all requests for its hosts,
     /// so that other listeners do not serve them.
     pub(super) fails_closed: bool,
+    pub(super) is_servable: bool,
+    /// The step that keeps a servable listener from being `Programmed`.
+    pub(super) waiting_for: Option<String>,
     kinds: Vec<&'static str>,
     conditions: Vec<Condition>,
 }
@@ -63,11 +66,7 @@ impl<'a> ValidatedListener<'a> {
         // Terminating TLS needs one valid certificate; other `certificateRefs` may be missing.
         let is_servable =
             !fails_closed && !listener_keys.is_empty() && (!is_encrypted || !certificates.is_empty());
-        let programmed = match is_servable {
-            true => Condition::new_true("Programmed"),
-            false => Condition::new_false("Programmed", "Invalid", "see the other conditions"),
-        };
-        let conditions = vec![accepted, conflict, resolved, programmed];
+        let conditions = vec![accepted, conflict, resolved];
         let host = host_key(spec.hostname.as_deref().unwrap_or_default());
         Self {
             spec,
@@ -76,13 +75,21 @@ impl<'a> ValidatedListener<'a> {
             certificates,
             attached: BTreeSet::new(),
             fails_closed,
+            is_servable,
+            waiting_for: None,
             kinds,
             conditions,
         }
     }
 
-    pub(super) fn is_programmed(&self) -> bool {
-        self.conditions.iter().any(|condition| condition.kind == "Programmed" && condition.is_true)
+    pub(super) fn programmed_condition(&self) -> Condition {
+        match &self.waiting_for {
+            _ if !self.is_servable => {
+                Condition::new_false("Programmed", "Invalid", "see the other conditions")
+            }
+            Some(cause) => Condition::new_false("Programmed", "Pending", format!("waiting for {cause}")),
+            None => Condition::new_true("Programmed"),
+        }
     }
 
     /// Whether `allowedRoutes` permits a route of this kind and namespace to attach.
@@ -109,8 +116,9 @@ impl<'a> ValidatedListener<'a> {
     pub(super) fn status(&self, condition_context: ConditionTimeAndGeneration, before: &Value) -> Value {
         let old = before.as_array().into_iter().flatten().find(|old| old["name"] == self.spec.name.as_str());
         let kinds: Vec<_> = self.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind})).collect();
+        let conditions = [&self.conditions[..], &[self.programmed_condition()]].concat();
         json!({"name": self.spec.name, "supportedKinds": kinds, "attachedRoutes": self.attached.len(),
-            "conditions": condition_context.conditions(&self.conditions, &old.map_or(Value::Null, |old| old["conditions"].clone()))})
+            "conditions": condition_context.conditions(&conditions, &old.map_or(Value::Null, |old| old["conditions"].clone()))})
     }
 }
 
@@ -167,22 +175,20 @@ fn resolve_certificates(
         let is_secret = reference.group.as_deref().unwrap_or_default().is_empty()
             && reference.kind.as_deref().unwrap_or("Secret") == "Secret";
         let from = ReferenceSource { kind: GatewaySpec::KIND, namespace: gateway_namespace };
-        let failure = match (input.certificate)(&key) {
-            _ if !is_secret => invalid("certificateRefs must refer to Secrets".into()),
-            _ if !is_reference_permitted(&input.grants, from, "Secret", &key.namespace, &key.name) => {
-                Condition::new_false(
-                    "ResolvedRefs",
-                    "RefNotPermitted",
-                    format!("no ReferenceGrant permits the reference to Secret {key}"),
-                )
-            }
-            None => invalid(format!("Secret {key} has no valid certificate")),
-            Some(certificate) => {
-                found.push(certificate);
-                continue;
-            }
+
+        // The lookup comes last, since it logs a Secret's faults and shares the Secret with workers.
+        let resolved = if !is_secret {
+            Err(invalid("certificateRefs must refer to Secrets".into()))
+        } else if is_reference_permitted(&input.grants, from, "Secret", &key.namespace, &key.name) {
+            (input.certificate)(&key).map_err(invalid)
+        } else {
+            let message = format!("no ReferenceGrant permits the reference to Secret {key}");
+            Err(Condition::new_false("ResolvedRefs", "RefNotPermitted", message))
         };
-        invalid_ref = invalid_ref.or(Some(failure));
+        match resolved {
+            Ok(certificate) => found.push(certificate),
+            Err(failure) => invalid_ref = invalid_ref.or(Some(failure)),
+        }
     }
     if found.is_empty() && invalid_ref.is_none() {
         invalid_ref = Some(invalid("listener has no certificateRefs".into()));

@@ -60,7 +60,7 @@ impl<'a> ManagedGateway<'a> {
                     }
                     None => claim_host(listener, &self.claimant, plan),
                 }
-                if listener.is_programmed() || listener.fails_closed {
+                if listener.is_servable || listener.fails_closed {
                     add_to_table(listener, plan.tables.table_mut(listener_key, namespace));
                 }
             }
@@ -113,10 +113,10 @@ impl<'a> ManagedGateway<'a> {
                 format!("addresses of type {kind} are not supported"),
             );
         }
-        if self.listeners.iter().all(ValidatedListener::is_programmed) {
+        if self.listeners.iter().all(|listener| listener.is_servable) {
             return Condition::new_true("Accepted");
         }
-        let is_true = self.listeners.iter().any(ValidatedListener::is_programmed);
+        let is_true = self.listeners.iter().any(|listener| listener.is_servable);
         Condition {
             is_true,
             ..Condition::new_false("Accepted", "ListenersNotValid", "see the listeners' conditions")
@@ -129,7 +129,7 @@ impl<'a> ManagedGateway<'a> {
             requested.is_empty() || requested.parse().is_ok_and(|ip| addresses.contains(&ip))
         };
         match (self.gateway.spec.addresses.iter().find(|requested| !has(&requested.value)), &self.service) {
-            _ if !self.listeners.iter().any(ValidatedListener::is_programmed) => {
+            _ if !self.listeners.iter().any(|listener| listener.is_servable) => {
                 not_programmed("Invalid", "no listener can be served")
             }
             (Some(foreign), _) => not_programmed(
@@ -139,7 +139,10 @@ impl<'a> ManagedGateway<'a> {
             (_, Some(service)) if service.granted.len() < service.listeners.len() => {
                 missing_port_condition(service)
             }
-            _ if !addresses.is_empty() => Condition::new_true("Programmed"),
+            _ if !addresses.is_empty() => {
+                let pending = self.listeners.iter().find(|it| it.is_servable && it.waiting_for.is_some());
+                pending.map_or(Condition::new_true("Programmed"), ValidatedListener::programmed_condition)
+            }
             (_, Some(service)) => not_programmed(
                 "AddressNotAssigned",
                 &format!("waiting for the load balancer of Service {}", service.key),
@@ -184,7 +187,7 @@ fn claim_host(
     let claim = HostClaim::new(&listener.host, claimant);
     let key = listener.certificates.first().cloned();
     plan.certificates.extend(key.map(|key| HostClaimCertificate { claim: claim.clone(), key }));
-    if listener.fails_closed || (listener.is_programmed() && !listener.host.is_empty()) {
+    if listener.fails_closed || (listener.is_servable && !listener.host.is_empty()) {
         plan.claims.push(claim);
     }
 }

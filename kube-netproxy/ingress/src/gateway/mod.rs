@@ -19,6 +19,7 @@ mod objects;
 mod pattern;
 mod plan;
 mod ports;
+mod readiness;
 mod route;
 mod rule;
 mod serve;
@@ -40,6 +41,7 @@ pub(crate) use objects::{
 pub(crate) use pattern::RegexCache;
 pub(crate) use plan::{GatewayDesiredState, GatewayReconcileInput, build_plan};
 pub(crate) use ports::SharedListenerPorts;
+pub(crate) use readiness::{ListenerPath, PendingListener, Replicas};
 pub(crate) use route::{GatewayRoute, RouteSpec};
 pub(crate) use rule::{RequestAttributes, RouteRule, decode as form_decoded};
 pub(crate) use service::{FIELD_MANAGER, GatewayService};

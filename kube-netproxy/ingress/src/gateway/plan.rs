@@ -17,10 +17,11 @@ use super::managed::ManagedGateway;
 use super::objects::{GatewayApiObject, GatewayClassSpec, GatewaySpec, ReferenceGrantSpec};
 use super::pattern::CompileRegexFn;
 use super::ports::{SharedListenerPorts, grant_ports};
+use super::readiness::{PendingListener, Replicas};
 use super::route::GatewayRoute;
 use super::service::GatewayService;
 use super::status::{ConditionTimeAndGeneration, StatusUpdate};
-use super::table::{GatewayRoutingTables, ListenerKey};
+use super::table::GatewayRoutingTables;
 use crate::ServiceWithSlices;
 use crate::ownership::{HostClaim, HostClaimCertificate};
 use crate::upstream::CaBundle;
@@ -35,8 +36,7 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) dedicated_addresses: bool,
     /// The number of ports on each node that those Gateways share.
     pub(crate) dedicated_ports: usize,
-    /// Whether this proxy has a socket for a listener.
-    pub(crate) is_open: &'a dyn Fn(&ListenerKey) -> bool,
+    pub(crate) replicas: Replicas<'a>,
     pub(crate) now: Timestamp,
     pub(crate) classes: Vec<Arc<GatewayApiObject<GatewayClassSpec>>>,
     pub(crate) gateways: Vec<Arc<GatewayApiObject<GatewaySpec>>>,
@@ -50,8 +50,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) find: &'a dyn Fn(&str, &str) -> ServiceWithSlices,
     /// Compiles a regular expression.
     pub(crate) pattern: CompileRegexFn<'a>,
-    /// Looks up the certificate in a TLS Secret.
-    pub(crate) certificate: &'a dyn Fn(&Key) -> Option<Arc<CertifiedKey>>,
+    /// Looks up the certificate in a TLS Secret, or the reason why there is none.
+    pub(crate) certificate: &'a dyn Fn(&Key) -> Result<Arc<CertifiedKey>, String>,
     /// Looks up the CA certificates in a ConfigMap.
     pub(crate) ca_bundle: &'a dyn Fn(&Key) -> Option<CaBundle>,
 }
@@ -67,6 +67,7 @@ pub(crate) struct GatewayDesiredState {
     pub(crate) certificates: Vec<HostClaimCertificate>,
     pub(crate) statuses: Vec<StatusUpdate>,
     pub(crate) services: Vec<GatewayService>,
+    pub(crate) pending: Vec<PendingListener>,
 }
 
 impl GatewayReconcileInput<'_> {
@@ -90,7 +91,11 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
         input.gateways.iter().filter(is_served).map(|gateway| ManagedGateway::new(gateway, input)).collect();
     managed.iter_mut().for_each(|managed| managed.register_listeners(&mut plan));
     let mut services = Vec::from_iter(managed.iter_mut().filter_map(|managed| managed.service.as_mut()));
-    grant_ports(&mut services, input.dedicated_ports, input.is_open);
+    grant_ports(&mut services, input.dedicated_ports, input.replicas.is_open);
+    for ManagedGateway { gateway, service, listeners, .. } in &mut managed {
+        let check = |listener| input.replicas.check(gateway, service.as_ref(), listener);
+        plan.pending.extend(listeners.iter_mut().filter_map(check));
+    }
 
     let mut routes: Vec<_> = input.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
@@ -13,16 +13,19 @@ use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 
 use super::objects::{GROUP, GatewayApiObject, GatewaySpec, Infrastructure};
-use super::table::ListenerKey;
-use crate::ServiceWithSlices;
+use super::readiness::ListenerPath;
+use super::table::{ListenerKey, SocketProtocol};
 use crate::certificates::HostCertificates;
 use crate::destinations::{endpoint_ips, service_ips};
+use crate::{ForwardedPort, ServiceWithSlices};
 
 /// The annotation on a Gateway's Service that names the controller.
 const CONTROLLER_ANNOTATION: &str = "cluster.local/gateway-controller";
 /// The annotation that lists the keys copied from `spec.infrastructure`, so that their removal is noticed.
 const INFRASTRUCTURE_ANNOTATION: &str = "cluster.local/gateway-infrastructure";
 const GATEWAY_NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
+/// The label of a Service that the nodes' own Service proxies ignore.
+const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 const MAX_LABEL_LENGTH: usize = 63;
 /// The field manager and `managed-by` label value for the objects that this proxy writes.
 pub(crate) const FIELD_MANAGER: &str = "kube-netproxy-ingress";
@@ -95,10 +98,41 @@ impl GatewayService {
 
     /// Returns the Service's load balancer IPs, once its EndpointSlice exists.
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
+        self.load_balancers().map(|(ip, _)| ip).collect()
+    }
+
+    fn load_balancers(&self) -> impl Iterator<Item = (IpAddr, &LoadBalancerIngress)> {
         let service = self.current.0.as_ref().filter(|_| self.slice().is_some());
         let ingresses =
             service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref());
-        ingresses.into_iter().flatten().filter_map(|ingress| ingress.ip.as_ref()?.parse().ok()).collect()
+        ingresses
+            .into_iter()
+            .flatten()
+            .filter_map(|ingress| Some((ingress.ip.as_ref()?.parse().ok()?, ingress)))
+    }
+
+    /// Returns the path to a listener's socket, once the Service has an address and a target port for it.
+    pub(super) fn path_to(&self, listener_key: &ListenerKey) -> Option<ListenerPath> {
+        self.load_balancers().next()?;
+        let target_port = self.target_port(self.granted.get(listener_key)?)?;
+        let forwarded = match listener_key.protocol {
+            SocketProtocol::Udp => ForwardedPort::udp,
+            _ => ForwardedPort::tcp,
+        };
+
+        let uses_node_proxy = !self.current.0.as_ref()?.labels().contains_key(PROXY_NAME_LABEL);
+        let ports = |mode: &str| {
+            self.load_balancers()
+                .filter(|(_, ingress)| uses_node_proxy && ingress.ip_mode.as_deref().unwrap_or("VIP") == mode)
+                .map(|(ip, _)| forwarded(SocketAddr::new(ip, listener_key.port), target_port))
+                .collect()
+        };
+        Some(ListenerPath {
+            listener_key: listener_key.clone(),
+            target_port,
+            virtual_ports: ports("VIP"),
+            proxy_ports: ports("Proxy"),
+        })
     }
 
     /// Returns the addresses that lead to the Gateway's listeners: the Service's own, and the sockets and node

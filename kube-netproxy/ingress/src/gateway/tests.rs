@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use super::filter::{PathRewrite, RedirectFilter, RequestOrigin};
 use super::{
     GatewayApiObject, GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GrpcRouteSpec, HttpRouteSpec,
-    ListenerKey, RegexCache, RequestAttributes, RouteSpec, SharedListenerPorts, SocketProtocol, TcpRouteSpec,
-    TlsRouteSpec, UdpRouteSpec, build_plan,
+    ListenerKey, RegexCache, Replicas, RequestAttributes, RouteSpec, SharedListenerPorts, SocketProtocol,
+    TcpRouteSpec, TlsRouteSpec, UdpRouteSpec, build_plan,
 };
 use crate::ServiceWithSlices;
 use crate::certificates::parse_certified_key;
@@ -87,7 +87,7 @@ impl GatewayFixture {
             ports: SharedListenerPorts { http: Some(80), https: Some(443) },
             dedicated_addresses,
             dedicated_ports: 512,
-            is_open: &|_| false,
+            replicas: Replicas { is_open: &|_| false, confirmed: &[].into(), peers: None },
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
             gateways: self.all("Gateway"),
@@ -102,6 +102,7 @@ impl GatewayFixture {
                 has_certificate(key)
                     .then(self_signed)
                     .map(|(cert, key)| parse_certified_key(cert.as_bytes(), key.as_bytes()).unwrap())
+                    .ok_or_else(String::new)
             },
             ca_bundle: &|key| {
                 has_certificate(key).then(self_signed).and_then(|(cert, _)| CaBundle::parse(cert.as_bytes()))

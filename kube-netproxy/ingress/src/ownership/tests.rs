@@ -15,7 +15,7 @@ use crate::access::NGINX_PREFIX;
 use crate::forward::RouteMatch;
 use crate::gateway::{
     GatewayApiObject, GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GatewayRoutingTables,
-    HttpRouteSpec, ListenerKey, RegexCache, RequestAttributes, SharedListenerPorts, SocketProtocol,
+    HttpRouteSpec, ListenerKey, RegexCache, Replicas, RequestAttributes, SharedListenerPorts, SocketProtocol,
     build_plan,
 };
 use crate::routes::served_ingresses;
@@ -164,7 +164,7 @@ fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>
         ports: SharedListenerPorts { http: Some(80), https: Some(443) },
         dedicated_addresses: true,
         dedicated_ports: 512,
-        is_open: &|_| false,
+        replicas: Replicas { is_open: &|_| false, confirmed: &[].into(), peers: None },
         now: Timestamp::UNIX_EPOCH,
         classes: vec![from_json(&json!({"metadata": {"name": "ours"}, "spec": {"controllerName": "ours"}}))],
         gateways: objects_of_kind(objects, "Gateway"),
@@ -179,7 +179,7 @@ fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>
         labels: &|_| BTreeMap::new(),
         find: &find_service,
         pattern: &|text| RegexCache::default().get(text),
-        certificate: &|key| CertificateCache::default().get(key, &*secret(key)?),
+        certificate: &|key| CertificateCache::default().get(key, secret(key).as_deref()),
     })
 }
 

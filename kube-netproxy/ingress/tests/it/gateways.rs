@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::addresses::wait_for_write;
 use crate::fake_apiserver::FakeApiServer;
 use crate::{ProxyFixture, http_get, https_get, start_backend, tls_secret};
 
@@ -143,4 +144,33 @@ async fn https_listener_serves_its_certificate() {
     let running = start(json!([{"backendRefs": to_web()}]), vec![cert]).await;
     let (_, text) = https_get(running.https, "a.test", &trusted).await.expect("a connection");
     assert_eq!(text, "/s a.test 127.0.0.1 https -");
+}
+
+#[tokio::test]
+async fn gateway_loads_only_permitted_tls_secrets_and_does_so_before_its_status() {
+    let listener = |name: &str, namespace: &str, port: u16| {
+        let tls = json!({"certificateRefs": [{"name": "cert", "namespace": namespace}]});
+        json!({"name": name, "port": port, "protocol": "HTTPS", "tls": tls})
+    };
+    let listeners = [listener("own", "shop", 1), listener("foreign", "bank", 2)];
+    let own = tls_secret("cert", "a.test", 1).0;
+    let mut foreign = own.clone();
+    foreign["metadata"]["namespace"] = json!("bank");
+
+    let config = Config { gateways: true, secrets_by_name: true, ..Config::default() };
+    let class = object("GatewayClass", "ours", json!({"controllerName": config.controller}));
+    let gateway = object("Gateway", "g", json!({"gatewayClassName": "ours", "listeners": listeners}));
+    let cluster = FakeApiServer::new([
+        ("/gatewayclasses", vec![class]),
+        ("/gateways", vec![gateway]),
+        ("/secrets", vec![own, foreign]),
+    ]);
+    let proxy = IngressProxy::new(cluster.client(), config).unwrap();
+    let used = proxy.secrets();
+    tokio::spawn(proxy.run(None, None, CancellationToken::new()));
+
+    let written = wait_for_write(&cluster, |written| written["status"]["listeners"].is_array()).await;
+    let reasons = [0, 1].map(|index| &written["status"]["listeners"][index]["conditions"][2]["reason"]);
+    assert_eq!(reasons, ["ResolvedRefs", "RefNotPermitted"]);
+    assert_eq!(Vec::from_iter(used.borrow().iter().map(ToString::to_string)), ["shop/cert"]);
 }

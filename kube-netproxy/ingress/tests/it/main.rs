@@ -12,6 +12,7 @@ mod http2;
 mod limits;
 mod nginx;
 mod peers;
+mod readiness;
 mod streams;
 
 use std::convert::Infallible;

@@ -17,9 +17,9 @@ use tokio::sync::watch;
 use crate::assembly::CustomizeFn;
 use crate::cores::PerCoreRuntimes;
 use crate::{ComponentAssembler, Error, Result};
-use peers::IngressNodeTracker;
+use peers::{IngressNodeTracker, publish_node};
 
-pub use kube_netproxy_ingress::{Config, Identity, IngressProxy};
+pub use kube_netproxy_ingress::{Config, ForwardedPort, Identity, IngressProxy};
 #[doc(hidden)]
 pub use {classes::remove_classes, peers::label_node};
 
@@ -125,6 +125,7 @@ impl IngressController {
                 node: node.to_owned(),
                 addresses,
                 is_ha: self.leader_election,
+                shares_secrets: self.share_secrets,
                 peers,
                 has_workers,
             };
@@ -166,17 +167,20 @@ impl ComponentAssembler {
             })
             .await;
         }
-        self.supervisor
-            .spawn_until_shutdown("ingress", label_node(self.admin(), node.to_owned(), has_listener));
         if !has_listener {
+            self.supervisor.spawn_until_shutdown("ingress", label_node(self.admin(), node.to_owned(), false));
             return Ok(None);
-        }
-        if !is_worker {
-            ingress.install(self).await;
         }
         let config = Config { secrets_by_name: is_worker, ..ingress.config.clone() };
         let proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
             .map_err(Error::for_component("ingress"))?;
+        let has_gateway_sockets = ingress.config.gateways && ingress.config.gateway_endpoint.is_some();
+        let confirmed = has_gateway_sockets.then(|| proxy.confirmed_listeners());
+        self.supervisor
+            .spawn_until_shutdown("ingress", publish_node(self.admin(), node.to_owned(), true, confirmed));
+        if !is_worker {
+            ingress.install(self).await;
+        }
         let proxy = ingress.track_peers(self, proxy, node, addresses);
         let IngressController { http, https, threads, customizers: changes, .. } = ingress;
         let proxy = changes.into_iter().fold(proxy, |proxy, change| change(proxy));

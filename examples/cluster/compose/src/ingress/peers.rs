@@ -1,10 +1,11 @@
 //! Tracks which nodes serve Ingresses, and elects the control plane node that writes Ingress statuses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::{Failure, objects};
+use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Client, ResourceExt};
@@ -20,20 +21,39 @@ use crate::node::CONTROL_PLANE_LABEL;
 
 /// The node label that is `true` on nodes that serve Ingresses, and `false` on the others.
 const INGRESS_LABEL: &str = "cluster.local/ingress";
+/// The node annotation with the comma-separated [`Peer::confirmed_listeners`]. Older releases do not set it.
+const CONFIRMED_ANNOTATION: &str = "cluster.local/confirmed-listeners";
 const LEASE_NAME: &str = "cluster-ingress";
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 
 /// Keeps the node's `cluster.local/ingress` label set, even if the node registers again. Never returns.
 pub async fn label_node(client: Client, node: String, serves: bool) {
+    publish_node(client, node, serves, None).await;
+}
+
+/// Keeps the node's label set, and its annotation equal to `confirmed`. Never returns.
+pub(super) async fn publish_node(
+    client: Client,
+    node: String,
+    serves: bool,
+    mut confirmed: Option<watch::Receiver<BTreeSet<String>>>,
+) {
     let nodes = objects::all::<Node>(&client);
-    let patch = Patch::Merge(json!({"metadata": {"labels": {INGRESS_LABEL: serves.to_string()}}}));
     loop {
+        let ids = confirmed.as_mut().map(|ids| Vec::from_iter(ids.borrow_and_update().clone()).join(","));
+        let metadata = json!({"labels": {INGRESS_LABEL: serves.to_string()}, "annotations": {CONFIRMED_ANNOTATION: ids}});
+        let patch = Patch::Merge(json!({"metadata": metadata}));
+
         let patched = nodes.patch(&node, &PatchParams::default(), &patch).await;
         let failed = patched
             .inspect_err(|error| tracing::debug!(%error, "failed to label the node, retrying"))
             .is_err();
-        tokio::time::sleep(if failed { RETRY_INTERVAL } else { RESYNC_PERIOD }).await;
+        tokio::select! {
+            biased;
+            Some(Ok(())) = OptionFuture::from(confirmed.as_mut().map(|ids| ids.changed())) => {}
+            () = tokio::time::sleep(if failed { RETRY_INTERVAL } else { RESYNC_PERIOD }) => {}
+        }
     }
 }
 
@@ -59,6 +79,10 @@ fn ingress_node(node: &Node) -> Option<IngressNode> {
         .iter()
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    peer.confirmed_listeners = node
+        .annotations()
+        .get(CONFIRMED_ANNOTATION)
+        .map(|ids| ids.split_terminator(',').map(str::to_owned).collect());
     let serves = node.labels().get(INGRESS_LABEL).map(|value| value == "true");
     Some(IngressNode {
         serves_ingress: serves,
@@ -73,6 +97,7 @@ pub(super) struct IngressNodeTracker {
     pub(super) addresses: Vec<IpAddr>,
     /// Whether the cluster has several control plane nodes, which requires leader election.
     pub(super) is_ha: bool,
+    pub(super) shares_secrets: bool,
     pub(super) peers: watch::Sender<Peers>,
     /// Publishes whether any worker node serves Ingresses. `None` unless this node is the leader.
     pub(super) has_workers: watch::Sender<Option<bool>>,
@@ -115,6 +140,13 @@ impl IngressNodeTracker {
         tokio::join!(shutdown.run_until_cancelled(watch_nodes), elect).1
     }
 
+    /// A worker that may not read Secrets could never confirm an HTTPS listener, so Gateways do not wait for it.
+    fn peer(&self, member: &IngressNode) -> Peer {
+        let mut peer = member.peer.clone();
+        peer.confirmed_listeners.take_if(|_| !member.is_control_plane && !self.shares_secrets);
+        peer
+    }
+
     fn publish(&self, members: &BTreeMap<String, IngressNode>, is_elected: bool) {
         let others = || members.iter().filter(|(node, _)| **node != self.node);
         let serving = || others().filter(|(_, member)| member.serves_ingress == Some(true));
@@ -129,7 +161,7 @@ impl IngressNodeTracker {
         local.ready = true;
         peers.leads = is_elected && !has_older_release;
         peers.nodes = serving()
-            .map(|(node, member)| (node.clone(), member.peer.clone()))
+            .map(|(node, member)| (node.clone(), self.peer(member)))
             .chain([(self.node.clone(), local)])
             .collect();
         let has_workers = peers.leads.then(|| serving().any(|(_, member)| !member.is_control_plane));

@@ -2,7 +2,6 @@
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
-use std::ops::RangeInclusive;
 
 use kube_api::serve::IdentityFiles;
 use kube_cluster_compose::cores::PerCoreRuntimes;
@@ -14,6 +13,7 @@ use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 
 use super::control_plane::ControlPlaneHandle;
+use super::gateway_forwarding::{GATEWAY_PORTS, GatewayForwarding};
 use super::health_endpoint;
 use super::readiness::{is_ready_in_time, wait_until_ready};
 use crate::resolve::specs::IngressSpec;
@@ -22,14 +22,13 @@ use crate::state::membership::ControlPlaneMembership;
 /// The conventional health and metrics port of ingress controllers.
 const METRICS_PORT: u16 = 10254;
 const MAX_CONNECTIONS: usize = 65_536;
-/// The local ports to which a node forwards traffic for Gateway addresses.
-const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
 
 /// Starts the ingress controller, unless it is disabled. `control_plane` is `None` on a worker.
 pub(crate) async fn start(
     spec: &IngressSpec,
     assembly: &ComponentAssembler,
     control_plane: Option<&ControlPlaneHandle>,
+    forwarding: &GatewayForwarding,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let node = spec.node.name.clone();
@@ -46,13 +45,18 @@ pub(crate) async fn start(
     let ports =
         Vec::from_iter(listeners.filter_map(|listener| Some(listener.local_addr().ok()?.port().to_string())));
 
-    let ingress = match control_plane {
+    let mut ingress = match control_plane {
         _ if ports.is_empty() => ingress,
         Some(control_plane) => {
             with_control_plane_config(with_common_config(ingress, spec)?, spec, control_plane)?
         }
         None => with_worker_config(with_common_config(ingress, spec)?)?,
     };
+
+    if spec.has_proxy {
+        let forwarded = forwarding.watch(spec.load_balancers, assembly.supervisor());
+        ingress = ingress.configure(|proxy| proxy.with_forwarded_ports(forwarded));
+    }
 
     let Some(ready) = assembly.start_ingress(ingress, &node, spec.node.ips()).await? else {
         return Ok(());

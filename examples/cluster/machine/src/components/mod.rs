@@ -10,6 +10,7 @@ pub(crate) mod control_plane;
 pub(crate) mod disabled;
 pub(crate) mod dns;
 pub(crate) mod encryption;
+pub(crate) mod gateway_forwarding;
 pub(crate) mod ha;
 pub(crate) mod health;
 mod health_endpoint;

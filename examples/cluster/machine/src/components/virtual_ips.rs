@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::gateway_forwarding::GatewayForwarding;
 use crate::resolve::specs::{LoadBalancerSpec, VirtualIpSpec};
 
 /// The interval between API server readiness probes, and the timeout of each probe.
@@ -56,7 +57,12 @@ pub(crate) fn check(spec: &VirtualIpSpec) -> Result<(), Failure> {
     }
 }
 
-pub(crate) fn start(spec: &VirtualIpSpec, assembly: &ComponentAssembler, progress: &Progress) {
+pub(crate) fn start(
+    spec: &VirtualIpSpec,
+    assembly: &ComponentAssembler,
+    forwarding: &GatewayForwarding,
+    progress: &Progress,
+) {
     let balancers = spec.load_balancers;
     let node = spec.node.name.clone();
     let port = spec.api_server_port;
@@ -77,7 +83,11 @@ pub(crate) fn start(spec: &VirtualIpSpec, assembly: &ComponentAssembler, progres
     }
 
     let (offered, following) = watch::channel(BTreeSet::new());
-    supervisor.spawn("virtual IPs", kube_netproxy::announce::run(following, supervisor.shutdown()));
+    let settled = forwarding.settled_virtual_ips.clone();
+    supervisor.spawn(
+        "virtual IPs",
+        kube_netproxy::announce::run_with_status(following, settled, supervisor.shutdown()),
+    );
 
     supervisor.spawn_until_shutdown("virtual IPs", async move {
         let api = OptionFuture::from(api.map(|(ip, client)| offer_while_ready(ip, (client, port), &offered)));

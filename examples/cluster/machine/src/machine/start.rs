@@ -12,6 +12,7 @@ use crate::components::bootstrap::rbac;
 use crate::components::control_plane::{
     self, ControlPlaneHandle, api_server_names, machine_controllers, metrics_api, version,
 };
+use crate::components::gateway_forwarding::GatewayForwarding;
 use crate::components::ha::shared_store;
 use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting, mesh, simulated};
@@ -183,6 +184,7 @@ pub(super) async fn start_control_plane(
     control_plane::prepare(&machine.control_plane, supervisor).await?;
 
     let health = &lifecycle.health;
+    let forwarding = &GatewayForwarding::default();
     let handle = match store {
         Some(store) => {
             shared_store::record(&machine.control_plane)?;
@@ -191,7 +193,8 @@ pub(super) async fn start_control_plane(
 
             let hosting =
                 ControlPlaneHosting::InProcess { pki: &handle.pki, command: lifecycle.visible_command() };
-            node::start_and_wait(&machine.node, &handle.assembly, hosting, health, progress).await?;
+            node::start_and_wait(&machine.node, &handle.assembly, hosting, health, forwarding, progress)
+                .await?;
             simulated::start(&machine.simulated_nodes, cluster, progress).await?;
 
             if ControlPlaneMembership::read(&machine.control_plane.node.data_dir)?.is_some() {
@@ -201,10 +204,13 @@ pub(super) async fn start_control_plane(
             }
             handle
         }
-        None => static_pods::start(&machine.static_pods, &machine.node, health, supervisor, progress).await?,
+        None => {
+            static_pods::start(&machine.static_pods, &machine.node, health, forwarding, supervisor, progress)
+                .await?
+        }
     };
 
-    start_cluster_services(&machine, &handle, health, supervisor, progress).await?;
+    start_cluster_services(&machine, &handle, health, forwarding, supervisor, progress).await?;
     Ok((machine, handle))
 }
 
@@ -213,6 +219,7 @@ async fn start_cluster_services(
     machine: &ResolvedMachine,
     handle: &ControlPlaneHandle,
     health: &HealthBoard,
+    forwarding: &GatewayForwarding,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
@@ -224,14 +231,14 @@ async fn start_cluster_services(
     settings::publish(&machine.settings, assembly).await;
     rbac::allow_joining(control_plane, handle).await?;
 
-    virtual_ips::start(&machine.virtual_ips, assembly, progress);
+    virtual_ips::start(&machine.virtual_ips, assembly, forwarding, progress);
     disabled::clean_up_cluster(&machine.host.disabled, assembly).await;
     api_server_names::publish(&control_plane.node.name, &control_plane.controllers.reserved_names, assembly)
         .await;
 
     encryption::start(&machine.encryption, assembly.admin(), supervisor);
     metrics_api::start(control_plane, assembly, progress).await;
-    ingress::start(&machine.ingress, assembly, Some(handle), progress).await?;
+    ingress::start(&machine.ingress, assembly, Some(handle), forwarding, progress).await?;
     addons::start(&machine.addons, assembly.admin(), health, supervisor)
 }
 

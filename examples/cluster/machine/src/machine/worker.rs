@@ -10,6 +10,7 @@ use kube_cluster_programs::progress::Progress;
 
 use crate::components::bootstrap::failover::ApiServerFailover;
 use crate::components::bootstrap::{discover, endpoints};
+use crate::components::gateway_forwarding::GatewayForwarding;
 use crate::components::health::HealthBoard;
 use crate::components::node::{self, ControlPlaneHosting};
 use crate::components::{host_setup, ingress, virtual_ips};
@@ -74,10 +75,11 @@ pub(super) async fn start(
         ca_pem: &joined.ca,
         cluster_dns: &joined.settings.dns,
     };
-    node::start_and_wait(&machine.node, &assembly, role, health, progress).await?;
+    let forwarding = &GatewayForwarding::default();
+    node::start_and_wait(&machine.node, &assembly, role, health, forwarding, progress).await?;
 
-    virtual_ips::start(&machine.virtual_ips, &assembly, progress);
-    ingress::start(&machine.ingress, &assembly, None, progress).await?;
+    virtual_ips::start(&machine.virtual_ips, &assembly, forwarding, progress);
+    ingress::start(&machine.ingress, &assembly, None, forwarding, progress).await?;
     Ok((machine, assembly))
 }
 

@@ -24,6 +24,7 @@ use kube_node::PodFilesMode;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 use kube_node::server::HostPages;
 
+use super::gateway_forwarding::GatewayForwarding;
 use super::health::HealthBoard;
 use super::readiness::{is_ready_in_time, wait_until_ready};
 use super::{dns, host_setup, in_process, storage};
@@ -49,10 +50,11 @@ pub(crate) async fn start_and_wait(
     assembly: &ComponentAssembler,
     role: ControlPlaneHosting<'_>,
     health: &HealthBoard,
+    forwarding: &GatewayForwarding,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let runtime = open_runtime(&spec.runtime, assembly.supervisor(), progress).await?;
-    let node = start(spec, assembly, runtime, role, health, progress).await?;
+    let node = start(spec, assembly, runtime, role, health, forwarding, progress).await?;
     wait_for_network(spec, &node, progress).await?;
     let state = pod_network::wait_for_node(spec.network(), node.ready).await?;
     progress.ready("kubelet", &format!("node {} {state}", spec.local().name));
@@ -65,6 +67,7 @@ pub(crate) async fn start(
     NodeRuntime { mut runtime, policies }: NodeRuntime,
     role: ControlPlaneHosting<'_>,
     health: &HealthBoard,
+    forwarding: &GatewayForwarding,
     progress: &Progress,
 ) -> Result<RunningNode, Failure> {
     let in_process_command = match &role {
@@ -80,7 +83,8 @@ pub(crate) async fn start(
     let config = kubelet_config(&spec.kubelet, &role)?;
     let tls_limits = kube_cluster_programs::tls_flags::kubelet_limits(&config);
     let node = Node::with_config(runtime, config);
-    let node = policies.into_iter().fold(proxy::add(node, &spec.proxy, assembly)?, Node::network_policies);
+    let node = proxy::add(node, &spec.proxy, assembly, forwarding)?;
+    let node = policies.into_iter().fold(node, Node::network_policies);
     let (node, other_nodes) = mesh::add(node, spec.network(), assembly)?;
     let node = dns::add(node, &spec.dns, other_nodes, assembly.supervisor(), progress).await?;
 

@@ -11,6 +11,7 @@ use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Proxy, Settings, U
 use prometheus_client::registry::Registry;
 use serde_json::json;
 
+use crate::components::gateway_forwarding::GatewayForwarding;
 use crate::components::host_setup;
 use crate::config::cidrs;
 use crate::host::local_node::LocalNode;
@@ -20,7 +21,12 @@ pub(crate) fn mode(node: &LocalNode) -> &'static str {
     if node.owns_nftables() { "nftables" } else { "userspace" }
 }
 
-pub(crate) fn add(node: Node, spec: &ProxySpec, assembly: &ComponentAssembler) -> Result<Node, Failure> {
+pub(crate) fn add(
+    node: Node,
+    spec: &ProxySpec,
+    assembly: &ComponentAssembler,
+    forwarding: &GatewayForwarding,
+) -> Result<Node, Failure> {
     if !spec.is_enabled {
         return Ok(node);
     }
@@ -34,6 +40,7 @@ pub(crate) fn add(node: Node, spec: &ProxySpec, assembly: &ComponentAssembler) -
     let ports = HealthPorts::new(spec.node.ips(), settings.sync_period * 2);
     let spared = host_setup::watch_overlapping_networks(&spec.node.ranges);
     let host_ports = spec.serves_load_balancers.then(|| host_ports::watch(spec, assembly)).transpose()?;
+    let sync_handler = forwarding.sync_handler();
     let supervisor = assembly.supervisor().clone();
 
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
@@ -44,7 +51,7 @@ pub(crate) fn add(node: Node, spec: &ProxySpec, assembly: &ComponentAssembler) -
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
 
         let proxy = host_ports.into_iter().fold(proxy, Proxy::with_node_load_balancers);
-        proxy.with_excluded_networks(spared).with_health_checks(ports)
+        proxy.with_excluded_networks(spared).with_health_checks(ports).on_sync(sync_handler)
     }))
 }
 

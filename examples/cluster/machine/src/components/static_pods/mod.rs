@@ -29,6 +29,7 @@ use kube_cluster_programs::{demo_image, etcd_member};
 use kube_node::seam::Runtime as Seam;
 
 use super::control_plane::{ControlPlaneHandle, machine_controllers};
+use super::gateway_forwarding::GatewayForwarding;
 use super::ha::{EtcdMembershipClient, address_change};
 use super::health::HealthBoard;
 use super::node::{self, ControlPlaneHosting, pod_network};
@@ -54,13 +55,14 @@ pub(crate) async fn start(
     spec: &StaticPodsSpec,
     node_spec: &NodeSpec,
     health: &HealthBoard,
+    forwarding: &GatewayForwarding,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
     super::ha::check_static_pod_runtime(&spec.node).await?;
     address_change::reconcile_address(spec, progress).await?;
     tokio::select! {
-        started = Box::pin(start_at_address(spec, node_spec, health, supervisor, progress)) => started,
+        started = Box::pin(start_at_address(spec, node_spec, health, forwarding, supervisor, progress)) => started,
         // Restart on an address change, or startup would keep waiting for an API server at the old address.
         change = host_setup::wait_for_address_change(&spec.address) => Err(RestartRequest::because(change)),
     }
@@ -70,6 +72,7 @@ async fn start_at_address(
     spec: &StaticPodsSpec,
     node_spec: &NodeSpec,
     health: &HealthBoard,
+    forwarding: &GatewayForwarding,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<ControlPlaneHandle, Failure> {
@@ -94,7 +97,7 @@ async fn start_at_address(
     );
     let control_plane = ControlPlaneHandle { assembly, pki: pki::open(&spec.node.data_dir)? };
 
-    let node = start_node(spec, &control_plane, node_spec, health, progress).await?;
+    let node = start_node(spec, &control_plane, node_spec, health, forwarding, progress).await?;
     progress.ready(
         "control plane",
         &format!("{} as static pods of {host}, from {}", ROLES.join(", "), spec.node.manifests().display()),
@@ -112,6 +115,7 @@ async fn start_node(
     ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
     node_spec: &NodeSpec,
     health: &HealthBoard,
+    forwarding: &GatewayForwarding,
     progress: &mut Progress,
 ) -> Result<RunningNode, Failure> {
     let opened = node::open_runtime(&node_spec.runtime, assembly.supervisor(), progress).await?;
@@ -129,6 +133,7 @@ async fn start_node(
             opened,
             ControlPlaneHosting::StaticPods(pki, api_ready.clone().boxed()),
             health,
+            forwarding,
             progress,
         )
         .await?;

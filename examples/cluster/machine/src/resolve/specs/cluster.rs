@@ -60,6 +60,8 @@ pub(crate) struct IngressSpec {
     pub(crate) classes: Vec<String>,
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) gateway_api: bool,
+    pub(crate) has_proxy: bool,
+    pub(crate) load_balancers: LoadBalancerSpec,
     pub(crate) cluster_domain: String,
 }
 
@@ -74,6 +76,8 @@ impl IngressSpec {
             classes: config.cluster.ingress_class.clone(),
             trusted_proxies: config.cluster.ingress_trusted_proxies.clone(),
             gateway_api: config.cluster.gateway_api,
+            has_proxy: config.cluster.has(BuiltinComponent::KubeProxy),
+            load_balancers: LoadBalancerSpec::new(config),
             cluster_domain: config.cluster.cluster_domain.clone(),
         }
     }

@@ -1,0 +1,113 @@
+//! Holds back a listener's `Programmed` condition until every replica has confirmed that it serves the listener.
+//!
+//! The condition then stays true until the Gateway changes or gets another address. Asking the replicas all the time
+//! would make it flap whenever a node joins or restarts.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ring::digest::{SHA256, digest};
+use serde_json::json;
+
+use super::listener::ValidatedListener;
+use super::objects::{GatewayApiObject, GatewaySpec};
+use super::service::GatewayService;
+use super::table::ListenerKey;
+use crate::{ForwardedPort, Peers};
+
+/// The observed state of this proxy and the other replicas.
+#[derive(Clone, Copy)]
+pub(crate) struct Replicas<'a> {
+    /// Whether this proxy has a socket for a listener.
+    pub(crate) is_open: &'a dyn Fn(&ListenerKey) -> bool,
+    /// The IDs of the pending listeners that this proxy serves.
+    pub(crate) confirmed: &'a BTreeSet<String>,
+    pub(crate) peers: Option<&'a Peers>,
+}
+
+/// A listener that is not `Programmed` yet.
+#[derive(Debug)]
+pub(crate) struct PendingListener {
+    /// A hash of the listener's name, and of its Gateway's UID, generation and addresses. Replicas of different
+    /// releases compare it, so it must not change.
+    pub(crate) id: String,
+    /// `None` if the listener has no dedicated socket.
+    pub(crate) path: Option<ListenerPath>,
+}
+
+/// The path from a Gateway's dedicated addresses to one of its sockets.
+#[derive(Debug)]
+pub(crate) struct ListenerPath {
+    pub(crate) listener_key: ListenerKey,
+    pub(crate) target_port: u16,
+    /// The ports at virtual IPs, which every node forwards.
+    pub(crate) virtual_ports: Vec<ForwardedPort>,
+    /// The ports at addresses with `ipMode: Proxy`, which only the host with that address forwards.
+    pub(crate) proxy_ports: Vec<ForwardedPort>,
+}
+
+impl ListenerPath {
+    /// Whether the node with the address `node_ip` forwards all the ports that it has to.
+    pub(crate) fn is_forwarded(&self, node_ip: IpAddr, forwarded: &BTreeSet<ForwardedPort>) -> bool {
+        let own = self.proxy_ports.iter().filter(|port| port.address.ip() == node_ip);
+        self.virtual_ports.iter().chain(own).all(|port| forwarded.contains(port))
+    }
+}
+
+impl Replicas<'_> {
+    /// Sets [`ValidatedListener::waiting_for`], and returns the listener if this proxy has to confirm it.
+    pub(super) fn check(
+        &self,
+        gateway: &GatewayApiObject<GatewaySpec>,
+        service: Option<&GatewayService>,
+        listener: &mut ValidatedListener<'_>,
+    ) -> Option<PendingListener> {
+        let addresses = service.map(GatewayService::addresses).unwrap_or_default();
+        let reason = stored_reason(gateway, &listener.spec.name, &addresses);
+        // A replica that lacks the shared port will never serve the listener, so the leader must not wait for it.
+        let is_exempt = listener.listener_keys.is_empty() && reason == Some("Pending");
+        if !listener.is_servable && !is_exempt {
+            return None;
+        }
+
+        let dedicated = listener.listener_keys.iter().find(|key| key.gateway.is_some());
+        let path = service.zip(dedicated).and_then(|(service, key)| service.path_to(key));
+        if dedicated.is_some() && path.is_none() {
+            listener.waiting_for = Some("an address and a port".to_owned());
+            return None;
+        }
+        if reason == Some("Programmed") {
+            return None;
+        }
+
+        let identity =
+            json!([listener.spec.name, gateway.metadata.uid, gateway.metadata.generation, addresses]);
+        let id = hex::encode(&digest(&SHA256, identity.to_string().as_bytes()).as_ref()[..6]);
+        let pending = PendingListener { id, path };
+        listener.waiting_for = self.waiting_for(&pending);
+        Some(pending)
+    }
+
+    fn waiting_for(&self, listener: &PendingListener) -> Option<String> {
+        // The shared sockets need no confirmation from this proxy, which installs routes before it writes statuses.
+        if listener.path.is_some() && !self.confirmed.contains(&listener.id) {
+            return Some("the Gateway's address to lead to the proxy".to_owned());
+        }
+        self.peers?.first_unconfirmed(&listener.id).map(|node| format!("the proxy on node {node}"))
+    }
+}
+
+/// Returns the reason of a listener's stored `Programmed` condition, if it is about this generation and `addresses`.
+fn stored_reason<'a>(
+    gateway: &'a GatewayApiObject<GatewaySpec>,
+    listener: &str,
+    addresses: &[IpAddr],
+) -> Option<&'a str> {
+    let listed = |field: &str| gateway.status[field].as_array().into_iter().flatten();
+    let stored = listed("listeners").find(|stored| stored["name"] == listener)?;
+    let condition = stored["conditions"].as_array()?.iter().find(|it| it["type"] == "Programmed")?;
+
+    let is_current = condition["observedGeneration"].as_i64() == gateway.metadata.generation
+        && addresses.iter().all(|ip| listed("addresses").any(|stored| stored["value"] == json!(ip)));
+    condition["reason"].as_str().filter(|_| is_current)
+}
