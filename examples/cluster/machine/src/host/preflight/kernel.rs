@@ -4,29 +4,20 @@ use std::fs;
 use std::path::Path;
 
 use kube_cluster_programs::host;
+use kube_node::network::mesh::Mode;
 use kube_node_host::cgroup::{CgroupHierarchies, LIMIT_CONTROLLERS};
 use kube_node_host::kernel::KernelVersion;
 use kube_node_host::user_namespace;
 
 use super::PreflightCheckResult;
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{BuiltinComponent, MachineConfig, Runtime, RuntimeKind};
 use crate::host::rootless::{self, Limitation};
 use crate::state::last_runtime;
 
 const MIN_KERNEL_VERSION: KernelVersion = KernelVersion(5, 13);
-/// The required kernel config options, each with the name of its module.
-const REQUIRED_OPTIONS: [(&str, &str); 10] = [
-    ("OVERLAY_FS", "overlay"),
-    ("VETH", "veth"),
-    ("VXLAN", "vxlan"),
-    ("NF_TABLES", "nf_tables"),
-    ("NFT_CT", "nft_ct"),
-    ("NFT_NAT", "nft_nat"),
-    ("NFT_MASQ", "nft_masq"),
-    ("NFT_NUMGEN", "nft_numgen"),
-    ("NFT_REJECT", "nft_reject"),
-    ("NFT_FIB_IPV4", "nft_fib_ipv4"),
-];
+/// The modules for the rules of Services, NetworkPolicies and the pod network.
+const NFTABLES_MODULES: [&str; 7] =
+    ["nf_tables", "nft_ct", "nft_nat", "nft_masq", "nft_numgen", "nft_reject", "nft_fib_ipv4"];
 
 fn release() -> String {
     rustix::system::uname().release().to_string_lossy().into_owned()
@@ -45,7 +36,7 @@ pub(crate) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
     });
 
     PreflightCheckResult::problems_or_ok(
-        [version(), check_modules(&release()), simulated].into_iter().flatten(),
+        [version(), check_modules(machine, module_lookup(&release())), simulated].into_iter().flatten(),
         format!("Linux {}", release()),
     )
 }
@@ -60,7 +51,8 @@ fn check_version(release: &str) -> Option<PreflightCheckResult> {
     })
 }
 
-fn check_modules(release: &str) -> Option<PreflightCheckResult> {
+/// Returns a test for whether the running kernel has a module, built in or loadable.
+fn module_lookup(release: &str) -> impl Fn(&str) -> bool + use<> {
     let dir = Path::new("/lib/modules").join(release);
     let lists =
         ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).unwrap_or_default());
@@ -69,17 +61,47 @@ fn check_modules(release: &str) -> Option<PreflightCheckResult> {
     // Skip the check if no module is loaded, since a monolithic kernel has no module list. A kernel whose
     // module files an upgrade removed still lists its loaded modules in `/proc/modules`.
     let has_loaded = fs::read_to_string("/proc/modules").is_ok_and(|loaded| !loaded.is_empty());
-    let is_available = |(option, module): &(&str, &str)| {
-        config.contains(&format!("CONFIG_{option}=y"))
+    move |module| {
+        let option = if module == "overlay" { "OVERLAY_FS".to_owned() } else { module.to_uppercase() };
+        !has_loaded
+            || config.contains(&format!("CONFIG_{option}=y"))
             || Path::new("/sys/module").join(module).exists()
             || lists.iter().any(|list| list.contains(&format!("/{module}.ko")))
-    };
+    }
+}
 
-    let missing: Vec<_> =
-        REQUIRED_OPTIONS.iter().filter(|option| !is_available(option)).map(|(_, module)| *module).collect();
-    let remedy = format!("install the modules of Linux {release}, or reboot if the kernel was upgraded");
-    (has_loaded && !missing.is_empty())
-        .then(|| PreflightCheckResult::failure(format!("missing modules: {}", missing.join(", ")), remedy))
+fn check_modules(
+    machine: &MachineConfig,
+    is_available: impl Fn(&str) -> bool,
+) -> Option<PreflightCheckResult> {
+    let runtime =
+        if rootless::is_requested(machine) { RuntimeKind::Embedded } else { machine.runtime_kind() };
+    let runs_pods = runtime != RuntimeKind::Fake;
+    let mode = runs_pods.then_some(machine.cluster.pod_network);
+    let has_service_rules = host::is_root() && machine.cluster.has(BuiltinComponent::KubeProxy);
+
+    let modules = [
+        ("overlay", runtime == RuntimeKind::Embedded),
+        ("veth", runs_pods),
+        ("vxlan", mode == Some(Mode::Vxlan)),
+        ("wireguard", mode == Some(Mode::WireGuard)),
+    ];
+    let modules =
+        modules.into_iter().chain(NFTABLES_MODULES.map(|module| (module, runs_pods || has_service_rules)));
+    let required = modules.filter_map(|(module, is_used)| is_used.then_some(module));
+    let missing = Vec::from_iter(required.filter(|module| !is_available(module)));
+
+    let remedy = format!("install the modules of Linux {}, or reboot if the kernel was upgraded", release());
+    if !missing.is_empty() {
+        return Some(PreflightCheckResult::failure(
+            format!("missing modules: {}", missing.join(", ")),
+            remedy,
+        ));
+    }
+
+    let message = "without the module vxlan, pods reach other nodes only by direct routes";
+    (mode == Some(Mode::Auto) && !is_available("vxlan"))
+        .then(|| PreflightCheckResult::warning(message, remedy))
 }
 
 pub(crate) fn cgroups() -> Vec<PreflightCheckResult> {
@@ -118,6 +140,27 @@ fn undelegated_controllers() -> Option<Limitation> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::severity::Severity;
+
+    #[test]
+    fn preflight_requires_only_the_modules_that_the_settings_use() {
+        for (runtime, mode, missing, expected) in [
+            (Runtime::Embedded, Mode::Vxlan, "vxlan", Some(Severity::Error)),
+            (Runtime::Embedded, Mode::Auto, "vxlan", Some(Severity::Warning)),
+            (Runtime::Embedded, Mode::Direct, "vxlan", None),
+            (Runtime::Embedded, Mode::WireGuard, "vxlan", None),
+            (Runtime::Embedded, Mode::WireGuard, "wireguard", Some(Severity::Error)),
+            (Runtime::Embedded, Mode::None, "overlay", Some(Severity::Error)),
+            (Runtime::Fake, Mode::Vxlan, "vxlan", None),
+        ] {
+            let mut machine = MachineConfig::new("unused");
+            machine.node.runtime = Some(runtime);
+            machine.cluster.pod_network = mode;
+
+            let finding = check_modules(&machine, |module| module != missing);
+            assert_eq!(finding.and_then(|finding| finding.level), expected, "{mode} without {missing}");
+        }
+    }
 
     #[test]
     fn preflight_refuses_an_old_kernel() {

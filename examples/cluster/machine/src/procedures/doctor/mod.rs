@@ -9,6 +9,7 @@ mod store;
 
 use std::path::PathBuf;
 
+use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
@@ -37,6 +38,11 @@ pub struct DoctorOptions {
     /// Whether the embedded runtime runs a test container, with temporary files in the data directory or its nearest
     /// parent. Requires that the program has called [`run_helper`](crate::run_helper). Default: `false`.
     pub run_container: bool,
+    /// The networks of all nodes, for the firewall commands. Default: the subnets of this node's private addresses.
+    pub allow_nodes: Vec<IpNet>,
+    /// The networks of the control plane nodes, to which the firewall commands open etcd. Default: those of all
+    /// nodes if this machine is an etcd member, and otherwise none.
+    pub allow_control_plane: Vec<IpNet>,
 }
 
 /// The cluster or node under diagnosis.
@@ -55,7 +61,7 @@ impl From<Condition> for PreflightCheckResult {
 }
 
 impl PreflightCheckContext {
-    fn new(machine: MachineConfig) -> Result<Self, Failure> {
+    async fn new(machine: MachineConfig) -> Result<Self, Failure> {
         let joined = joined::has_joined(&machine.data_dir)
             .then(|| MachineConfig::stored(&machine.data_dir))
             .transpose()?;
@@ -67,7 +73,10 @@ impl PreflightCheckContext {
         let is_new = !has_started && stored.is_none();
         let is_running = state_dir::holder(&machine.data_dir).is_some();
 
-        let machine = last_runtime::apply(node_name::apply(stored.unwrap_or(machine)));
+        // Another machine may own a cluster-wide setting. The check of the configuration reports a failed merge.
+        let settings = admin::effective_cluster_settings(machine.clone()).await;
+        let mut machine = last_runtime::apply(node_name::apply(stored.unwrap_or(machine)));
+        machine.cluster = settings.unwrap_or(machine.cluster);
         Ok(Self { machine, is_new, is_worker, is_running })
     }
 }
@@ -101,7 +110,7 @@ pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Resu
         findings.push(("config", configuration));
     }
 
-    match PreflightCheckContext::new(machine.clone()) {
+    match PreflightCheckContext::new(machine.clone()).await {
         Ok(target) => findings.extend(check_host_and_data(&target, &options).await),
         Err(error) => findings.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
     }
@@ -140,7 +149,7 @@ async fn check_host_and_data(
         ("kernel", kernel::kernel(&target.machine)),
         ("runtime", runtime::check(&target.machine, options).await),
         ("cgroups", if is_rootless { Vec::new() } else { kernel::cgroups() }),
-        ("firewall", if is_rootless { Vec::new() } else { network::firewall(target).await }),
+        ("firewall", if is_rootless { Vec::new() } else { network::firewall(target, options).await }),
         ("ports", network::ports(target)),
         ("ranges", network::address_ranges(target)),
         ("clock", certificates::clock(&target.machine.data_dir).await),

@@ -1,24 +1,32 @@
 //! Checks the firewall, the ports and the cluster's CIDRs.
 
 mod open_ports;
+mod sources;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
 use kube_cluster_programs::host;
 use kube_node::network::firewall::FirewallState as Firewall;
+use kube_node::network::host::HostNetwork;
 
-use super::PreflightCheckContext;
+use super::{DoctorOptions, PreflightCheckContext};
 use crate::components::dns;
-use crate::config::MachineConfig;
+use crate::config::BuiltinComponent;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::host::preflight::PreflightCheckResult;
 use crate::host::{addresses, firewall, rootless};
 use crate::resolve::ranges;
+use sources::Sources;
 
 pub(super) async fn firewall(
-    PreflightCheckContext { machine, is_running: runs, .. }: &PreflightCheckContext,
+    target: &PreflightCheckContext,
+    options: &DoctorOptions,
 ) -> Vec<PreflightCheckResult> {
+    let PreflightCheckContext { machine, is_running: runs, .. } = target;
     if !host::is_root() {
         return vec![PreflightCheckResult::warning("only root can read it", "run as root")];
     }
@@ -41,18 +49,37 @@ pub(super) async fn firewall(
         open => PreflightCheckResult::ok(open.to_string()),
     });
 
-    PreflightCheckResult::problems_or_ok(
-        findings.chain(found.iter().filter_map(|finding| open_ports_hint(finding, machine))),
-        "none that drops by default",
-    )
+    let hints = open_ports_hints(&found, target, options);
+    PreflightCheckResult::problems_or_ok(findings.chain(hints), "none that drops by default")
 }
 
-/// Suggests the commands that open the cluster's ports. Opening them is left to the administrator, and
-/// matters only in a multi-node cluster.
-fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<PreflightCheckResult> {
-    let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
-    let commands = open_ports::commands(firewall, machine)?;
-    Some(PreflightCheckResult::ok(format!("for other machines: {commands}")))
+/// Suggests the commands that open the cluster's ports. Opening them is left to the administrator.
+fn open_ports_hints(
+    found: &[Firewall],
+    target: &PreflightCheckContext,
+    options: &DoctorOptions,
+) -> Vec<PreflightCheckResult> {
+    let firewalls = BTreeSet::from_iter(found.iter().filter_map(|finding| match finding {
+        Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. } => Some(firewall),
+        _ => None,
+    }));
+    let sources = Sources::new(options, &target.machine.node_ips(), &HostNetwork::read().unwrap_or_default());
+
+    let commands =
+        firewalls.into_iter().filter_map(|firewall| open_ports::commands(firewall, target, &sources));
+    let mut hints = Vec::from_iter(
+        commands.map(|commands| PreflightCheckResult::ok(format!("for other machines: {commands}"))),
+    );
+
+    if !hints.is_empty() {
+        hints.extend(sources.uncovered.iter().map(|ip| {
+            PreflightCheckResult::warning(
+                format!("these commands admit no other node to {ip}"),
+                "if there are others, name their addresses or private networks with --allow-nodes",
+            )
+        }));
+    }
+    hints
 }
 
 pub(super) fn ports(
@@ -62,14 +89,19 @@ pub(super) fn ports(
         return vec![PreflightCheckResult::ok("the cluster is running")];
     }
 
-    // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
     let shares_network = !rootless::is_requested(machine);
+    let if_enabled = |component, port| if machine.cluster.has(component) { port } else { 0 };
+    let dns_port = if dns::has_standby() { 0 } else { if_enabled(BuiltinComponent::Dns, dns::PORT) };
+    let http_port = if_enabled(BuiltinComponent::Ingress, machine.cluster.ingress_http_port);
+    let https_port = if_enabled(BuiltinComponent::Ingress, machine.cluster.ingress_https_port);
+
+    // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
     let ports = [
         (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), shares_network),
-        (if dns::has_standby() { 0 } else { dns::PORT }, "cluster DNS", None, shares_network),
+        (dns_port, "cluster DNS", None, shares_network),
         (machine.control_plane.secure_port, "the API server", Some("secure-port"), true),
-        (machine.cluster.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
-        (machine.cluster.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),
+        (http_port, "Ingresses", Some("ingress-http-port"), false),
+        (https_port, "Ingresses", Some("ingress-https-port"), false),
         (2379, "etcdctl", None, false),
     ];
     let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);

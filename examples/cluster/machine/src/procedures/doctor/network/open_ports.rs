@@ -1,24 +1,42 @@
 //! The commands that let other machines through a host firewall.
 
+use std::ops::RangeInclusive;
+
 use ipnet::IpNet;
 use kube_node::network::mesh::Mode;
 
+use super::sources::Sources;
+use crate::components::gateway_forwarding::GATEWAY_PORTS;
 use crate::components::node::mesh;
-use crate::config::MachineConfig;
+use crate::config::{BuiltinComponent, MachineConfig};
 use crate::host::pod_network::PodNetworkSpec;
+use crate::procedures::doctor::PreflightCheckContext;
 use crate::state::membership::{CLIENT_PORT, ControlPlaneMembership, PEER_PORT};
 
+/// A rule that accepts incoming traffic.
+struct Rule {
+    protocol: &'static str,
+    ports: RangeInclusive<u16>,
+    /// `None` admits every source.
+    source: Option<IpNet>,
+}
+
 /// Returns the commands for `firewall`, if it is ufw or firewalld.
-pub(super) fn commands(firewall: &str, machine: &MachineConfig) -> Option<String> {
+pub(super) fn commands(firewall: &str, target: &PreflightCheckContext, sources: &Sources) -> Option<String> {
+    let mut rules = internal_rules(target, sources);
+    rules.extend(ingress_rules(firewall, target, sources));
+    rules.retain(|rule| *rule.ports.start() != 0);
+
     let commands: Vec<_> = match firewall {
-        "ufw" => ports(machine).iter().map(|port| format!("ufw allow {port}")).collect(),
+        "ufw" => rules.iter().map(Rule::ufw_command).collect(),
         "firewalld" => {
-            let changes =
-                firewalld_changes(machine).into_iter().map(|change| format!("--permanent {change}"));
-            changes
-                .chain(["--reload".to_owned()])
-                .map(|arguments| format!("firewall-cmd {arguments}"))
-                .collect()
+            // One call of firewall-cmd takes either ports or rich rules.
+            let groups = rules.chunk_by(|one, next| one.source.is_some() == next.source.is_some());
+            let ports =
+                groups.map(|group| Vec::from_iter(group.iter().map(Rule::firewalld_option)).join(" "));
+            let changes = ports.chain(firewalld_pod_changes(&target.machine, sources));
+            let commands = changes.map(|change| format!("firewall-cmd --permanent {change}"));
+            commands.chain(["firewall-cmd --reload".to_owned()]).collect()
         }
         _ => return None,
     };
@@ -26,66 +44,121 @@ pub(super) fn commands(firewall: &str, machine: &MachineConfig) -> Option<String
     Some(commands.join("; "))
 }
 
-fn ports(machine: &MachineConfig) -> Vec<String> {
-    let cluster = &machine.cluster;
-    let tcp = [
-        machine.control_plane.secure_port,
-        machine.kubelet_port(),
-        cluster.ingress_http_port,
-        cluster.ingress_https_port,
-    ];
-    let tcp = tcp.into_iter().filter(|port| *port != 0).chain(etcd_ports(machine));
-    let tcp = tcp.map(|port| format!("{port}/tcp"));
+fn internal_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule> {
+    let machine = &target.machine;
+    // Pods call the API server, and those of monitoring systems call the kubelet.
+    let nodes_and_pods = nodes_and_pods(machine, sources);
+    let mut rules = Vec::new();
 
-    let udp = mesh::config(&PodNetworkSpec::detect(machine), "").tunnel_ports();
-    tcp.chain(udp.into_iter().map(|port| format!("{port}/udp"))).collect()
+    if !target.is_worker {
+        let port = machine.control_plane.secure_port;
+        rules.extend(Rule::restricted("tcp", port..=port, &nodes_and_pods));
+        rules.extend(Rule::restricted("tcp", CLIENT_PORT..=PEER_PORT, etcd_sources(machine, sources)));
+    }
+    if machine.node.tunnel != Some(true) {
+        let port = machine.kubelet_port();
+        rules.extend(Rule::restricted("tcp", port..=port, &nodes_and_pods));
+    }
+    for port in mesh::config(&PodNetworkSpec::detect(machine), "").tunnel_ports() {
+        rules.extend(Rule::restricted("udp", port..=port, &sources.nodes));
+    }
+    rules
 }
 
-fn etcd_ports(machine: &MachineConfig) -> Vec<u16> {
+fn etcd_sources<'a>(machine: &MachineConfig, sources: &'a Sources) -> &'a [IpNet] {
     match ControlPlaneMembership::read_etcd_member(&machine.data_dir) {
-        Ok(Some(_)) => vec![CLIENT_PORT, PEER_PORT],
-        _ => Vec::new(),
+        Ok(Some(_)) if sources.control_plane.is_empty() => &sources.nodes,
+        _ if machine.has_external_store() => &[],
+        _ => &sources.control_plane,
     }
 }
 
-fn firewalld_changes(machine: &MachineConfig) -> Vec<String> {
-    let ports: Vec<_> = ports(machine).iter().map(|port| format!("--add-port={port}")).collect();
-    let mut changes = vec![ports.join(" ")];
+fn ingress_rules(firewall: &str, target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule> {
+    let cluster = &target.machine.cluster;
+    let runs_here = !target.is_worker || cluster.has(BuiltinComponent::IngressOnWorkers);
+    if !cluster.has(BuiltinComponent::Ingress) || !runs_here {
+        return Vec::new();
+    }
 
-    match machine.cluster.pod_network {
-        // Without a tunnel, packets for pods arrive in the zone of the node network. Trusting the pod CIDR as a
-        // source is not enough: webhook calls and masqueraded node ports come from node IPs.
-        Mode::Direct | Mode::None => {
-            changes.push("--new-policy=kube-pods".to_owned());
-            let rules = machine.cluster_cidrs().into_iter().map(accept_rule);
-            let settings = ["--add-ingress-zone=ANY", "--add-egress-zone=ANY"]
-                .map(str::to_owned)
-                .into_iter()
-                .chain(rules);
-            changes.extend(settings.map(|setting| format!("--policy=kube-pods {setting}")));
+    let shared = [cluster.ingress_http_port, cluster.ingress_https_port];
+    let mut rules = Vec::from(shared.map(|port| Rule::public("tcp", port..=port)));
+
+    // A firewall sees a Gateway's traffic after DNAT, so a rule for the listener's own port would never match.
+    // firewalld accepts such traffic by itself, unless another node has done the DNAT.
+    let has_outside_clients = cluster.load_balancer_range.is_some() || cluster.load_balancer_on_nodes;
+    for protocol in ["tcp", "udp"].into_iter().filter(|_| cluster.gateway_api) {
+        if has_outside_clients && firewall == "ufw" {
+            rules.push(Rule::public(protocol, GATEWAY_PORTS));
+        } else {
+            rules.extend(Rule::restricted(
+                protocol,
+                GATEWAY_PORTS,
+                &nodes_and_pods(&target.machine, sources),
+            ));
         }
+    }
+    rules
+}
+
+fn nodes_and_pods(machine: &MachineConfig, sources: &Sources) -> Vec<IpNet> {
+    [sources.nodes.clone(), machine.cluster_cidrs()].concat()
+}
+
+fn firewalld_pod_changes(machine: &MachineConfig, sources: &Sources) -> Vec<String> {
+    if !matches!(machine.cluster.pod_network, Mode::Direct | Mode::None) {
         // The built-in network trusts its tunnel by itself, but other networks get no rules.
-        _ => changes.push("--zone=trusted --add-interface=kube+".to_owned()),
+        return vec!["--zone=trusted --add-interface=kube+".to_owned()];
     }
-    changes
+
+    // Without a tunnel, packets for pods arrive in the zone of the node network. Trusting the pod CIDR as a
+    // source is not enough: webhook calls and masqueraded node ports come from node IPs.
+    let mut settings = vec!["--add-ingress-zone=ANY".to_owned(), "--add-egress-zone=ANY".to_owned()];
+    for source in nodes_and_pods(machine, sources) {
+        let pods = machine.cluster_cidrs().into_iter().filter(|pods| family(*pods) == family(source));
+        settings.extend(pods.map(|pods| rich_rule(source, &format!("destination address={pods}"))));
+    }
+
+    // Creating a policy fails if it exists, and the commands are run again for each new node.
+    let create = "--path-policy=kube-pods 2>/dev/null || firewall-cmd --permanent --new-policy=kube-pods";
+    let settings = settings.into_iter().map(|setting| format!("--policy=kube-pods {setting}"));
+    [create.to_owned()].into_iter().chain(settings).collect()
 }
 
-fn accept_rule(pods: IpNet) -> String {
-    let family = if pods.addr().is_ipv4() { "ipv4" } else { "ipv6" };
-    format!("--add-rich-rule='rule family={family} destination address={pods} accept'")
+impl Rule {
+    fn public(protocol: &'static str, ports: RangeInclusive<u16>) -> Self {
+        Self { protocol, ports, source: None }
+    }
+
+    fn restricted(protocol: &'static str, ports: RangeInclusive<u16>, sources: &[IpNet]) -> Vec<Self> {
+        sources.iter().map(|source| Self { protocol, ports: ports.clone(), source: Some(*source) }).collect()
+    }
+
+    fn ufw_command(&self) -> String {
+        let ports = self.format_ports(':');
+        match self.source {
+            Some(source) => format!("ufw allow from {source} to any port {ports} proto {}", self.protocol),
+            None => format!("ufw allow {ports}/{}", self.protocol),
+        }
+    }
+
+    fn firewalld_option(&self) -> String {
+        let ports = self.format_ports('-');
+        match self.source {
+            Some(source) => rich_rule(source, &format!("port port={ports} protocol={}", self.protocol)),
+            None => format!("--add-port={ports}/{}", self.protocol),
+        }
+    }
+
+    fn format_ports(&self, separator: char) -> String {
+        let (first, last) = self.ports.clone().into_inner();
+        if first == last { first.to_string() } else { format!("{first}{separator}{last}") }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn rich_rule(source: IpNet, condition: &str) -> String {
+    format!("--add-rich-rule='rule family={} source address={source} {condition} accept'", family(source))
+}
 
-    #[test]
-    fn firewall_hint_opens_etcd_ports_only_on_a_member() {
-        let dir = tempfile::tempdir().unwrap();
-        let hint = || commands("ufw", &MachineConfig::new(dir.path())).unwrap();
-        assert!(!hint().contains("2379"));
-
-        ControlPlaneMembership::example().write(dir.path()).unwrap();
-        assert!(hint().contains("ufw allow 2379/tcp; ufw allow 2380/tcp"));
-    }
+fn family(network: IpNet) -> &'static str {
+    if network.addr().is_ipv4() { "ipv4" } else { "ipv6" }
 }

@@ -1,0 +1,55 @@
+//! The networks from which other machines of the cluster connect.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use kube_node::network::host::{HostNetwork, Network};
+
+use crate::procedures::doctor::DoctorOptions;
+
+/// The sources that firewall rules admit to the cluster's internal ports.
+pub(super) struct Sources {
+    pub(super) nodes: Vec<IpNet>,
+    /// Empty unless the caller has named them.
+    pub(super) control_plane: Vec<IpNet>,
+    /// The node IPs in whose IP family no source is known.
+    pub(super) uncovered: Vec<IpAddr>,
+}
+
+impl Sources {
+    pub(super) fn new(options: &DoctorOptions, node_ips: &[IpAddr], host: &HostNetwork) -> Self {
+        let mut nodes = options.allow_nodes.clone();
+        if nodes.is_empty() {
+            nodes.extend(node_ips.iter().filter_map(|ip| private_subnet(*ip, host)));
+        }
+        nodes.extend(&options.allow_control_plane);
+
+        let is_covered = |ip: &IpAddr| nodes.iter().any(|network| network.addr().is_ipv4() == ip.is_ipv4());
+        Self {
+            uncovered: node_ips.iter().copied().filter(|ip| !is_covered(ip)).collect(),
+            nodes: without_overlaps(&nodes),
+            control_plane: without_overlaps(&options.allow_control_plane),
+        }
+    }
+}
+
+/// Returns the subnet of a private address. That of a public one may hold a provider's other customers.
+fn private_subnet(ip: IpAddr, host: &HostNetwork) -> Option<IpNet> {
+    let is_private = match ip {
+        IpAddr::V4(ip) => ip.is_private(),
+        IpAddr::V6(ip) => ip.is_unique_local(),
+    };
+    let subnet = host.networks.iter().find_map(|network| match network {
+        Network::Address(subnet, _) if subnet.addr() == ip => Some(*subnet),
+        _ => None,
+    });
+    subnet.filter(|subnet| is_private && subnet.prefix_len() < subnet.max_prefix_len())
+}
+
+/// Drops the networks that others contain. Adjacent ones are not merged, so that a machine's rule can be deleted alone.
+fn without_overlaps(networks: &[IpNet]) -> Vec<IpNet> {
+    let mut networks = Vec::from_iter(networks.iter().map(IpNet::trunc));
+    networks.sort();
+    networks.dedup_by(|next, kept| kept.contains(&*next));
+    networks
+}
