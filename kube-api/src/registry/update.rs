@@ -169,7 +169,7 @@ impl Registry {
                 .await?;
             warnings.extend(self.admission.warnings(reader, &review, &object, old).await?);
             if part == ResourceOrSubresource::MainResource {
-                warnings.extend(kind.warnings(&object));
+                warnings.extend(kind.strategy.warnings_on_update(&object, &current));
             }
             let stored = Some(stored);
             let old = Some(current);

@@ -3,6 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::custom::{WIDGETS, server_with_widget_crd};
 use crate::raw::{AdminFixture, admin};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -201,5 +202,42 @@ async fn disabled_feature_gate_drops_fields_unless_already_set() {
     for (name, kept) in [("new", json!({})), ("old", lease("old")["spec"].take())] {
         let patched = off.patch(&format!("{LEASES}/{name}"), "merge-patch", lease(name)).await;
         assert_eq!(patched.ok()["spec"], kept, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn update_warns_only_of_new_unqualified_finalizers() {
+    let admin = server_with_widget_crd().await;
+    let widget = json!({"metadata": {"name": "a", "finalizers": ["old"]}, "spec": {"color": "red"}});
+    admin.post(WIDGETS, widget).await.ok();
+
+    let patch = json!({"metadata": {"finalizers": ["old", "new"]}});
+    let response = admin.patch(&format!("{WIDGETS}/a"), "merge-patch", patch).await;
+
+    let warnings = Vec::from_iter(response.headers.get_all("warning"));
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].to_str().unwrap().contains(r#"finalizers: \"new\""#), "{warnings:?}");
+}
+
+#[tokio::test]
+async fn update_warns_of_pod_template_only_if_spec_changes() {
+    let admin = server_with_workloads().await;
+    let cron_jobs = "/apis/batch/v1/namespaces/default/cronjobs";
+    let template = |pod: Value| json!({"spec": {"template": {"spec": pod}}});
+    let job = template(json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}));
+    let cron_job = json!({"metadata": {"name": "a"}, "spec": {"schedule": "@daily", "jobTemplate": job}});
+    admin.post(cron_jobs, cron_job).await.ok();
+
+    let deprecated = template(json!({"nodeSelector": {"beta.kubernetes.io/os": "linux"}}));
+    let labels = json!({"metadata": {"labels": {"x": "y"}}});
+    for (collection, patch, warnings) in [
+        (cron_jobs, json!({"spec": {"jobTemplate": deprecated}}), 1),
+        (cron_jobs, labels.clone(), 0),
+        (DEPLOYMENTS, deprecated, 1),
+        (DEPLOYMENTS, labels, 0),
+    ] {
+        let response = admin.patch(&format!("{collection}/a"), "merge-patch", patch).await;
+        response.ok();
+        assert_eq!(response.headers.get_all("warning").iter().count(), warnings, "{response:?}");
     }
 }

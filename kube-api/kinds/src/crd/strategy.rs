@@ -108,16 +108,11 @@ impl Strategy for CustomResourceStrategy {
         if resource_version_precondition(object).is_some() {
             return Vec::new();
         }
-        const STANDARD: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
-        let finalizers = meta_list(object, "finalizers").into_iter();
-        let unqualified = finalizers.filter(|name| !name.contains('/') && !STANDARD.contains(name));
-        let warnings = unqualified.map(|name| {
-            let path = if name.contains('.') { " including a path (/)" } else { "" };
-            format!(
-                "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with other finalizer writers"
-            )
-        });
-        warnings.collect()
+        finalizer_warnings(object, &[])
+    }
+
+    fn warnings_on_update(&self, new: &Value, old: &Value) -> Vec<String> {
+        finalizer_warnings(new, &meta_list(old, "finalizers"))
     }
 
     fn lifecycle(&self) -> Lifecycle {
@@ -222,4 +217,18 @@ fn ratcheted_errors(
         errors.retain(|error| !old_errors.contains(error));
     }
     errors
+}
+
+/// Warns of unqualified finalizers other than the `existing` ones.
+fn finalizer_warnings(object: &Value, existing: &[&str]) -> Vec<String> {
+    const STANDARD: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
+    let finalizers = meta_list(object, "finalizers").into_iter().filter(|name| !existing.contains(name));
+    let unqualified = finalizers.filter(|name| !name.contains('/') && !STANDARD.contains(name));
+    let warnings = unqualified.map(|name| {
+        let path = if name.contains('.') { " including a path (/)" } else { "" };
+        format!(
+            "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with other finalizer writers"
+        )
+    });
+    warnings.collect()
 }

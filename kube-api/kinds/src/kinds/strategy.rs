@@ -104,6 +104,11 @@ pub trait Strategy: Send + Sync + Debug {
         Vec::new()
     }
 
+    /// Returns the warnings for an update of the main resource. By default, these are the new object's.
+    fn warnings_on_update(&self, new: &Value, _old: &Value) -> Vec<String> {
+        self.warnings(new)
+    }
+
     /// Removes unknown fields that [`super::Kind::schema`] does not cover, and returns their paths. Called on
     /// request bodies, before defaulting.
     fn prune(&self, _object: &mut Value) -> Vec<String> {

@@ -11,6 +11,7 @@ pub(super) fn job() -> BuiltinStrategy {
         on_create: generate_selector,
         pod_pointer: "/spec/template",
         warnings: warnings::job,
+        spec_warnings: Some(warnings::job_spec),
         ..BuiltinStrategy::NONE
     }
 }
@@ -20,6 +21,7 @@ pub(super) fn cron_job() -> BuiltinStrategy {
         set_defaults: |o| pod::default_template(o, "/spec/jobTemplate/spec/template"),
         pod_pointer: "/spec/jobTemplate/spec/template",
         warnings: warnings::cron_job,
+        spec_warnings: Some(warnings::cron_job_spec),
         ..BuiltinStrategy::NONE
     }
 }

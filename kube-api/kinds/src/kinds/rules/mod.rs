@@ -56,6 +56,8 @@ struct BuiltinStrategy {
     deprecation: Option<&'static str>,
     checks: KindValidator,
     warnings: fn(&Value) -> Vec<String>,
+    /// Replaces `warnings` in an update, and runs only if that changes the generation.
+    spec_warnings: Option<fn(&Value) -> Vec<String>>,
     lifecycle: Lifecycle,
     grace_period: fn(&Value) -> Option<i64>,
     conversion: convert::VersionConversion,
@@ -84,6 +86,7 @@ impl BuiltinStrategy {
         deprecation: None,
         checks: KindValidator::NONE,
         warnings: |_| Vec::new(),
+        spec_warnings: None,
         lifecycle: Lifecycle::DEFAULT,
         grace_period: |_| None,
         conversion: convert::IDENTITY_CONVERSION,
@@ -92,6 +95,15 @@ impl BuiltinStrategy {
 
 /// The maximum total size of an object's warnings, in bytes. They are sent as headers, whose size clients limit.
 const MAX_WARNINGS_BYTES: usize = 4096;
+
+fn truncate_warnings(mut warnings: Vec<String>) -> Vec<String> {
+    let mut remaining = MAX_WARNINGS_BYTES;
+    warnings.retain(|warning| {
+        remaining = remaining.saturating_sub(warning.len());
+        remaining > 0
+    });
+    warnings
+}
 
 impl Strategy for BuiltinStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
@@ -149,13 +161,15 @@ impl Strategy for BuiltinStrategy {
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
-        let mut found = (self.warnings)(object);
-        let mut remaining = MAX_WARNINGS_BYTES;
-        found.retain(|warning| {
-            remaining = remaining.saturating_sub(warning.len());
-            remaining > 0
-        });
-        found
+        truncate_warnings((self.warnings)(object))
+    }
+
+    fn warnings_on_update(&self, new: &Value, old: &Value) -> Vec<String> {
+        match self.spec_warnings {
+            None => self.warnings(new),
+            Some(_) if new["metadata"]["generation"] == old["metadata"]["generation"] => Vec::new(),
+            Some(spec_warnings) => truncate_warnings(spec_warnings(new)),
+        }
     }
 
     fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {

@@ -14,6 +14,7 @@ pub(super) fn with_template() -> BuiltinStrategy {
         set_defaults: default_template,
         pod_pointer: "/spec/template",
         warnings: warnings::workload,
+        spec_warnings: Some(warnings::workload_spec),
         ..BuiltinStrategy::NONE
     }
 }
@@ -60,6 +61,7 @@ pub(super) fn replication_controller() -> BuiltinStrategy {
         set_defaults: default_replication_controller,
         pod_pointer: "/spec/template",
         warnings: warnings::workload,
+        spec_warnings: Some(warnings::workload_spec),
         ..BuiltinStrategy::NONE
     }
 }

@@ -1,7 +1,4 @@
 //! API warnings about deprecated fields, and about fields that do not have the effect they suggest.
-//!
-//! Most writes are status updates from controllers and kubelets rather than changes by users, so such writes
-//! skip the checks; see [`is_new_or_unobserved`].
 
 mod files;
 mod network;
@@ -23,7 +20,7 @@ use crate::kinds::validate::is_new;
 pub(super) use network::{
     ENDPOINTS_DEPRECATION, endpoint_slice, endpoints, ingress, network_policy, node, service,
 };
-pub(super) use pod::{pod, workload};
+pub(super) use pod::{pod, workload, workload_spec};
 
 /// Whether the object is new, or its controller has not yet observed its current generation.
 fn is_new_or_unobserved(object: &Value) -> bool {
@@ -45,25 +42,29 @@ fn name_warning(object: &Value) -> Option<String> {
 }
 
 pub(super) fn job(object: &Value) -> Vec<String> {
-    if is_new_or_unobserved(object) {
-        name_and_template_warnings(object, "spec.template")
-    } else {
-        Vec::new()
-    }
+    name_and_spec_warnings(object, job_spec)
+}
+
+pub(super) fn job_spec(object: &Value) -> Vec<String> {
+    pod::template_warnings(&object["spec"]["template"], "spec.template")
 }
 
 pub(super) fn cron_job(object: &Value) -> Vec<String> {
-    if is_new_or_unobserved(object) {
-        name_and_template_warnings(object, "spec.jobTemplate.spec.template")
-    } else {
-        Vec::new()
-    }
+    name_and_spec_warnings(object, cron_job_spec)
 }
 
-/// Returns the warnings about an object's name and its pod template at `path`.
-fn name_and_template_warnings(object: &Value, path: &str) -> Vec<String> {
-    let template = object.at(&format!("/{}", path.replace('.', "/"))).unwrap_or(&Value::Null);
-    name_warning(object).into_iter().chain(pod::template_warnings(template, path)).collect()
+pub(super) fn cron_job_spec(object: &Value) -> Vec<String> {
+    pod::template_warnings(
+        &object["spec"]["jobTemplate"]["spec"]["template"],
+        "spec.jobTemplate.spec.template",
+    )
+}
+
+fn name_and_spec_warnings(object: &Value, spec_warnings: fn(&Value) -> Vec<String>) -> Vec<String> {
+    if !is_new_or_unobserved(object) {
+        return Vec::new();
+    }
+    name_warning(object).into_iter().chain(spec_warnings(object)).collect()
 }
 
 const STORAGE_CLASS: (&str, &str) = (

@@ -42,9 +42,11 @@ pub(in crate::kinds::rules) fn workload(object: &Value) -> Vec<String> {
         return Vec::new();
     }
     let named = !matches!(text(object, "/kind"), "DaemonSet" | "StatefulSet");
-    let mut warnings: Vec<String> = name_warning(object).filter(|_| named).into_iter().collect();
-    warnings
-        .extend(object.at("/spec/template").into_iter().flat_map(|t| template_warnings(t, "spec.template")));
+    name_warning(object).filter(|_| named).into_iter().chain(workload_spec(object)).collect()
+}
+
+pub(in crate::kinds::rules) fn workload_spec(object: &Value) -> Vec<String> {
+    let mut warnings = template_warnings(&object["spec"]["template"], "spec.template");
     // Only a StatefulSet passes validation with a negative `revisionHistoryLimit`.
     if object["spec"]["revisionHistoryLimit"].as_i64().is_some_and(i64::is_negative) {
         let advice = "a negative value retains all historical revisions; a value >= 0 is recommended";
