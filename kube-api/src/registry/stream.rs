@@ -39,7 +39,7 @@ enum WatchStage {
 }
 
 impl Registry {
-    /// Starts a watch. An expired resourceVersion yields a stream with a single `ERROR` event.
+    /// Starts a watch. An expired or future resourceVersion yields a stream with a single `ERROR` event.
     pub(crate) async fn watch(
         &self,
         subject: &ResourceRequestContext,
@@ -49,30 +49,14 @@ impl Registry {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.versioned_cache(&subject.kind)?;
         cache.wait_ready().await?;
-        let initial = options.send_initial;
-        let start = match (options.version, initial) {
-            (ResourceVersionMatch::Latest, Some(false)) => {
-                cache.wait_fresh().await?;
-                WatchStart::Now
-            }
-            (ResourceVersionMatch::Latest, _) => {
-                cache.wait_fresh().await?;
-                WatchStart::Current
-            }
-            (ResourceVersionMatch::Any, Some(false)) => WatchStart::Now,
-            (ResourceVersionMatch::Any, _) => WatchStart::Current,
-            (
-                ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision),
-                Some(true),
-            ) => {
-                cache.wait_for(revision).await?;
-                WatchStart::Current
-            }
-            (ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision), _) => {
-                WatchStart::After(revision)
-            }
+
+        let start = wait_for_start(&cache, options).await;
+        let send_initial_events_end = options.bookmarks && matches!(start, Ok(WatchStart::Current));
+        let watcher = match start {
+            Ok(start) => self.start_watcher(&cache, filter, start, options.bookmarks).await,
+            Err(error) => Err(error),
         };
-        let watcher = self.start_watcher(&cache, filter, start, options.bookmarks).await;
+
         let format = presenter.format();
         let session = watcher.map(|watcher| WatchSession {
             kind: Arc::clone(&subject.kind),
@@ -82,14 +66,14 @@ impl Registry {
             deadline: Box::pin(tokio::time::sleep(self.watch_timeout(options))),
             stage: WatchStage::Initial,
             is_cached: subject.kind.is_cached(),
-            send_initial_events_end: initial == Some(true) && options.bookmarks,
+            send_initial_events_end,
         });
         Ok(match session {
             Ok(session) => futures::future::Either::Left(futures::stream::unfold(
                 Box::new(session),
                 WatchSession::next_frame,
             )),
-            Err(error @ Error::Expired(_)) => {
+            Err(error @ (Error::Expired(_) | Error::Timeout { too_large_version: true, .. })) => {
                 let event = format.encode_watch_event("ERROR", &error.status());
                 futures::future::Either::Right(futures::stream::iter(event))
             }
@@ -124,6 +108,32 @@ impl Registry {
         let min = self.config.min_watch_timeout;
         options.timeout.unwrap_or_else(|| min + Duration::from_secs(self.random_below(min.as_secs())))
     }
+}
+
+/// Returns where a watch starts, once the cache is recent enough for it.
+async fn wait_for_start(cache: &WatchCache, options: &ListOptions) -> Result<WatchStart> {
+    Ok(match (options.version, options.send_initial) {
+        (ResourceVersionMatch::Latest, Some(false)) => {
+            cache.wait_fresh().await?;
+            WatchStart::Now
+        }
+        (ResourceVersionMatch::Latest, _) => {
+            cache.wait_fresh().await?;
+            WatchStart::Current
+        }
+        (ResourceVersionMatch::Any, Some(false)) => WatchStart::Now,
+        (ResourceVersionMatch::Any, _) => WatchStart::Current,
+        (
+            ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision),
+            Some(true),
+        ) => {
+            cache.wait_for(revision).await?;
+            WatchStart::Current
+        }
+        (ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision), _) => {
+            WatchStart::After(revision)
+        }
+    })
 }
 
 impl WatchSession {

@@ -130,6 +130,32 @@ async fn watch_initial_events_end_with_bookmark() {
     assert_eq!(bookmark["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
 }
 
+#[tokio::test(start_paused = true)]
+async fn watch_without_resource_version_ends_initial_events_with_bookmark() {
+    let admin = admin().await;
+    admin.post(MAPS, config_map("a", "1")).await.ok();
+
+    for parameters in ["allowWatchBookmarks=true", "allowWatchBookmarks=true&resourceVersion=0"] {
+        let mut watch = WatchReader::start(&admin, parameters).await;
+        assert_eq!(watch.event().await, event("ADDED", "a"));
+
+        let bookmark = watch.next().await.unwrap();
+        assert_eq!(bookmark["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_list_from_future_resource_version_gets_error_event() {
+    let admin = admin().await;
+    let parameters = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=999999";
+    let mut watch = WatchReader::start(&admin, parameters).await;
+
+    let error = watch.next().await.unwrap();
+    assert_eq!(error["type"], "ERROR");
+    assert_eq!(error["object"]["details"]["causes"][0]["reason"], "ResourceVersionTooLarge");
+    assert_eq!(watch.next().await, None);
+}
+
 #[tokio::test]
 async fn watch_skips_initial_events_when_disabled() {
     let admin = admin().await;
