@@ -2,13 +2,15 @@
 
 use super::EndpointsReconcileInput;
 use crate::backends;
+use crate::endpointslice::trigger_time;
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Key, Plan, SuccessFailureEvents, Target, reference};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Service, ServicePort,
 };
 use kube::api::ObjectMeta;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -40,12 +42,19 @@ pub(super) fn plan(view: &EndpointsReconcileInput) -> Plan {
     }
     endpoints.metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
     endpoints.subsets = Some(subsets).filter(|subsets| !subsets.is_empty());
+
+    let triggered = match current {
+        None => service.metadata.creation_timestamp.as_ref().map(|time| time.0),
+        Some(current) if is_up_to_date(current, &endpoints) => return Plan::nothing(),
+        Some(current) => update_trigger_time(current, &endpoints, pods),
+    };
+    trigger_time::annotate(&mut endpoints.metadata, triggered);
+
     let about = reference(&endpoints);
     let (write, reason, operation) = match current {
         None => {
             (Action::Create(endpoints.into(), None), "FailedToCreateEndpoint", "create endpoint for service")
         }
-        Some(current) if is_up_to_date(current, &endpoints) => return Plan::nothing(),
         Some(_) => (Action::Update(endpoints.into()), "FailedToUpdateEndpoint", "update endpoint"),
     };
     let failed = (reason, format!("Failed to {operation} {}: ", Key::of(service.as_ref())).into());
@@ -66,6 +75,26 @@ fn is_up_to_date(current: &Endpoints, desired: &Endpoints) -> bool {
     current.subsets.as_deref().unwrap_or_default() == desired.subsets.as_deref().unwrap_or_default()
         && current.metadata.labels == desired.metadata.labels
         && annotations(current) == annotations(desired)
+}
+
+/// Returns the earliest change of readiness among the pods that an update adds or moves.
+fn update_trigger_time(current: &Endpoints, desired: &Endpoints, pods: &[Arc<Pod>]) -> Option<Timestamp> {
+    let before = readiness_by_uid(current);
+    let mut changed = readiness_by_uid(desired);
+    changed.retain(|uid, is_ready| before.get(uid) != Some(is_ready));
+
+    trigger_time::earliest_readiness_change(pods.iter().filter(|pod| changed.contains_key(&pod.metadata.uid)))
+}
+
+fn readiness_by_uid(endpoints: &Endpoints) -> HashMap<&Option<String>, bool> {
+    let mut readiness = HashMap::new();
+    for subset in endpoints.subsets.iter().flatten() {
+        for (addresses, is_ready) in [(&subset.addresses, true), (&subset.not_ready_addresses, false)] {
+            let targets = addresses.iter().flatten().filter_map(|address| address.target_ref.as_ref());
+            readiness.extend(targets.map(|target| (&target.uid, is_ready)));
+        }
+    }
+    readiness
 }
 
 fn new_metadata(service: &Service) -> ObjectMeta {

@@ -18,7 +18,8 @@ fn pod(name: &str, ip: &str, ready: bool) -> Arc<Pod> {
         "metadata": {"name": name, "namespace": "ns", "uid": name, "labels": {"app": "web"}},
         "spec": {"nodeName": "n1", "containers": []},
         "status": {"phase": "Running", "podIPs": [{"ip": ip}],
-                   "conditions": [{"type": "Ready", "status": if ready { "True" } else { "False" }}]},
+                   "conditions": [{"type": "Ready", "status": if ready { "True" } else { "False" },
+                                   "lastTransitionTime": "2026-01-01T00:00:07Z"}]},
     });
     Arc::new(serde_json::from_value(pod).unwrap())
 }
@@ -85,4 +86,25 @@ fn endpoints_list_each_port_once_and_truncate_in_proportion() {
             subsets.map(|it| (it.ports.unwrap().len(), it.addresses.unwrap().len())).collect();
         assert_eq!(sizes, expected);
     }
+}
+
+#[test]
+fn endpoints_have_trigger_time_of_their_last_change() {
+    let mut service = service(json!({"selector": {"app": "web"}, "clusterIP": "None"}));
+    Arc::make_mut(&mut service).metadata.creation_timestamp =
+        serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+    let sync = |pods, current: Option<&Endpoints>| {
+        written(&EndpointsReconcileInput::Service(service.clone(), pods, current.cloned().map(Arc::new)))
+    };
+    let annotations = |time| json!({"endpoints.kubernetes.io/last-change-trigger-time": time});
+
+    let created = sync(vec![pod("x", "10.0.0.1", false)], None).unwrap();
+    assert_eq!(json!(created.metadata.annotations), annotations("2026-01-01T00:00:00Z"));
+
+    let ready = sync(vec![pod("x", "10.0.0.1", true)], Some(&created)).unwrap();
+    assert_eq!(json!(ready.metadata.annotations), annotations("2026-01-01T00:00:07Z"));
+    assert_eq!(sync(vec![pod("x", "10.0.0.1", true)], Some(&ready)), None);
+
+    let emptied = sync(Vec::new(), Some(&ready)).unwrap();
+    assert_eq!(emptied.metadata.annotations, None);
 }

@@ -4,7 +4,7 @@ mod hints;
 mod plan;
 #[cfg(test)]
 mod tests;
-mod trigger_time;
+pub(crate) mod trigger_time;
 
 use crate::metrics::MetricSample;
 use crate::nodelifecycle::ZONE_LABEL;

@@ -66,7 +66,7 @@ pub(super) fn plan(view: &EndpointSliceReconcileInput) -> Plan {
         if let Action::Create(Object::EndpointSlice(slice), _)
         | Action::Update(Object::EndpointSlice(slice)) = action
         {
-            trigger_time::annotate(slice, triggered);
+            trigger_time::annotate(&mut slice.metadata, triggered);
         }
     }
 

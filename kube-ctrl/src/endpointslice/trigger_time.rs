@@ -1,11 +1,13 @@
 //! The annotation from which proxies measure their network programming latency.
 
 use super::EndpointSliceReconcileInput;
-use crate::pods;
+use crate::pods::{self, Pod};
 use jiff::Timestamp;
-use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use k8s_openapi::api::discovery::v1::Endpoint;
+use kube::api::ObjectMeta;
 use kube_ctrl_informer::Field;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 const ANNOTATION: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
@@ -19,14 +21,20 @@ pub(super) fn of(view: &EndpointSliceReconcileInput) -> Option<Timestamp> {
     let published: HashMap<_, _> = endpoints.filter_map(uid_and_readiness).collect();
     let changed =
         view.pods.iter().filter(|pod| published.get(&pod.metadata.uid) != Some(&pods::is_ready(pod)));
+    earliest_readiness_change(changed)
+}
+
+pub(crate) fn earliest_readiness_change<'p>(
+    changed: impl Iterator<Item = &'p Arc<Pod>>,
+) -> Option<Timestamp> {
     changed.filter_map(|pod| Some(pods::condition(pod, "Ready")?.last_transition_time.as_ref()?.0)).min()
 }
 
-pub(super) fn annotate(slice: &mut EndpointSlice, time: Option<Timestamp>) {
-    let mut annotations = slice.metadata.annotations.take().unwrap_or_default();
+pub(crate) fn annotate(metadata: &mut ObjectMeta, time: Option<Timestamp>) {
+    let mut annotations = metadata.annotations.take().unwrap_or_default();
     annotations.remove(ANNOTATION);
     annotations.extend(time.map(|time| (ANNOTATION.to_owned(), time.to_string())));
-    slice.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
+    metadata.annotations = (!annotations.is_empty()).then_some(annotations);
 }
 
 fn uid_and_readiness(endpoint: &Endpoint) -> Option<(&Option<String>, bool)> {
