@@ -105,11 +105,9 @@ async fn observe(
 }
 
 /// Parts of the facts that may differ.
-const KNOWN_DIFFERENCES: [&str; 4] = [
+const KNOWN_DIFFERENCES: [&str; 3] = [
     // Other tests attach loop devices meanwhile.
     "/dev/loop",
-    // runc leaves this symlink out if the kernel has no `/proc/kcore`.
-    "/dev/core",
     // The embedded runtime masks a file with the host's `/dev/null`, and a directory with stricter flags.
     "mount /proc/keys ",
     "mount /sys/firmware ",

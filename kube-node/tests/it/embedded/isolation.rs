@@ -165,7 +165,9 @@ async fn as_root_standard_devices_exist_and_others_are_denied() {
             ),
         )
         .await;
-    let expected = "core fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero zero";
+    let core = if Path::new("/proc/kcore").exists() { "core " } else { "" };
+    let expected =
+        format!("{core}fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero zero");
     assert_eq!(listed.join(" "), expected);
     let denied = shell_container(
         "denied",

@@ -15,12 +15,11 @@ const DEFAULT_DEVICES: [(&str, u32, u32); 6] =
     [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
 
 /// The default symlinks in every container's `/dev`.
-const DEFAULT_SYMLINKS: [(&str, &str); 6] = [
+const DEFAULT_SYMLINKS: [(&str, &str); 5] = [
     ("fd", "/proc/self/fd"),
     ("stdin", "/proc/self/fd/0"),
     ("stdout", "/proc/self/fd/1"),
     ("stderr", "/proc/self/fd/2"),
-    ("core", "/proc/kcore"),
     ("ptmx", "pts/ptmx"),
 ];
 
@@ -41,6 +40,10 @@ pub(super) fn populate(root: &RootDir, devices: &[Device]) -> Result<()> {
     let result = standard.iter().chain(devices).try_for_each(|device| create_node(root, device));
     umask(old_umask);
     result?;
+
+    if Path::new("/proc/kcore").exists() {
+        create_symlink(root, Path::new("/dev/core"), "/proc/kcore")?;
+    }
     DEFAULT_SYMLINKS
         .iter()
         .try_for_each(|(name, target)| create_symlink(root, &Path::new("/dev").join(name), target))
