@@ -10,8 +10,15 @@ use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume
 use super::claim::{BoundClaim, claim_name, get_bound_claim};
 use super::filesystem::{self, with_option};
 use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
-use super::{PodDirs, blocking, blocking_io, dir_names, fs_group::FsGroup, host};
-use crate::{Error, Result, events::Level};
+use super::{
+    PodDirs, blocking, blocking_io, dir_names,
+    fs_group::{FsGroup, warn_while_slow},
+    host,
+};
+use crate::{
+    Error, Result,
+    events::{KubeletEventRecorder, Level},
+};
 
 /// The context for setting up one volume for one pod: the pod, its directories, and the read-only and
 /// `fsGroup` settings.
@@ -28,12 +35,26 @@ pub(super) struct VolumeSetupContext<'a> {
     /// The pod's `fsGroup`, but only until the first container starts, so that ownership changes made by
     /// containers are preserved.
     group: Option<FsGroup>,
+    events: Option<&'a KubeletEventRecorder>,
 }
 
 impl VolumeSetupContext<'_> {
     /// Returns the `fsGroup` to apply to the volume's files, or `None` if the volume is read-only.
     pub(super) fn group(&self) -> Option<FsGroup> {
         self.group.filter(|_| !self.read_only)
+    }
+
+    /// Runs blocking work that applies [`Self::group`], and records events if it keeps the pod waiting.
+    pub(super) async fn change_ownership(
+        &self,
+        work: impl FnOnce() -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let warn = |message| {
+            if let Some(events) = self.events.filter(|_| self.group().is_some()) {
+                events.pod(self.pod, None, Level::Warning, "VolumePermissionChangeInProgress", message);
+            }
+        };
+        warn_while_slow(self.name, blocking(work), warn).await
     }
 
     /// Returns the volume's directory under the pod's.
@@ -84,6 +105,7 @@ impl VolumeManager {
             read_only: false,
             is_new,
             group: FsGroup::from_pod(pod).filter(|_| is_new),
+            events: self.events.as_ref(),
         };
         match (claim_name(pod, volume), &volume.csi, &volume.nfs) {
             (Some((claim, read_only)), ..) => {
@@ -210,7 +232,7 @@ impl VolumeManager {
         if let Some(group) = pod_volume.group() {
             let target = target.clone();
             let dirs = pod_volume.dirs.clone();
-            blocking(move || host::prepare_local_dir(&target, &dirs, Some(group))).await?;
+            pod_volume.change_ownership(move || host::prepare_local_dir(&target, &dirs, Some(group))).await?;
         }
         Ok(pod_volume.setup_at(target).relabelled())
     }
@@ -264,7 +286,7 @@ async fn mount_local_dir(
     let dirs = pod_volume.dirs.clone();
     let group = pod_volume.group();
     let source = path.clone();
-    blocking(move || host::prepare_local_dir(&source, &dirs, group)).await?;
+    pod_volume.change_ownership(move || host::prepare_local_dir(&source, &dirs, group)).await?;
     let source = path.clone();
     let dir = pod_volume.dir(host::LOCAL_PLUGIN);
     let target = match (&pod_volume.pv_dir_name, options) {

@@ -33,6 +33,21 @@ struct FailedCall<R> {
 }
 
 impl<R: Clone + PartialEq> CallBackoff<R> {
+    /// Makes a call unless it is too early, and records its result.
+    pub(super) async fn call<F: Future<Output = Result<()>>>(
+        &self,
+        driver: &StorageDriver,
+        target: &Path,
+        request: &R,
+        call: impl FnOnce() -> F,
+    ) -> Result<()> {
+        self.check(driver, target, request)?;
+
+        let result = call().await;
+        self.record(driver, target, request, &result);
+        result
+    }
+
     /// Repeats the last error if it is too early to repeat the call.
     pub(super) fn check(&self, driver: &StorageDriver, target: &Path, request: &R) -> Result<()> {
         match self.0.lock().get(target).filter(|last| last.matches(driver, request)) {

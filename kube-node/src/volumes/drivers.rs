@@ -48,6 +48,9 @@ pub(super) struct CsiVolumeManager {
     staging_paths: Mutex<HashMap<PathBuf, Weak<dyn StoragePlugin>>>,
     stage_backoff: CallBackoff<StageVolume>,
     publish_backoff: CallBackoff<PublishVolume>,
+    pub(super) expand_backoff: CallBackoff<ExpandVolume>,
+    /// For `NodeUnpublishVolume` and `NodeUnstageVolume`, whose paths never coincide.
+    teardown_backoff: CallBackoff<VolumeRef>,
 }
 
 impl CsiVolumeManager {
@@ -61,6 +64,8 @@ impl CsiVolumeManager {
             staging_paths: Mutex::default(),
             stage_backoff: CallBackoff::default(),
             publish_backoff: CallBackoff::default(),
+            expand_backoff: CallBackoff::default(),
+            teardown_backoff: CallBackoff::default(),
         }
     }
 
@@ -120,6 +125,7 @@ impl CsiVolumeManager {
             return Ok(());
         }
         self.stage_backoff.check(driver, target, request)?;
+        self.teardown_backoff.forget(&request.staging_path);
 
         let staged = StagedVolume {
             vol_data: vol_data.clone(),
@@ -168,7 +174,10 @@ impl CsiVolumeManager {
         request: &ExpandVolume,
     ) -> Result<()> {
         let _guard = self.locks.lock(vol_data).await;
-        driver.plugin.expand(request).await?;
+        let result = driver.plugin.expand(request).await;
+        self.expand_backoff.record(driver, &request.path, request, &result);
+        result?;
+
         self.published.lock().entry(request.path.clone()).and_modify(|(_, size)| *size = Some(request.bytes));
         Ok(())
     }
@@ -188,19 +197,25 @@ impl CsiVolumeManager {
         self.forget_published(&target, &vol_data);
         self.stage_backoff.forget(&target);
         self.publish_backoff.forget(&target);
+        self.expand_backoff.forget(&target);
 
         let is_in_process =
             self.plugins.get(&vol_data.driver_name).is_ok_and(|driver| driver.socket.is_none());
         let may_leave_files = is_in_process || vol_data.is_inline();
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
-        let call =
-            async { self.plugins.get(&vol_data.driver_name)?.plugin.unpublish(&volume, &target).await };
+        let call = async {
+            let driver = self.plugins.get(&vol_data.driver_name)?;
+            self.teardown_backoff
+                .call(&driver, &target, &volume, || driver.plugin.unpublish(&volume, &target))
+                .await
+        };
         let result = call.await;
         // A driver that refused to publish a volume may also refuse to unpublish it, which must not keep the pod.
         let record_dir = dir.clone();
         if blocking(move || Ok(vol_data::publish_state(&record_dir))).await? != Published::Never {
             result?;
         }
+        self.teardown_backoff.forget(&target);
 
         if may_leave_files {
             let dir = dir.clone();
@@ -301,7 +316,10 @@ impl CsiVolumeManager {
 
         self.staging_paths.lock().remove(&staged.path());
         let volume = VolumeRef { id: staged.vol_data.volume_handle.clone(), ..VolumeRef::default() };
-        self.plugins.get(&staged.vol_data.driver_name)?.plugin.unstage(&volume, &staged.path()).await?;
+        let driver = self.plugins.get(&staged.vol_data.driver_name)?;
+        let path = staged.path();
+        self.teardown_backoff.call(&driver, &path, &volume, || driver.plugin.unstage(&volume, &path)).await?;
+
         let staged = staged.clone();
         blocking(move || remove_staging_dir(&staged)).await
     }

@@ -120,6 +120,9 @@ impl VolumeManager {
         request.options.secrets = self.secrets(csi_volume.source.node_expand_secret_ref.as_ref()).await?;
         request.bytes = bytes;
 
+        // A skipped call must leave the PVC's status as it is.
+        self.drivers.expand_backoff.check(&csi_volume.driver, &request.path, &request)?;
+
         let expand = self.drivers.expand(&csi_volume.driver, &csi_volume.vol_data, &request);
         if is_node_resize_pending(bound) {
             self.expand_with_status(bound, expand).await

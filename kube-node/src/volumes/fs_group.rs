@@ -1,6 +1,6 @@
 //! Applies a pod's `fsGroup` to its volumes.
 
-use std::{ffi::OsStr, io, os::fd::AsFd, path::Path};
+use std::{ffi::OsStr, io, os::fd::AsFd, path::Path, pin::pin, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::safe_dir::{DirEntryNames, FileModeAndOwner, SafeDir, has_file_type};
@@ -18,6 +18,8 @@ const FILE_MODE_BITS: u32 = 0o660;
 const DIR_MODE_BITS: u32 = 0o2770;
 /// The maximum directory depth, because the kubelet holds one file descriptor per level.
 const MAX_DEPTH: usize = 512;
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(30);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A pod's `fsGroup` and its `fsGroupChangePolicy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,6 +110,25 @@ impl FsGroup {
     fn root_matches(self, root: &SafeDir) -> io::Result<bool> {
         let stat = fstat(root)?;
         Ok(stat.st_gid == self.id && mode(stat.st_mode) & DIR_MODE_BITS == DIR_MODE_BITS)
+    }
+}
+
+/// Waits for a change of a volume's ownership, and calls `warn` periodically once it is slow.
+pub(super) async fn warn_while_slow<T>(
+    volume: &str,
+    change: impl Future<Output = T>,
+    warn: impl Fn(String),
+) -> T {
+    let mut change = pin!(change);
+    let mut delay = FIRST_WARNING_DELAY;
+    loop {
+        if let Ok(result) = tokio::time::timeout(delay, &mut change).await {
+            return result;
+        }
+
+        let advice = "fsGroupChangePolicy: OnRootMismatch skips this on later mounts";
+        warn(format!("Still applying fsGroup to the files of volume {volume:?}; {advice}"));
+        delay = WARNING_INTERVAL;
     }
 }
 

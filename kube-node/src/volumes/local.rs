@@ -46,12 +46,12 @@ impl ProjectedVolumeKind {
     }
 
     /// Returns the medium of the volume at `path`, or `None` for the node's disk.
-    pub(super) fn medium(self, path: &Path) -> Option<EmptyDirMedium> {
+    pub(super) fn medium(self, path: &Path, size: Option<i64>) -> Option<EmptyDirMedium> {
         match self {
             Self::ConfigMap => None,
             // Earlier releases used the disk, and running containers would not see a new mount.
             Self::DownwardApi if has_files_on_disk(path) => None,
-            _ => Some(EmptyDirMedium::Memory(None)),
+            _ => Some(EmptyDirMedium::Memory(size)),
         }
     }
 }
@@ -80,8 +80,7 @@ pub(super) fn empty_dir(path: &Path, medium: Option<&EmptyDirMedium>, group: Opt
     medium.map_or(Ok(()), |medium| medium.mount(path, group))
 }
 
-/// Returns the medium of an emptyDir, or `None` for the node's disk. The size of a memory-backed one is the
-/// smallest of its `sizeLimit`, the pod's memory limit and the node's allocatable memory.
+/// Returns the medium of an emptyDir, or `None` for the node's disk.
 pub(super) fn empty_dir_medium(
     source: &EmptyDirVolumeSource,
     pod: &Pod,
@@ -91,13 +90,18 @@ pub(super) fn empty_dir_medium(
         "" => Ok(None),
         "Memory" => {
             let size_limit = source.size_limit.as_ref().map(quantity::value);
-            let node = fields.allocatable.get("memory").map(quantity::value);
-            let limits = [size_limit, pod_resources(pod).memory_limit, node].into_iter().flatten();
-            Ok(Some(EmptyDirMedium::Memory(limits.filter(|size| *size > 0).min())))
+            Ok(Some(EmptyDirMedium::Memory(tmpfs_size(size_limit, pod, fields))))
         }
         huge if huge.starts_with("HugePages") => EmptyDirMedium::huge_pages(huge, pod).map(Some),
         other => Err(Error::Failed(format!("unknown storage medium {other:?}"))),
     }
+}
+
+/// Returns the smallest of a volume's `sizeLimit`, the pod's memory limit and the node's allocatable memory.
+pub(super) fn tmpfs_size(size_limit: Option<i64>, pod: &Pod, fields: &DownwardApiContext) -> Option<i64> {
+    let node = fields.allocatable.get("memory").map(quantity::value);
+    let limits = [size_limit, pod_resources(pod).memory_limit, node].into_iter().flatten();
+    limits.filter(|size| *size > 0).min()
 }
 
 /// Creates a directory that any user in the pod can write to. It appears atomically with its mode and group,

@@ -30,7 +30,7 @@ use super::{
 use crate::{
     Clock, Error, Result,
     config::{Config, PodFilesMode},
-    events::Level,
+    events::{KubeletEventRecorder, Level},
     metrics::VolumeMetrics,
     objects::ReferencedObjectManager,
     pod::{
@@ -144,6 +144,8 @@ pub(crate) struct VolumeManager {
     /// Set once the kubelet's root directory has been restricted to its owner.
     root_restricted: OnceCell<()>,
     pub(super) metrics: VolumeMetrics,
+    /// Records the events that cannot wait until a mount returns.
+    pub(super) events: Option<KubeletEventRecorder>,
 }
 
 pub(super) fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
@@ -174,6 +176,7 @@ impl VolumeManager {
             host_paths: Mutex::default(),
             root_restricted: OnceCell::new(),
             metrics: VolumeMetrics::default(),
+            events: None,
         }
     }
 
@@ -184,6 +187,10 @@ impl VolumeManager {
 
     pub(crate) fn with_metrics(self, metrics: VolumeMetrics) -> Self {
         Self { metrics, ..self }
+    }
+
+    pub(crate) fn with_events(self, events: KubeletEventRecorder) -> Self {
+        Self { events: Some(events), ..self }
     }
 
     pub(super) fn dirs(&self, uid: &str) -> PodDirs {
@@ -263,7 +270,8 @@ impl VolumeManager {
             let kind = ProjectedVolumeKind::from_volume(volume);
             let path = dirs.volume(kind.plugin_name(), &volume.name);
             let target = path.clone();
-            let medium = blocking(move || Ok(kind.medium(&target))).await?;
+            let size = local::tmpfs_size(None, pod, fields);
+            let medium = blocking(move || Ok(kind.medium(&target, size))).await?;
             let group = if medium.is_some() { shifted(group) } else { group };
             let host_ids = medium.is_some() && shift.is_some();
             if host_ids {

@@ -167,7 +167,7 @@ impl VolumeManager {
             && csi_volume.policy.allows_chown(&request.fs_type, csi_volume.bound);
         if let Some(group) = csi_volume.pod_volume.group().filter(|_| applies_fs_group) {
             let target = request.target_path.clone();
-            blocking(move || group.apply(&target)).await?;
+            csi_volume.pod_volume.change_ownership(move || group.apply(&target)).await?;
         }
         self.drivers.record_published(request.clone());
         Ok(request)

@@ -24,6 +24,8 @@ pub(super) struct RecordingPlugin {
     /// How many of its three attachment slots the node has lost.
     pub(super) lost_slots: Mutex<u32>,
     failures: Mutex<Vec<Error>>,
+    /// The prefix of the calls that always fail.
+    failing_call: Mutex<Option<&'static str>>,
     expanded: Mutex<ExpandVolume>,
     /// Holding this lock blocks `expand`, after it has signalled `expanding`.
     expand_gate: tokio::sync::Mutex<()>,
@@ -32,8 +34,10 @@ pub(super) struct RecordingPlugin {
 
 impl RecordingPlugin {
     fn record(&self, call: impl Into<String>) -> Result<()> {
-        self.calls.lock().push(call.into());
-        Ok(())
+        let call = call.into();
+        let fails = self.failing_call.lock().is_some_and(|prefix| call.starts_with(prefix));
+        self.calls.lock().push(call);
+        if fails { Err(Error::Deadline("busy".into())) } else { Ok(()) }
     }
 
     fn take(&self) -> Vec<String> {
@@ -427,4 +431,40 @@ async fn csi_expansion_is_marked_in_progress_and_gets_mount_flags() {
 
     assert_eq!(get_claim()["status"]["allocatedResourceStatuses"]["storage"], "NodeResizeInProgress");
     assert_eq!(driver.expanded.lock().mount_flags, ["noatime"]);
+}
+
+/// Runs `attempt` once a second while `call` fails, and then once after the driver has recovered.
+async fn assert_backs_off(driver: &RecordingPlugin, call: &'static str, attempt: impl AsyncFn()) {
+    let count_calls = || driver.take().iter().filter(|made| made.starts_with(call)).count();
+
+    *driver.failing_call.lock() = Some(call);
+    for calls in [1, 1, 1, 0, 1, 0, 0, 0] {
+        attempt().await;
+        assert_eq!(count_calls(), calls, "{call}");
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+
+    *driver.failing_call.lock() = None;
+    attempt().await;
+    assert_eq!(count_calls(), 1, "{call}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn csi_failed_expand_unpublish_and_unstage_back_off() {
+    let node = VolumeFixture::new();
+    let driver = Arc::new(RecordingPlugin::default());
+    let volumes = node.volumes(vec![driver.clone()]);
+    let pod = pod_with_pvc("a", "one");
+    node.claim(
+        "one",
+        json!({"capacity": {"storage": "2Ki"}, "csi": {"driver": DRIVER, "volumeHandle": "v1"}}),
+    );
+
+    let mut claim = node.api.get("persistentvolumeclaims", "default", "one").unwrap();
+    claim["status"]["allocatedResourceStatuses"] = json!({"storage": "NodeResizePending"});
+    node.api.put("persistentvolumeclaims", claim);
+
+    assert_backs_off(&driver, "expand", async || drop(mount(&volumes, &pod).await.unwrap())).await;
+    assert_backs_off(&driver, "unpublish", async || drop(volumes.unmount("uid-a").await)).await;
+    assert_backs_off(&driver, "unstage", async || volumes.drivers.unstage_unused_now().await).await;
 }

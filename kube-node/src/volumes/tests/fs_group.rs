@@ -1,13 +1,15 @@
 //! Tests of `fsGroup`.
 
 use std::{
+    cell::Cell,
     fs,
     os::unix::fs::{MetadataExt, PermissionsExt, symlink},
     path::Path,
+    time::Duration,
 };
 
 use super::{swap::SymlinkRacer, *};
-use crate::volumes::fs_group::FsGroup;
+use crate::volumes::fs_group::{FsGroup, warn_while_slow};
 
 /// Returns a group that this process is allowed to chown files to.
 fn test_gid() -> u32 {
@@ -147,4 +149,16 @@ async fn fs_group_is_not_reapplied_to_local_volume_in_use() {
     mount(&volumes, &claiming("c")).await.unwrap();
     assert_eq!(gid_and_mode(&disk).1, 0o2770);
     volumes.unmount("uid-c").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_fs_group_change_warns_periodically() {
+    for (seconds, expected) in [(29, 0), (31, 1), (89, 1), (91, 2)] {
+        let warnings = Cell::new(0);
+        let change = tokio::time::sleep(Duration::from_secs(seconds));
+
+        warn_while_slow("data", change, |_| warnings.set(warnings.get() + 1)).await;
+
+        assert_eq!(warnings.get(), expected, "{seconds} s");
+    }
 }

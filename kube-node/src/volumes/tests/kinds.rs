@@ -234,3 +234,20 @@ async fn memory_empty_dir_is_nosuid_and_nodev() {
     let flags = statvfs(&mounted.volumes["e"].path).unwrap().f_flag;
     assert!(flags.contains(StatVfsMountFlags::NOSUID | StatVfsMountFlags::NODEV));
 }
+
+#[tokio::test]
+async fn as_root_secret_tmpfs_has_size_of_pod_memory_limit() {
+    if !test_support::require_root() {
+        return;
+    }
+
+    let node = VolumeFixture::new();
+    let mut pod = pod("p", json!([{"name": "s", "secret": {"secretName": "s", "optional": true}}]));
+    let resources = json!({"limits": {"memory": "64Mi"}});
+    pod.spec.as_mut().unwrap().containers[0].resources = serde_json::from_value(resources).unwrap();
+
+    let mounted = mount(&node.volumes(Vec::new()), &pod).await.unwrap();
+
+    let stats = rustix::fs::statvfs(&mounted.volumes["s"].path).unwrap();
+    assert_eq!(stats.f_blocks * stats.f_frsize, 64 << 20);
+}
