@@ -1,5 +1,6 @@
 //! Admission webhooks, called over TLS on loopback.
 
+mod patches;
 mod reinvocation;
 
 use std::sync::Arc;

@@ -11,6 +11,7 @@ use kube_api_schema::gates::BehaviorGate;
 use kube_api_storage::reload::ConfigReloadMetrics;
 use serde_json::Value;
 
+use super::matched::prune_custom_resource;
 use super::policy::{self, MutatingAdmissionPolicyPlugin, PolicySource, ValidatingAdmissionPolicyPlugin};
 use super::source::SourceFactory;
 use super::timing::{AdmissionPhase, AdmissionTimings};
@@ -135,10 +136,10 @@ impl AdmissionChain {
             round.should_reinvoke
         });
         if should_reinvoke {
-            self.run_mutating_pass(lookup, review, object, old, shown).await
-        } else {
-            Ok(())
+            self.run_mutating_pass(lookup, review, object, old, shown).await?;
+            prune_custom_resource(review, object)?;
         }
+        Ok(())
     }
 
     async fn run_mutating_pass(

@@ -11,6 +11,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::schema::{FieldValidation, SchemaRef};
 use serde_json::Value;
 
+use super::Review;
 use super::matching::AdmissionAttributes;
 
 /// The equivalent API version in which a request matched a webhook's or policy's rules, or `None` if it
@@ -50,7 +51,7 @@ impl MatchedApiVersion {
     }
 
     /// Converts an object mutated by a webhook or policy back to the request's own kind, then prunes and
-    /// defaults it.
+    /// defaults it. A custom resource keeps its unknown fields for later webhooks, until [`prune_custom_resource`].
     pub(super) async fn convert_back(
         &self,
         attrs: &AdmissionAttributes<'_>,
@@ -71,11 +72,22 @@ impl MatchedApiVersion {
             return Ok(scale::with_scale(request_kind, attrs.object.unwrap_or_default(), &object));
         }
         if sub_schema.is_none() {
-            request_kind.strategy.prune(&mut object);
+            if request_kind.strategy.crd_versions().is_none() {
+                request_kind.strategy.prune(&mut object);
+            }
             budget::with_default_budget(|| request_kind.default(&mut object))?;
         }
         Ok(object)
     }
+}
+
+/// Removes the unknown fields that mutating admission added to a custom resource.
+pub(super) fn prune_custom_resource(review: &Review<'_>, object: &mut Value) -> Result<()> {
+    if review.kind.strategy.crd_versions().is_some() && review.subresource != "scale" {
+        review.kind.strategy.prune(object);
+        budget::with_default_budget(|| review.kind.default(object))?;
+    }
+    Ok(())
 }
 
 /// Returns the schema of the request's subresource, if that has its own kind.

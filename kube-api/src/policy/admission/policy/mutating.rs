@@ -8,6 +8,7 @@ use kube_api_schema::object::meta;
 use serde_json::{Value, json};
 
 use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
+use super::super::matched::prune_custom_resource;
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::{Admission, Review, operation_name};
 use super::mutation::CompiledPolicyMutations;
@@ -126,6 +127,11 @@ impl MutatingAdmissionPolicyPlugin {
         mut object: Value,
     ) -> Result<Value, String> {
         let text = |error: Error| error.to_string();
+        if admission_context::with_reinvocation(|round| round.is_reinvocation) {
+            // An apply configuration is merged by the schema, which lacks the unknown fields that webhooks added.
+            prune_custom_resource(attrs.review, &mut object).map_err(text)?;
+        }
+
         inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
         let authorizer = &*self.0.authorizer;
         let user = attrs.review.user;
@@ -145,6 +151,7 @@ impl MutatingAdmissionPolicyPlugin {
             let patched = mutation.apply(&matched.schema(attrs), &inputs.object, &patch)?;
             if patched != inputs.object {
                 object = matched.convert_back(attrs, patched).await.map_err(text)?;
+                prune_custom_resource(attrs.review, &mut object).map_err(text)?;
                 inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
             }
         }

@@ -166,7 +166,7 @@ async fn call_and_patch(
         return Ok(None);
     }
 
-    // A patch that only adds unknown fields is no reason to reinvoke other webhooks.
+    // A patch that only adds unknown fields to a built-in kind is no reason to reinvoke other webhooks.
     let after = matched.convert_back(attrs, after).await?;
     Ok((attrs.object != Some(&after)).then_some(after))
 }

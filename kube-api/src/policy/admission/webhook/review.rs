@@ -57,8 +57,9 @@ pub(super) fn parse_response(
         }
     }
 
-    // A mistyped field counts as absent. As a failed call, `failurePolicy` could discard a denial or a patch.
     let patch = decode_patch(response, version == "v1", mutating)?;
+
+    // Another mistyped field counts as absent. As a failed call, `failurePolicy` could discard a denial or a patch.
     let map = response.get("auditAnnotations").and_then(Value::as_object).into_iter().flatten();
     let warnings = response.get("warnings").and_then(Value::as_array).into_iter().flatten();
     Ok(AdmissionResponse {
@@ -91,11 +92,17 @@ fn decode_patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8
         return Err(problem.to_owned());
     }
 
-    if !mutating || patch.is_empty() || response["allowed"] != true {
+    if !mutating || response["allowed"] != true {
         return Ok(Vec::new());
     }
 
-    base64::decode(patch).map_err(|error| format!("response.patch: {error}"))
+    match &response["patch"] {
+        Value::Null => Ok(Vec::new()),
+        // Go also reads bytes from an array, so upstream accepts an empty one.
+        Value::Array(items) if items.is_empty() => Ok(Vec::new()),
+        Value::String(_) => base64::decode(patch).map_err(|error| format!("response.patch: {error}")),
+        _ => Err("response.patch is not a base64 string".to_owned()),
+    }
 }
 
 /// Builds the `Status` for a denied request, with the webhook's name in the message.
