@@ -4,11 +4,13 @@ import argparse
 import re
 import sys
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatch
 from functools import cache
 from pathlib import Path
+
+from .values import Object
 
 SOURCE = Path(__file__).with_name("intended.toml")
 PAGE = Path(__file__).parents[2] / "docs" / "differences.md"
@@ -34,20 +36,35 @@ class IntendedDifference:
     areas: list[str]
     summary: str
     reason: str
-    pattern: str = ""
+    patterns: Sequence[Sequence[str]] = ()
     version_change: bool = False
 
 
 @cache
+def load_tables() -> Object:
+    return tomllib.loads(SOURCE.read_text())
+
+
 def load_intended() -> list[IntendedDifference]:
-    tables = tomllib.loads(SOURCE.read_text())
+    tables = {key: entries for key, entries in load_tables().items() if key != "fragments"}
     return [IntendedDifference(COMPONENTS[key], **entry) for key, entries in tables.items() for entry in entries]
 
 
 @cache
 def intended_patterns(area: str) -> list[re.Pattern[str]]:
     entries = [entry for entry in load_intended() if any(fnmatch(area, glob) for glob in entry.areas)]
-    return [re.compile(entry.pattern) for entry in entries if entry.pattern]
+    return [compile_pattern(pattern) for entry in entries for pattern in entry.patterns]
+
+
+def compile_pattern(pattern: Sequence[str]) -> re.Pattern[str]:
+    """Joins the regexes of a path and two values into one for `Difference.matches`."""
+    path, stock, product = map(expand_fragments, pattern)
+    return re.compile(rf"\A{path}: stock {stock} \| product {product}\Z", re.DOTALL)
+
+
+def expand_fragments(regex: str) -> str:
+    expanded = re.sub(r"<<([\w-]+)>>", lambda name: expand_fragments(load_tables()["fragments"][name[1]]), regex)
+    return f"(?:{expanded})"
 
 
 def render_section(title: str, entries: Iterable[IntendedDifference]) -> str:

@@ -40,6 +40,9 @@ def write_view(player: Player, response: Any) -> Any:
 
     player.state |= {uid: item, "suspended": dig(item, "spec.suspend")}
     view["written"] = dig(before, "metadata.resourceVersion") != dig(item, "metadata.resourceVersion")
+    if is_changed_in_place(player, item) and not view["written"]:
+        view["written"] = "changed under the same resourceVersion"  # as in a dry run
+
     view["managers"] = scrubbed(player, Counter(map(manager_key, dig(item, "metadata.managedFields", []))))
     if any(count > 1 for count in view["managers"].values()):
         view["note"] = f"{DIVERGES}: two entries for one manager"
@@ -52,7 +55,7 @@ def write_view(player: Player, response: Any) -> Any:
 
 def may_diverge(stock: Object, product: Object, difference: Difference) -> bool:
     """Tells whether a difference can follow from the cause for which stock's response is marked with DIVERGES."""
-    if stock["code"] != product["code"]:
+    if difference.kind == "response.code":
         # Where stock fails inside an apply, the product may go on to find a conflict or an invalid result.
         is_later_refusal = stock["code"] == 500 and product["code"] in (409, 422)
         return bool(stock["code"] >= 400 and product["code"] in (200, 201) or is_later_refusal)
@@ -61,6 +64,13 @@ def may_diverge(stock: Object, product: Object, difference: Difference) -> bool:
         return set(json.loads(product["causes"])) <= set(json.loads(stock["causes"]))
 
     return bool(DIVERGING_FIELDS.match(difference.kind))
+
+
+def is_changed_in_place(player: Player, item: Object) -> bool:
+    metadata = item["metadata"]
+    content = [metadata.get(key) or None for key in ("generation", "labels", "annotations", "finalizers")]
+    first_seen = player.state.setdefault(f"{metadata['uid']}@{metadata.get('resourceVersion')}", content)
+    return bool(content != first_seen)
 
 
 def null_maps(item: Object | None) -> int:

@@ -6,6 +6,7 @@ import time
 from typing import Any
 
 from ...cluster import VERBS
+from ...compare import differences
 from ...kinds import CRD, register_kind
 from ...normalize import scrubbed
 from ...player import Player, step_type
@@ -15,7 +16,10 @@ from ...wait import wait_for
 from ...writes import DIVERGES, manager_key, write_view
 from .mock import SERVERS
 
-UNCONVERTIBLE_ON_STOCK = re.compile("failed to convert (.*field not declared|pruned .*missing metadata)", re.DOTALL)
+UNCONVERTIBLE_ON_STOCK = re.compile(
+    r"failed to convert (.*field not declared|pruned .*missing metadata)|^\.spec\.(size|replicas): field not declared",
+    re.DOTALL,
+)
 CONFIGURATIONS = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
 for configuration in CONFIGURATIONS:
     register_kind(configuration, "admissionregistration.k8s.io/v1", cluster_scoped=True)
@@ -46,6 +50,7 @@ def define_gadgets(player: Player, versions: list[Object], review_version: str |
     if "object" not in response:
         return response
 
+    player.state["versions"] = {version["name"]: version for version in versions}
     served = next(version["name"] for version in versions if version["served"])
     probe = f"{gadgets(served, 'default', owner)}?limit=1"
 
@@ -103,13 +108,43 @@ def call_path(player: Player, verb: str, path: str, body: Any = None, query: str
 
         time.sleep(0.3)
 
+    version = player.state.get("versions", {}).get(path.split("/")[3], {})
+    if verb == "apply" and not path.endswith("/status"):
+        player.state["appliedDefault"] = dig(version, "schema.openAPIV3Schema.properties.spec.properties.mode.default")
+
     reply = json.loads(response.content) if response.content.startswith(b"{") else {}
     if response.code >= 400:
         causes = {f"{each.get('field')} {each.get('reason')}" for each in dig(reply, "details.causes", [])}
-        return {"code": response.code, "causes": sorted(causes), "message": reply.get("message", "")}
+        is_unserved = path.endswith("/status") and version and "status" not in version["subresources"]
+        key = "messageForUnservedStatus" if is_unserved and response.code == 404 else "message"  # for intended.toml
+        return {"code": response.code, "causes": sorted(causes), key: reply.get("message", "")}
 
     warnings = sorted(response.headers.get_all("Warning", []))
     return {"code": response.code, "object": reply, "warnings": warnings, "parent": path.removesuffix("/scale")}
+
+
+def affected_by_listed_fault(stock: Object, product: Object) -> set[str]:
+    """Recognizes the entries of intended.toml that change the stored object, or which webhooks are called."""
+    responses = (stock["response"], product["response"])
+    checks = (skipped_default, failed_before_admission, kept_scale_metadata)
+    return {"response"} if any(check(*responses) for check in checks) else set()
+
+
+def skipped_default(stock: Object, product: Object) -> bool:
+    found = {(each.path[-1], each.stock, each.product) for each in differences(stock, product)}
+    causes = {each for each in found if each[0] not in ("generation", "written", "unknown")}
+    return causes == {("mode", "<absent>", stock.get("appliedDefault"))}
+
+
+def failed_before_admission(stock: Object, product: Object) -> bool:
+    is_refused_by_webhook = re.search(r'webhook "\w+\.twin\.test"', product.get("note", product.get("message", "")))
+    return bool(UNCONVERTIBLE_ON_STOCK.search(stock.get("note", "")) and is_refused_by_webhook)
+
+
+def kept_scale_metadata(stock: Object, product: Object) -> bool:
+    keys = {each.path[0] for each in differences(stock, product)}
+    are_mutating_webhooks = keys <= {"webhook first", "webhook second"}
+    return are_mutating_webhooks and any(has_mutated_scale_metadata(stock.get(key, [])) for key in keys)
 
 
 def extension_view(player: Player, response: Any) -> Any:
@@ -120,7 +155,7 @@ def extension_view(player: Player, response: Any) -> Any:
         summarize_managers(item)
 
     requests = admission_requests(player)
-    view = requests | write_view(player, response)
+    view = requests | write_view(player, response) | {"appliedDefault": player.state.pop("appliedDefault", None)}
     is_untracked = "Gadget" in view and not view["managers"]
     is_unconvertible = UNCONVERTIBLE_ON_STOCK.search(view.get("note", ""))
     if is_untracked or is_unconvertible or any(has_mutated_scale_metadata(each) for each in requests.values()):
@@ -150,9 +185,11 @@ def admission_requests(player: Player) -> Object:
 
 
 def drop_intended_differences(item: Any) -> None:
-    """Removes a Scale's unknown field and zero values, and a mistyped Gadget's managers. See intended.toml."""
+    """Removes a Scale's unknown fields and zero values, and a mistyped Gadget's managers. See intended.toml."""
     if dig(item, "kind") == "Scale":
-        dig(item, "spec", {}).pop("color", None)
+        for field in ("color", "tags", "unknown"):
+            dig(item, "spec", {}).pop(field, None)
+
         for part, field in (("spec", "replicas"), ("status", "selector")):
             if dig(item, f"{part}.{field}") in (0, ""):
                 del item[part][field]

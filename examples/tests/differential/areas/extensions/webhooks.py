@@ -96,12 +96,14 @@ def deployment_writes() -> Shape:
 def admission(rng: Random) -> Iterator[Shape]:
     writes = deployment_writes()
     field = "/spec/replicas"
-    patch: Shape = (METADATA_PATCH, add(field, 5), add(("/unknown", "/spec/unknown"), 1))
+    patches: list[Shape] = [(METADATA_PATCH, add(field, 5), add(("/unknown", "/spec/unknown"), 1))] * 8
     if rng.random() < 0.3:
         definition = GadgetDefinition("v1", defaulted="v2")
         writes = (*definition.writes("v1"), *definition.writes("v2"))
         field = "/spec/color"
-        patch = (METADATA_PATCH, add(field, "blue"))  # for unknown fields, see intended.toml
+        # An unknown field comes with a real change, because stock raises the generation even for one that it prunes.
+        unknown = add("/spec/unknown", 1)
+        patches = [(METADATA_PATCH, add(field, "blue"), unknown + add("/spec/tags", [tag])) for tag in "stuvwxyz"]
         yield definition.define()
 
     yield writes[0]
@@ -116,7 +118,7 @@ def admission(rng: Random) -> Iterator[Shape]:
     for kind, hooks in zip(CONFIGURATIONS, (mutating, validating)):
         yield {"do": "register_webhooks", "kind": kind, "webhooks": hooks}
 
-    for _ in range(8):
+    for patch in patches:
         yield answer("first", ({}, {"patch": patch}))
         yield answer("second", (ADMISSION_ANSWER, {"patch": (patch, patch, odd_patch(field))}))
         yield answer("check", ({}, ADMISSION_ANSWER))

@@ -10,6 +10,9 @@ from .player import PROBES, STATUS_LISTS, PodPlayer, cannot_start
 from .reports import ContainerReport
 
 EVENT_BURST = 25  # a kubelet drops a pod's further events of one type
+PREFIXED_CAPABILITIES = [("add", "CAP_IPC_LOCK", "14"), ("drop", "CAP_SETUID", "7")]
+IMAGE_USER = 1234  # of the image whose USER has a group
+TERMINAL_MESSAGE_LENGTH = 2048 - 80  # the limit for a message from the log, less one byte for each of its lines
 VOLATILE_TEXT = [
     (re.compile(r"\w+://[0-9a-f]{16,}|(?<!sha256:)\b[0-9a-f]{64}\b"), "<id>"),
     (re.compile(r"10\.244\.\d+\.\d+"), "<pod-ip>"),
@@ -44,19 +47,88 @@ def pod_view(player: PodPlayer) -> Object:
         view["stop-order"] = re.sub(r"(?<=app)\d|(debug|init\d)\n", "", stopped.read_text()).replace("\n", " ")
 
     result: Object = json.loads(normalized(player, text(view)))
-    for name in player.containers():
-        state = dig(result[f"container {name}"], "status.state", {})
-        if "deleted" in result and "waiting" in state:
-            state["waitingWhenDeleted"] = state.pop("waiting")  # for intended.toml
+    for name, container in player.containers().items():
+        if container.get("tty"):
+            separate_carriage_returns(result[f"container {name}"]["status"])
 
-        modes = dig(result[f"container {name}"], "sees.modes", {})
-        for path in [each for each in modes if each.endswith("/token") and "container debug" in result]:
-            modes[f"{path}WhileDebugged"] = modes.pop(path)  # for intended.toml
+        mark_container(result, name)
+        mark_security_context(result[f"container {name}"], container, pod)
+
+    conditions = result.get("deleted", result)["status"]["conditions"]
+    if dig(conditions, "PodReadyToStartContainers.status") == "False":
+        mark(conditions, "PodReadyToStartContainers", "WhileFalse")
+
+    if has_only_stopped_sidecars_left(result):
+        mark(conditions, "Initialized", "AfterSidecarStopped")
 
     if status.get("message", "").startswith("Pod was rejected"):
         result = {"rejected": result}
 
     return {"events": event_view(player), "at-rest": player.is_at_rest()} | result
+
+
+def mark(view: Object, key: str, circumstance: str) -> None:
+    """Adds a circumstance to a key, so that a pattern of intended.toml applies only then."""
+    if key in view:
+        view[key + circumstance] = view.pop(key)
+
+
+def mark_container(view: Object, name: str) -> None:
+    container = view[f"container {name}"]
+    if "deleted" in view:
+        mark(dig(container, "status.state", {}), "waiting", "WhenDeleted")
+
+    if dig(container, "status.restartCount"):
+        mark(dig(container, "status.lastState", {}), "terminated", "BeforeRestart")
+
+    modes = dig(container, "sees.modes", {})
+    for path in [each for each in modes if each.endswith("/token") and "container debug" in view]:
+        mark(modes, path, "WhileDebugged")
+
+
+def mark_security_context(view: Object, container: Object, pod: Object) -> None:
+    context = dig(pod, "spec.securityContext", {}) | container.get("securityContext", {})
+    for action, name, bit in PREFIXED_CAPABILITIES:
+        if name in dig(context, f"capabilities.{action}", []):
+            mark(dig(view, "sees.capabilities", {}), bit, f" after {action} {name}")
+
+    if context.get("privileged"):
+        mark(dig(view, "sees.mounts", {}), "/sys/fs/cgroup", "WhilePrivileged")
+
+    process = dig(view, "sees.process", {})
+    ids = [set(map(int, process.get(key, "").split())) for key in ("Uid", "Gid", "Groups")]
+    user = dig(view, "status.user.linux")
+    if user and process and ids != [{user["uid"]}, {user["gid"]}, set(user.get("supplementalGroups", []))]:
+        mark(view["status"], "user", "UnlikeProcess")
+
+    if not context.keys() & {"runAsUser", "runAsGroup"}:
+        origin = "FromImageAndFsGroup0" if context.get("fsGroup") == 0 else "FromImage"
+        for kind in (*PROBES, "postStart", "preStop"):
+            mark(view.get(kind, {}), "identity", origin)
+
+        if ids[0] == {IMAGE_USER}:
+            mark(process, "Gid", origin)
+            mark(process, "Groups", origin)
+
+
+def separate_carriage_returns(status: Object) -> None:
+    """Makes the line ends of a terminal's log one difference. They also move the start of a truncated message."""
+    for state in ("state", "lastState"):
+        terminated = dig(status, f"{state}.terminated", {})
+        if message := terminated.get("message"):
+            terminated["carriageReturnsFromTerminal"] = "\r\n" in message
+            terminated["message"] = message.replace("\r\n", "\n")[-TERMINAL_MESSAGE_LENGTH:]
+
+
+def has_only_stopped_sidecars_left(view: Object) -> bool:
+    """Tells whether every init container has completed and every sidecar has run, and one of these has stopped."""
+    inits = [each["status"] for key, each in view.items() if key.startswith("container init")]
+    sidecars = [each["status"] for key, each in view.items() if key.startswith("container sidecar")]
+    return (
+        all(dig(each, "state.terminated.exitCode") == 0 for each in inits)
+        and all("containerID" in each for each in sidecars)
+        and any(dig(each, "state.terminated") or each.get("lastState") for each in sidecars)
+    )
 
 
 def normalized(player: PodPlayer, source: str) -> str:
@@ -73,13 +145,11 @@ def status_view(status: Object) -> Object:
 
 def event_view(player: PodPlayer) -> Object:
     """Returns the distinct messages by type, reason and container."""
-    return {level: messages_by_reason(player, level) for level in ("Normal", "Warning")}
+    counts = {level: player.log.count(player.api.namespace, level) for level in ("Normal", "Warning")}
+    return {level: messages_by_reason(player, level) for level in counts} | {"note": counts}
 
 
-def messages_by_reason(player: PodPlayer, level: str) -> Object | None:
-    if player.log.count(player.api.namespace, level) >= EVENT_BURST:
-        return None
-
+def messages_by_reason(player: PodPlayer, level: str) -> Object:
     messages: dict[str, set[str]] = defaultdict(set)
     for event in (each for each in player.events() if each["type"] == level):
         message = event.get("message", "").removeprefix("(combined from similar events): ")
@@ -99,18 +169,20 @@ def messages_by_reason(player: PodPlayer, level: str) -> Object | None:
 
         messages[f"{event['reason']} {subject}"].add(normalized(player, message))
 
-    return {key: " & ".join(sorted(each)) for key, each in messages.items()}
+    return {key: sorted(each) if len(each) > 1 else each.pop() for key, each in messages.items()}
 
 
 def drop_incomparable(*views: Object) -> None:
-    """Drops throttled events, and the readable files of containers whose groups already differ."""
+    """Drops throttled events, and the readable files of containers whose identities already differ."""
     for name in views[0]:
-        if len({dig(view, f"{name}.sees.process.Groups") for view in views}) > 1:
+        if len({text(dig(view, f"{name}.sees.process")) for view in views}) > 1:
             for view in views:
                 dig(view, f"{name}.sees", {}).pop("contents", None)
 
     for level in ("Normal", "Warning"):
-        if any(view["events"][level] is None for view in views):
+        # A flood of the product's alone does not excuse the events that it loses.
+        stock, product = (view["events"]["note"].pop(level) for view in views)
+        if max(stock, product) >= EVENT_BURST and stock >= EVENT_BURST // 2:
             for view in views:
                 view["events"][level] = None
 

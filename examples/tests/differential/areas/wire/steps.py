@@ -5,10 +5,14 @@ import re
 from http.client import RemoteDisconnected
 from typing import Any
 
+from ...cluster import Cluster
 from ...player import Player, step_type
 from ...values import Object, Shape, Step, dig
 from ...wait import HarnessError
 from .view import response_view
+
+EMPTY_NUMBER = re.compile(r"\w*(Seconds|Lines|Bytes|limit)=(&|$)")
+LENIENT_HEADER = re.compile(r"Accept=application/\*|as=PartialObjectMetadata|Content-Type=\*/\*")
 
 
 def request(method: Shape, path: Shape, query: Shape = "", headers: Shape = None, **more: Shape) -> Step:
@@ -57,13 +61,42 @@ def play_request(
     content = None if body is None else expand(body if isinstance(body, str) else json.dumps(body)).encode()
     sent = {name: value for name, value in (cluster.headers("json") | headers).items() if value}
 
+    plain = plain_code(cluster, method, expand(target), content) if is_lenient(method, query, headers) else None
     try:
         view = response_view(cluster.send(method, expand(target), content, sent))
     except RemoteDisconnected:
         view = {"code": "disconnected"}
+
+    if plain:
+        view["note"] = f"(plain {plain}) {view.get('note', '')}"
+
+    if method == "GET" and "Selector=" in query and dig(view, "json.metadata.continue"):
+        mark_empty_next_page(cluster, expand(target), view["json"]["metadata"])
 
     if then:
         view["then"] = response_view(cluster.send("GET", then, None, cluster.headers("json")))
 
     words = [method, target.replace(player.namespace, "$NS"), *map("=".join, headers.items()), label]
     return {" ".join(filter(None, words)) + " >": view}
+
+
+def is_lenient(method: str, query: str, headers: dict[str, str]) -> bool:
+    """Tells whether stock may refuse a request only for its form."""
+    has_lenient_header = any(LENIENT_HEADER.search("=".join(header)) for header in headers.items())
+    return has_lenient_header or method == "HEAD" or (method == "GET" and bool(EMPTY_NUMBER.search(query)))
+
+
+def plain_code(cluster: Cluster, method: str, target: str, content: bytes | None) -> int:
+    """Returns the code for a lenient request in its usual form. intended.toml requires that code of the product."""
+    if method in ("GET", "HEAD"):
+        return cluster.send("GET", EMPTY_NUMBER.sub("", target), None, cluster.headers("json")).code
+
+    return cluster.send(method, f"{target}?dryRun=All", content, cluster.headers("json")).code
+
+
+def mark_empty_next_page(cluster: Cluster, target: str, metadata: Object) -> None:
+    """Renames a continue token that leads to no object, which intended.toml lets the product omit."""
+    page = cluster.request("get", target)[1]
+    everything = cluster.request("get", re.sub(r"limit=[^&]*", "", target))[1]
+    if len(page["items"]) == len(everything["items"]):
+        metadata["continueToEmptyPage"] = metadata.pop("continue")

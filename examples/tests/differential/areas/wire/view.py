@@ -9,7 +9,7 @@ from typing import Any
 import yaml  # type: ignore
 
 from ...cluster import Response
-from ...values import Object, without_volatile_text
+from ...values import Object, dig, without_volatile_text
 
 # Framing, which HTTP leaves to the server, and values that are unique to a response or a cluster.
 UNCOMPARED_HEADERS = {"date", "content-length", "transfer-encoding", "connection"}
@@ -22,6 +22,7 @@ VOLATILE_TEXT = [
     (re.compile(r'(?<=[ "])(\d+m)?\d+s(?=["\n])|(?<=")\dm(?=")'), "<age>"),
     (re.compile(r"(127\.0\.0\.1|192\.0\.2\.1):\d+"), "<address>"),
 ]
+NAMED_LISTS = ("paths", "groups", "resources", "versions", "items", "managedFields")
 JSON_STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
 PROTOBUF_MAGIC = b"k8s\0"
 RECENT_SECONDS = range(1_700_000_000, 2_100_000_000)
@@ -43,11 +44,16 @@ def response_view(response: Response) -> Object:
         if name not in UNCOMPARED_HEADERS
     }
     content = gzip.decompress(response.content) if headers.get("content-encoding") == "gzip" else response.content
-    note = stable(content[:600].decode(errors="replace")) if response.code >= 400 else ""
-    message = re.search(r'message"?: ?(.*)', note)
+    body = body_view(headers.get("content-type", ""), content)
 
-    view = {"code": response.code, "headers": headers, "note": message[1] if message else repr(note)}
-    return view | body_view(headers.get("content-type", ""), content)
+    note = dig(body, "json.message", "")
+    if response.code >= 400 and "protobuf" in body:
+        status = body["protobuf"]["#2"][0]
+        note = status["#3"][0]
+        for details in status.get("#5", []):
+            details["#4"] = causes_view(details.get("#4", []))
+
+    return {"code": response.code, "headers": headers, "note": note} | body
 
 
 def body_view(media_type: str, content: bytes) -> Object:
@@ -58,7 +64,7 @@ def body_view(media_type: str, content: bytes) -> Object:
         return {"protobuf": protobuf_view(content)}
 
     if content.startswith(b'{"type":') or not content:
-        return {"events": [json_view(line) for line in content.splitlines(True) if not is_periodic_bookmark(line)]}
+        return {"events": events_view(content)}
 
     if content.startswith(b"{"):
         return json_view(content)
@@ -67,6 +73,18 @@ def body_view(media_type: str, content: bytes) -> Object:
         return {"json": parsed(json.dumps(yaml.load(content, yaml.CSafeLoader), default=repr))}
 
     return {"text": lines_view(stable(content.decode(errors="replace")))}
+
+
+def events_view(content: bytes) -> Object:
+    """Groups a watch's events by type and name, so that an additional event is one difference."""
+    events = [json_view(line) for line in content.splitlines(True) if not is_periodic_bookmark(line)]
+    keys = [f"{dig(event, 'json.type')}/{dig(event, 'json.object.metadata.name', '')}" for event in events]
+
+    view: Object = {"<order>": KeyOrder(" ".join(keys))}
+    for key, event in zip(keys, events):
+        view.setdefault(key, []).append(event)
+
+    return view
 
 
 def is_periodic_bookmark(event: bytes) -> bool:
@@ -92,15 +110,33 @@ def parsed(source: str) -> Any:
 
 
 def by_name(key: str, value: Any) -> Any:
-    """Turns a list of a discovery document into a map, so that an additional entry is one difference."""
-    if key not in ("paths", "groups", "resources", "versions") or not isinstance(value, list):
+    """Turns a list of named entries into a map, so that an additional or repeated entry is one difference."""
+    if key == "causes" and isinstance(value, list):
+        return causes_view(value)
+
+    if key not in NAMED_LISTS or not isinstance(value, list):
         return value
 
-    names = [
-        each if isinstance(each, str) else each.get("name") or each.get("resource") or each.get("version")
-        for each in value
-    ]
-    return dict(zip(names, value)) | {"<order>": KeyOrder(" ".join(names))} if all(names) else value
+    names = list(map(entry_name, value))
+    if not names or not all(names) or len(set(names)) < len(names):
+        return value
+
+    return dict(zip(names, value)) | {"<order>": KeyOrder(" ".join(names))}
+
+
+def causes_view(causes: list[Object]) -> Object:
+    distinct = [each for index, each in enumerate(causes) if each not in causes[:index]]
+    return {"distinct": distinct, "repeated": len(distinct) < len(causes)}
+
+
+def entry_name(entry: str | Object) -> str:
+    if isinstance(entry, str):
+        return entry
+
+    if "manager" in entry:
+        return f"{entry['manager']}/{entry.get('subresource', '')}".replace(" ", "_")
+
+    return next(filter(None, (dig(entry, path) for path in ("name", "resource", "version", "metadata.name"))), "")
 
 
 def layout(source: str) -> str:
