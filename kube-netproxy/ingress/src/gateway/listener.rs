@@ -12,6 +12,7 @@ use super::grants::{ReferenceSource, is_reference_permitted};
 use super::objects::{GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, Listener};
 use super::plan::GatewayReconcileInput;
 use super::ports::{conflict_condition, listener_keys_for};
+use super::readiness::programmed_message;
 use super::route::GatewayRoute;
 use super::status::{Condition, ConditionTimeAndGeneration};
 use super::table::{ListenerKey, host_key};
@@ -88,7 +89,7 @@ impl<'a> ValidatedListener<'a> {
                 Condition::new_false("Programmed", "Invalid", "see the other conditions")
             }
             Some(cause) => Condition::new_false("Programmed", "Pending", format!("waiting for {cause}")),
-            None => Condition::new_true("Programmed"),
+            None => Condition { message: programmed_message(self), ..Condition::new_true("Programmed") },
         }
     }
 

@@ -1,13 +1,13 @@
 //! Holds back a listener's `Programmed` condition until every replica has confirmed that it serves the listener.
 //!
-//! The condition then stays true until the Gateway changes or gets another address. Asking the replicas all the time
-//! would make it flap whenever a node joins or restarts.
+//! The condition then stays true until the listener changes or the Gateway's addresses are all replaced. Asking the
+//! replicas all the time would make it flap whenever a node joins or restarts.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ring::digest::{SHA256, digest};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::listener::ValidatedListener;
 use super::objects::{GatewayApiObject, GatewaySpec};
@@ -63,7 +63,7 @@ impl Replicas<'_> {
         listener: &mut ValidatedListener<'_>,
     ) -> Option<PendingListener> {
         let addresses = service.map(GatewayService::addresses).unwrap_or_default();
-        let reason = stored_reason(gateway, &listener.spec.name, &addresses);
+        let reason = stored_reason(gateway, listener, &addresses);
         // A replica that lacks the shared port will never serve the listener, so the leader must not wait for it.
         let is_exempt = listener.listener_keys.is_empty() && reason == Some("Pending");
         if !listener.is_servable && !is_exempt {
@@ -82,8 +82,7 @@ impl Replicas<'_> {
 
         let identity =
             json!([listener.spec.name, gateway.metadata.uid, gateway.metadata.generation, addresses]);
-        let id = hex::encode(&digest(&SHA256, identity.to_string().as_bytes()).as_ref()[..6]);
-        let pending = PendingListener { id, path };
+        let pending = PendingListener { id: short_hash(&identity), path };
         listener.waiting_for = self.waiting_for(&pending);
         Some(pending)
     }
@@ -97,17 +96,38 @@ impl Replicas<'_> {
     }
 }
 
-/// Returns the reason of a listener's stored `Programmed` condition, if it is about this generation and `addresses`.
+/// Returns the message of a listener's true `Programmed` condition, with a hash of the settings that replicas confirm.
+///
+/// The status holds the hash, since a replica that has just started must also know which listeners an edit changed.
+pub(super) fn programmed_message(listener: &ValidatedListener<'_>) -> String {
+    let spec = listener.spec;
+    let references = spec.tls.iter().flat_map(|tls| &tls.certificate_refs);
+    let secrets = Vec::from_iter(references.map(|secret| (&secret.namespace, &secret.name)));
+    let is_dedicated = listener.listener_keys.iter().any(|key| key.gateway.is_some());
+
+    let settings =
+        json!([spec.port, spec.protocol, spec.hostname, spec.terminates_tls(), secrets, is_dedicated]);
+    format!("serving configuration {}", short_hash(&settings))
+}
+
+/// Returns the reason of a listener's stored `Programmed` condition, if it is about the same settings and `addresses`.
 fn stored_reason<'a>(
     gateway: &'a GatewayApiObject<GatewaySpec>,
-    listener: &str,
+    listener: &ValidatedListener<'_>,
     addresses: &[IpAddr],
 ) -> Option<&'a str> {
     let listed = |field: &str| gateway.status[field].as_array().into_iter().flatten();
-    let stored = listed("listeners").find(|stored| stored["name"] == listener)?;
+    let stored = listed("listeners").find(|stored| stored["name"] == listener.spec.name)?;
     let condition = stored["conditions"].as_array()?.iter().find(|it| it["type"] == "Programmed")?;
 
-    let is_current = condition["observedGeneration"].as_i64() == gateway.metadata.generation
-        && addresses.iter().all(|ip| listed("addresses").any(|stored| stored["value"] == json!(ip)));
-    condition["reason"].as_str().filter(|_| is_current)
+    let is_unchanged = condition["observedGeneration"].as_i64() == gateway.metadata.generation
+        || condition["message"] == programmed_message(listener);
+    // One address is enough, since those of a load balancer on the nodes come and go with the nodes.
+    let keeps_address = addresses.is_empty()
+        || addresses.iter().any(|ip| listed("addresses").any(|stored| stored["value"] == json!(ip)));
+    condition["reason"].as_str().filter(|_| is_unchanged && keeps_address)
+}
+
+fn short_hash(value: &Value) -> String {
+    hex::encode(&digest(&SHA256, value.to_string().as_bytes()).as_ref()[..6])
 }

@@ -77,7 +77,7 @@ fn programmed(gateway: &Value) -> &Value {
 }
 
 #[tokio::test]
-async fn gateway_is_programmed_once_every_replica_serves_its_generation() {
+async fn gateway_is_programmed_once_every_replica_serves_its_listeners() {
     let mut gateway = gateway_with_redirect(("a", 301)).0;
     let leader = Replica::start([127, 0, 0, 21], &gateway);
     leader.lead([].into());
@@ -105,14 +105,41 @@ async fn gateway_is_programmed_once_every_replica_serves_its_generation() {
     leader.lead(follower.confirmed.borrow().clone());
     let written = wait_for_write(&leader.cluster, |written| programmed(written)["status"] == "True").await;
 
-    // The stored status stands in for the confirmations. Without its own conditions, it gets an update.
-    gateway["status"] = written["status"].clone();
-    gateway["status"]["conditions"] = json!([]);
     leader.lead([].into());
-    assert_eq!(programmed(&leader.update(&mut gateway, "4").await)["status"], "True");
+    gateway["status"] = written["status"].clone();
+    assert_only_listener_changes_wait(&leader, gateway.clone(), service).await;
 
+    // The confirmation of an earlier generation does not count.
     leader.lead(follower.confirmed.borrow().clone());
-    gateway["metadata"]["generation"] = json!(2);
-    assert_eq!(programmed(&leader.update(&mut gateway, "5").await)["reason"], "Pending");
+    gateway["metadata"]["generation"] = json!(3);
+    gateway["spec"]["listeners"][0]["hostname"] = json!("new.test");
+    assert_eq!(programmed(&leader.update(&mut gateway, "9").await)["reason"], "Pending");
     leader.assert_waits_for("node two").await;
+}
+
+/// Changes a `Programmed` Gateway, while no other replica confirms anything.
+async fn assert_only_listener_changes_wait(leader: &Replica, mut gateway: Value, mut service: Value) {
+    // Release 0.1.2 writes no message.
+    gateway["status"]["listeners"][0]["conditions"][3]["message"] = json!("");
+    gateway["status"]["conditions"] = json!([]);
+    let upgraded = leader.update(&mut gateway, "4").await;
+    assert_eq!(programmed(&upgraded)["status"], "True");
+
+    gateway["status"] = upgraded["status"].clone();
+    gateway["metadata"]["generation"] = json!(2);
+    gateway["spec"]["listeners"][0]["allowedRoutes"] = json!({"namespaces": {"from": "All"}});
+    assert_eq!(programmed(&leader.update(&mut gateway, "5").await)["status"], "True");
+
+    for (version, ips, status) in [
+        ("6", vec!["192.0.2.6", "192.0.2.5"], "True"),
+        ("7", vec!["192.0.2.7"], "False"),
+        ("8", vec!["192.0.2.5"], "True"),
+    ] {
+        service["metadata"]["resourceVersion"] = json!(version);
+        service["status"]["loadBalancer"]["ingress"] = ips.iter().map(|ip| json!({"ip": ip})).collect();
+        leader.cluster.send("/services", json!({"type": "MODIFIED", "object": service}));
+
+        let has_address = |written: &Value| written["status"]["addresses"][0]["value"] == ips[0];
+        assert_eq!(programmed(&wait_for_write(&leader.cluster, has_address).await)["status"], status);
+    }
 }
