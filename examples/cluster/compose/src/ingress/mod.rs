@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use crate::assembly::CustomizeFn;
 use crate::cores::PerCoreRuntimes;
 use crate::{ComponentAssembler, Error, Result};
-use peers::{IngressNodeTracker, publish_node};
+use peers::{Confirmations, IngressNodeTracker, publish_node};
 
 pub use kube_netproxy_ingress::{Config, ForwardedPort, Identity, IngressProxy};
 #[doc(hidden)]
@@ -71,6 +71,9 @@ pub struct IngressController {
     pub leader_election: bool,
     /// Dedicated threads for serving connections. Default: the current runtime.
     pub threads: Option<PerCoreRuntimes>,
+    /// The build that this machine reports in its Node's health annotation, if it has one.
+    #[doc(hidden)]
+    pub build: Option<String>,
     customizers: Vec<CustomizeFn<IngressProxy>>,
 }
 
@@ -89,6 +92,7 @@ impl IngressController {
             share_secrets: false,
             leader_election: false,
             threads: None,
+            build: None,
             customizers: changes,
         }
     }
@@ -175,7 +179,8 @@ impl ComponentAssembler {
         let proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
             .map_err(Error::for_component("ingress"))?;
         let has_gateway_sockets = ingress.config.gateways && ingress.config.gateway_endpoint.is_some();
-        let confirmed = has_gateway_sockets.then(|| proxy.confirmed_listeners());
+        let confirmed = has_gateway_sockets
+            .then(|| Confirmations { listeners: proxy.confirmed_listeners(), build: ingress.build.take() });
         self.supervisor
             .spawn_until_shutdown("ingress", publish_node(self.admin(), node.to_owned(), true, confirmed));
         if !is_worker {

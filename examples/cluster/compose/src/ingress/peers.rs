@@ -12,7 +12,7 @@ use kube::{Client, ResourceExt};
 use kube_ctrl_informer::leader::ElectionConfig;
 use kube_ctrl_informer::{Source, WatchedMap, leader, seed_for};
 use kube_netproxy_ingress::{Peer, Peers};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +23,10 @@ use crate::node::CONTROL_PLANE_LABEL;
 const INGRESS_LABEL: &str = "cluster.local/ingress";
 /// The node annotation with the comma-separated [`Peer::confirmed_listeners`]. Older releases do not set it.
 const CONFIRMED_ANNOTATION: &str = "cluster.local/confirmed-listeners";
+/// The node annotation with the build that wrote [`CONFIRMED_ANNOTATION`].
+const CONFIRMED_BY_ANNOTATION: &str = "cluster.local/confirmed-by";
+/// The node annotation whose field `build` names the build that the machine runs now.
+const HEALTH_ANNOTATION: &str = "cluster.local/health";
 const LEASE_NAME: &str = "cluster-ingress";
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const RESYNC_PERIOD: Duration = Duration::from_secs(60);
@@ -32,29 +36,51 @@ pub async fn label_node(client: Client, node: String, serves: bool) {
     publish_node(client, node, serves, None).await;
 }
 
-/// Keeps the node's label set, and its annotation equal to `confirmed`. Never returns.
+/// The Gateway listeners that this node's proxy confirms to the leader.
+pub(super) struct Confirmations {
+    pub(super) listeners: watch::Receiver<BTreeSet<String>>,
+    pub(super) build: Option<String>,
+}
+
+/// Keeps the node's label set, and its annotations equal to `confirmed`. Never returns.
 pub(super) async fn publish_node(
     client: Client,
     node: String,
     serves: bool,
-    mut confirmed: Option<watch::Receiver<BTreeSet<String>>>,
+    mut confirmed: Option<Confirmations>,
 ) {
     let nodes = objects::all::<Node>(&client);
     loop {
-        let ids = confirmed.as_mut().map(|ids| Vec::from_iter(ids.borrow_and_update().clone()).join(","));
-        let metadata = json!({"labels": {INGRESS_LABEL: serves.to_string()}, "annotations": {CONFIRMED_ANNOTATION: ids}});
-        let patch = Patch::Merge(json!({"metadata": metadata}));
-
+        let patch = Patch::Merge(node_patch(serves, confirmed.as_ref()));
         let patched = nodes.patch(&node, &PatchParams::default(), &patch).await;
         let failed = patched
             .inspect_err(|error| tracing::debug!(%error, "failed to label the node, retrying"))
             .is_err();
         tokio::select! {
             biased;
-            Some(Ok(())) = OptionFuture::from(confirmed.as_mut().map(|ids| ids.changed())) => {}
+            Some(Ok(())) = OptionFuture::from(confirmed.as_mut().map(|it| it.listeners.changed())) => {}
             () = tokio::time::sleep(if failed { RETRY_INTERVAL } else { RESYNC_PERIOD }) => {}
         }
     }
+}
+
+fn node_patch(serves: bool, confirmed: Option<&Confirmations>) -> Value {
+    let ids = confirmed.map(|it| Vec::from_iter(it.listeners.borrow().clone()).join(","));
+    let build = confirmed.and_then(|it| it.build.as_ref());
+
+    let annotations = json!({CONFIRMED_ANNOTATION: ids, CONFIRMED_BY_ANNOTATION: build});
+    json!({"metadata": {"labels": {INGRESS_LABEL: serves.to_string()}, "annotations": annotations}})
+}
+
+/// Returns a node's confirmations, unless it now runs another build, which may never update them. A heartbeat would
+/// show that too, but at the cost of constant writes to every Node.
+fn confirmed_listeners(node: &Node) -> Option<BTreeSet<String>> {
+    let annotation = |key| node.annotations().get(key).map(String::as_str);
+    let ids = annotation(CONFIRMED_ANNOTATION)?;
+    let health: Value = annotation(HEALTH_ANNOTATION).and_then(|text| text.parse().ok()).unwrap_or_default();
+
+    let is_current = annotation(CONFIRMED_BY_ANNOTATION) == health["build"].as_str();
+    is_current.then(|| ids.split_terminator(',').map(str::to_owned).collect())
 }
 
 #[derive(Clone, PartialEq)]
@@ -79,10 +105,7 @@ fn ingress_node(node: &Node) -> Option<IngressNode> {
         .iter()
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True");
-    peer.confirmed_listeners = node
-        .annotations()
-        .get(CONFIRMED_ANNOTATION)
-        .map(|ids| ids.split_terminator(',').map(str::to_owned).collect());
+    peer.confirmed_listeners = confirmed_listeners(node);
     let serves = node.labels().get(INGRESS_LABEL).map(|value| value == "true");
     Some(IngressNode {
         serves_ingress: serves,
@@ -167,5 +190,22 @@ impl IngressNodeTracker {
         let has_workers = peers.leads.then(|| serving().any(|(_, member)| !member.is_control_plane));
         self.has_workers.send_if_modified(|current| std::mem::replace(current, has_workers) != has_workers);
         self.peers.send_if_modified(|current| std::mem::replace(current, peers) != *current);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gateway_confirmations_count_only_while_their_build_runs() {
+        let ids = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
+        let confirmed = Confirmations { listeners: watch::channel(ids.clone()).1, build: Some("new".into()) };
+        let mut node: Node = serde_json::from_value(node_patch(true, Some(&confirmed))).unwrap();
+
+        for (running, expected) in [("new", Some(ids)), ("old", None)] {
+            node.annotations_mut().insert(HEALTH_ANNOTATION.into(), json!({"build": running}).to_string());
+            assert_eq!(confirmed_listeners(&node), expected);
+        }
     }
 }

@@ -14,8 +14,8 @@ use tokio::net::TcpListener;
 
 use super::control_plane::ControlPlaneHandle;
 use super::gateway_forwarding::{GATEWAY_PORTS, GatewayForwarding};
-use super::health_endpoint;
 use super::readiness::{is_ready_in_time, wait_until_ready};
+use super::{health, health_endpoint};
 use crate::resolve::specs::IngressSpec;
 use crate::state::membership::ControlPlaneMembership;
 
@@ -81,6 +81,7 @@ fn with_common_config(
         [spec.node.ranges.cluster_cidrs(), spec.node.ranges.service_cidrs()].concat();
     ingress.config.gateway_endpoint = Some(spec.node.ip).filter(is_endpoint);
     ingress.config.gateway_ports = Some(GATEWAY_PORTS);
+    ingress.build = Some(health::build().to_owned());
 
     ingress.config.cluster_domain.clone_from(&spec.cluster_domain);
     ingress.config.trusted_proxies.clone_from(&spec.trusted_proxies);
