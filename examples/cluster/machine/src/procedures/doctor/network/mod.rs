@@ -72,14 +72,26 @@ fn open_ports_hints(
     );
 
     if !hints.is_empty() {
-        hints.extend(sources.uncovered.iter().map(|ip| {
-            PreflightCheckResult::warning(
-                format!("these commands admit no other node to {ip}"),
-                "if there are others, name their addresses or private networks with --allow-nodes",
-            )
-        }));
+        hints.extend(source_warnings(target, &sources));
     }
     hints
+}
+
+/// Warns if the commands admit too few machines, or too many.
+fn source_warnings(target: &PreflightCheckContext, sources: &Sources) -> Vec<PreflightCheckResult> {
+    let too_few = sources.uncovered.iter().map(|ip| {
+        PreflightCheckResult::warning(
+            format!("these commands admit no other node to {ip}"),
+            "if there are others, name their addresses or private networks with --allow-nodes",
+        )
+    });
+    let too_many = sources.assumed.iter().filter(|_| open_ports::serves_gateways(target)).map(|subnet| {
+        PreflightCheckResult::warning(
+            format!("these commands let all of {subnet} reach Gateways, past loadBalancerSourceRanges"),
+            "if it has hosts other than nodes, name the nodes with --allow-nodes",
+        )
+    });
+    too_few.chain(too_many).collect()
 }
 
 pub(super) fn ports(

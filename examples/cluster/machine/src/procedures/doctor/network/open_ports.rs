@@ -24,11 +24,11 @@ struct Rule {
 /// Returns the commands for `firewall`, if it is ufw or firewalld.
 pub(super) fn commands(firewall: &str, target: &PreflightCheckContext, sources: &Sources) -> Option<String> {
     let mut rules = internal_rules(target, sources);
-    rules.extend(ingress_rules(firewall, target, sources));
+    rules.extend(ingress_rules(target, sources));
     rules.retain(|rule| *rule.ports.start() != 0);
 
     let commands: Vec<_> = match firewall {
-        "ufw" => rules.iter().map(Rule::ufw_command).collect(),
+        "ufw" => rules.iter().map(Rule::ufw_command).chain(ufw_gateway_commands(target)).collect(),
         "firewalld" => {
             // One call of firewall-cmd takes either ports or rich rules.
             let groups = rules.chunk_by(|one, next| one.source.is_some() == next.source.is_some());
@@ -73,31 +73,55 @@ fn etcd_sources<'a>(machine: &MachineConfig, sources: &'a Sources) -> &'a [IpNet
     }
 }
 
-fn ingress_rules(firewall: &str, target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule> {
+fn serves_ingresses(target: &PreflightCheckContext) -> bool {
     let cluster = &target.machine.cluster;
-    let runs_here = !target.is_worker || cluster.has(BuiltinComponent::IngressOnWorkers);
-    if !cluster.has(BuiltinComponent::Ingress) || !runs_here {
-        return Vec::new();
+    cluster.has(BuiltinComponent::Ingress)
+        && (!target.is_worker || cluster.has(BuiltinComponent::IngressOnWorkers))
+}
+
+pub(super) fn serves_gateways(target: &PreflightCheckContext) -> bool {
+    serves_ingresses(target) && target.machine.cluster.gateway_api
+}
+
+fn ingress_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule> {
+    let machine = &target.machine;
+    let mut rules = Vec::new();
+
+    if serves_ingresses(target) {
+        let shared = [machine.cluster.ingress_http_port, machine.cluster.ingress_https_port];
+        rules.extend(shared.map(|port| Rule::public("tcp", port..=port)));
     }
-
-    let shared = [cluster.ingress_http_port, cluster.ingress_https_port];
-    let mut rules = Vec::from(shared.map(|port| Rule::public("tcp", port..=port)));
-
-    // A firewall sees a Gateway's traffic after DNAT, so a rule for the listener's own port would never match.
-    // firewalld accepts such traffic by itself, unless another node has done the DNAT.
-    let has_outside_clients = cluster.load_balancer_range.is_some() || cluster.load_balancer_on_nodes;
-    for protocol in ["tcp", "udp"].into_iter().filter(|_| cluster.gateway_api) {
-        if has_outside_clients && firewall == "ufw" {
-            rules.push(Rule::public(protocol, GATEWAY_PORTS));
-        } else {
-            rules.extend(Rule::restricted(
-                protocol,
-                GATEWAY_PORTS,
-                &nodes_and_pods(&target.machine, sources),
-            ));
+    if serves_gateways(target) {
+        // These admit the connections that another node has DNATed.
+        for protocol in ["tcp", "udp"] {
+            rules.extend(Rule::restricted(protocol, GATEWAY_PORTS, &nodes_and_pods(machine, sources)));
         }
     }
     rules
+}
+
+/// Admits the clients that this node has DNATed to a Gateway's socket, as firewalld does by itself.
+///
+/// `ufw allow` cannot match on that, and would let clients bypass `loadBalancerSourceRanges` by connecting directly.
+fn ufw_gateway_commands(target: &PreflightCheckContext) -> Vec<String> {
+    let cluster = &target.machine.cluster;
+    let has_outside_clients = cluster.load_balancer_range.is_some() || cluster.load_balancer_on_nodes;
+    if !serves_gateways(target) || !has_outside_clients {
+        return Vec::new();
+    }
+
+    // The sockets listen only on the primary node IP.
+    let is_ipv6 = target.machine.cluster_cidrs().first().is_some_and(|pods| pods.addr().is_ipv6());
+    let suffix = if is_ipv6 { "6" } else { "" };
+    let file = format!("/etc/ufw/before{suffix}.rules");
+    let (first, last) = GATEWAY_PORTS.into_inner();
+
+    let insert = |protocol| {
+        let condition = format!("-p {protocol} --dport {first}:{last} -m conntrack --ctstate DNAT");
+        let rule = format!("-A ufw{suffix}-before-input {condition} -j ACCEPT");
+        format!("sed -i -e '/^{rule}$/d' -e '/^# End required lines/a {rule}' {file}")
+    };
+    vec![insert("tcp"), insert("udp"), "ufw reload".to_owned()]
 }
 
 fn nodes_and_pods(machine: &MachineConfig, sources: &Sources) -> Vec<IpNet> {

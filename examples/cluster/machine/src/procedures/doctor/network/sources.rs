@@ -10,6 +10,8 @@ use crate::procedures::doctor::DoctorOptions;
 /// The sources that firewall rules admit to the cluster's internal ports.
 pub(super) struct Sources {
     pub(super) nodes: Vec<IpNet>,
+    /// The subnets that stand in for the nodes, if the caller has named none.
+    pub(super) assumed: Vec<IpNet>,
     /// Empty unless the caller has named them.
     pub(super) control_plane: Vec<IpNet>,
     /// The node IPs in whose IP family no source is known.
@@ -18,16 +20,15 @@ pub(super) struct Sources {
 
 impl Sources {
     pub(super) fn new(options: &DoctorOptions, node_ips: &[IpAddr], host: &HostNetwork) -> Self {
-        let mut nodes = options.allow_nodes.clone();
-        if nodes.is_empty() {
-            nodes.extend(node_ips.iter().filter_map(|ip| private_subnet(*ip, host)));
-        }
-        nodes.extend(&options.allow_control_plane);
+        let subnets = node_ips.iter().filter_map(|ip| private_subnet(*ip, host));
+        let assumed = if options.allow_nodes.is_empty() { subnets.collect() } else { Vec::new() };
+        let nodes = [&assumed[..], &options.allow_nodes, &options.allow_control_plane].concat();
 
         let is_covered = |ip: &IpAddr| nodes.iter().any(|network| network.addr().is_ipv4() == ip.is_ipv4());
         Self {
             uncovered: node_ips.iter().copied().filter(|ip| !is_covered(ip)).collect(),
             nodes: without_overlaps(&nodes),
+            assumed: without_overlaps(&assumed),
             control_plane: without_overlaps(&options.allow_control_plane),
         }
     }

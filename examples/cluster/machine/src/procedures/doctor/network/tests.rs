@@ -25,11 +25,14 @@ impl Fixture {
         ControlPlaneMembership::example().write(&self.target.machine.data_dir).unwrap();
     }
 
+    fn sources(&self) -> Sources {
+        let host = HostNetwork::new([Network::Address(self.address, "eth0".into())]);
+        Sources::new(&self.options, &[self.address.addr()], &host)
+    }
+
     /// Returns the commands that contain `text`.
     fn commands(&self, firewall: &str, text: &str) -> Vec<String> {
-        let host = HostNetwork::new([Network::Address(self.address, "eth0".into())]);
-        let sources = Sources::new(&self.options, &[self.address.addr()], &host);
-        let commands = open_ports::commands(firewall, &self.target, &sources).unwrap();
+        let commands = open_ports::commands(firewall, &self.target, &self.sources()).unwrap();
         commands.split("; ").filter(|command| command.contains(text)).map(str::to_owned).collect()
     }
 }
@@ -39,14 +42,28 @@ fn firewall_commands_open_only_the_ingress_to_every_source() {
     let mut fixture = Fixture::new("192.168.1.5/24");
     fixture.become_etcd_member();
     fixture.target.machine.cluster.gateway_api = true;
+    fixture.target.machine.cluster.load_balancer_on_nodes = true;
 
-    let mut public = fixture.commands("ufw", "");
+    let mut public = fixture.commands("ufw", "ufw allow");
     public.retain(|command| !command.contains(" from "));
     assert_eq!(public, ["ufw allow 80/tcp", "ufw allow 443/tcp"]);
     assert_eq!(
         fixture.commands("firewalld", "--add-port"),
         ["firewall-cmd --permanent --add-port=80/tcp --add-port=443/tcp"]
     );
+}
+
+#[test]
+fn firewall_commands_warn_if_they_open_gateways_to_an_assumed_subnet() {
+    let count = |fixture: &Fixture| source_warnings(&fixture.target, &fixture.sources()).len();
+    let mut fixture = Fixture::new("192.168.1.5/24");
+    assert_eq!(count(&fixture), 0);
+
+    fixture.target.machine.cluster.gateway_api = true;
+    assert_eq!(count(&fixture), 1);
+
+    fixture.options.allow_nodes = vec!["192.168.1.6/32".parse().unwrap()];
+    assert_eq!(count(&fixture), 0);
 }
 
 #[test]
@@ -87,5 +104,7 @@ fn firewall_commands_open_only_the_ports_that_the_settings_use() {
     check("8472", |target| target.machine.cluster.pod_network = Mode::Direct);
     check("80/tcp", |target| target.machine.cluster.disable.push(BuiltinComponent::Ingress));
     check("10400", |target| target.machine.cluster.gateway_api = false);
-    check("allow 10400:10911/udp", |target| target.machine.cluster.load_balancer_on_nodes = false);
+    check("udp --dport 10400:10911 -m conntrack --ctstate DNAT", |target| {
+        target.machine.cluster.load_balancer_on_nodes = false
+    });
 }
