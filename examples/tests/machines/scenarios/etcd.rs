@@ -175,6 +175,7 @@ pub(crate) fn assert_join_refused(cluster: &Cluster, name: &str, arguments: &str
         machine.run(&format!("{STOCK} {arguments} --node-name {name} --data-dir $PWD/{name}")),
         cause,
     );
+    assert!(cluster.machine("one").dir.join("data/pki/ca.key").exists());
     assert!(!machine.dir.join(name).join("pki/ca.key").exists());
 }
 

@@ -5,9 +5,11 @@ use test_support::{require_programs, require_root};
 
 use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
 use crate::network::address;
-use crate::shell::{Output, ensure, eventually, progress};
+use crate::shell::{Output, assert_refused, ensure, eventually, progress};
 
 const BOTH: &[&str] = &["one", "worker"];
+const CONNECTION_REFUSED: &str = "curl: (7)";
+const TIMED_OUT: &str = "curl: (28)";
 
 #[test]
 #[ignore = "takes minutes: .ci/long node_balancers"]
@@ -45,7 +47,13 @@ fn services_take_only_free_ports() {
     cluster.network.run("echo --disable ingress >flags").unwrap();
     cluster.start("one");
     await_field(&cluster, "service second", ".status.loadBalancer.ingress[0].ipMode", "VIP");
-    eventually(|| ensure(fetch(&cluster, "worker", 8000).is_err(), "still served".into()));
+    eventually(|| {
+        let (Ok(output) | Err(output)) = fetch(&cluster, "worker", 8000);
+        ensure(output.contains(CONNECTION_REFUSED), output)
+    });
+
+    // The changed settings restart the API server once more.
+    eventually(|| cluster.cli("one", "rollout"));
     check_unserved_ingress(&cluster, "nginx");
 }
 
@@ -78,7 +86,7 @@ fn check_traffic_options(cluster: &Cluster) {
     expose(cluster, "private", 8002, json!({"loadBalancerSourceRanges": ["192.0.2.1/32"]}));
     await_served(cluster, "private", 8002, BOTH);
     assert!(cluster.machine("two").run(&curl("one", 8000)).is_ok());
-    assert!(cluster.machine("two").run(&curl("one", 8002)).is_err());
+    assert_refused(cluster.machine("two").run(&curl("one", 8002)), TIMED_OUT);
 
     for node in BOTH {
         eventually(|| cluster.machine("one").run(&curl(node, 8000)));

@@ -99,10 +99,10 @@ fn setting_repairs_cluster_and_bad_one_stops_at_first_machine() {
     restart_first(&cluster, HARMFUL_THRESHOLD, "");
     await_status(&cluster, "one", "SettingsRejected");
 
-    assert!(!kubelet_config(&cluster, "one").contains("pid.available"));
-    assert!(
-        !cluster.get("one", "-n kube-system configmap kubelet-config", ".data").contains("pid.available")
-    );
+    let stored = cluster.get("one", "-n kube-system configmap kubelet-config", ".data");
+    for config in [kubelet_config(&cluster, "one"), stored] {
+        assert!(config.contains("nodefs.available") && !config.contains("pid.available"), "{config}");
+    }
     assert_eq!(count_in_log(&cluster, "two", "settings have changed"), 1);
     assert_eq!(containers(&cluster, &SMALL_CLUSTER[1..]), workload[1..]);
     cluster.assert_no_write_lost(&["one"]);

@@ -110,6 +110,7 @@ fn damaged_store(cluster: &Cluster) {
 /// The protection of a member ends when its Node is back.
 fn lost_machine(cluster: &mut Cluster) {
     let uid = cluster.get("one", "node three", ".metadata.uid");
+    assert_ne!(uid, "");
     eventually(|| {
         contains_all(cluster.get("one", "-n kube-system configmap etcd-members", ".data"), &[&uid])
     });

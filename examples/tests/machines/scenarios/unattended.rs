@@ -82,6 +82,7 @@ fn assert_worker_token_yields_no_keys(cluster: &Cluster) {
     );
     let zeros = "0".repeat(64);
 
+    assert!(cluster.machine("two").dir.join("data/pki/ca.key").exists());
     assert!(!cluster.machine("worker").dir.join("data/pki/ca.key").exists());
     assert_refused(cluster.network.run(&format!("{join} --ca-hash sha256:{zeros}")), "CA has the hash");
     assert_refused(
@@ -93,6 +94,7 @@ fn assert_worker_token_yields_no_keys(cluster: &Cluster) {
 fn assert_deleted_token_stays_deleted(cluster: &Cluster) {
     let config = fs::read_to_string(cluster.machine("worker").dir.join("data/config.yaml")).unwrap();
     let token = config.lines().find_map(|line| line.strip_prefix("token: ")).unwrap();
+    assert!(cluster.cli("one", "token list").unwrap().contains(token));
     cluster.cli("one", &format!("token delete {token}")).unwrap();
 
     cluster.kill("one");

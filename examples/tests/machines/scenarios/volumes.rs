@@ -187,6 +187,8 @@ fn replace_claims(server: &Machine, worker: &Machine) {
 }
 
 fn uninstall(worker: &Machine) {
+    worker.run("test -e data/volumes.json").unwrap();
+
     let output = run(worker, "cluster leave --force; cluster uninstall --yes").unwrap();
     assert!(output.contains("worker/disk are kept"), "{output}");
 
