@@ -80,7 +80,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="fail if the page is out of date")
 
-    entries = load_intended()
+    entries = [entry for entry in load_intended() if not entry.summary.startswith("Not compared:")]
     page = INTRODUCTION
     for title in COMPONENTS.values():
         page += render_section(title, (each for each in entries if each.component == title and not each.version_change))

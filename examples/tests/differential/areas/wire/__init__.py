@@ -25,7 +25,8 @@ def run_with_watch_lists(context: Context, area: Area, scenarios: list[Scenario]
     links = context.home / f"{scenarios[0].name}-binaries"
     links.mkdir(parents=True)
     (links / API_SERVER).symlink_to(context.options.stock / API_SERVER)
-    (links / "kube-store").symlink_to((context.options.product / "kube-store").resolve(strict=True))
+    store = "kube-store" if (context.options.product / "kube-store").exists() else "etcd"
+    (links / store).symlink_to((context.options.product / store).resolve(strict=True))
 
     options = Namespace(**vars(context.options) | {"stock": links})
     return run_on_pair(replace(context, options=options), area, scenarios)
