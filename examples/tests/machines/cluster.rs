@@ -11,7 +11,7 @@ use super::shell::{Output, ensure, eventually, progress, shell};
 use super::writer::Writer;
 
 /// A shell word for the binary under test. `.ci/long` sets the variable to the release build.
-pub(crate) const STOCK: &str = concat!("${CLUSTER_BINARY:-", env!("CARGO_BIN_EXE_cluster"), "}");
+pub(crate) const BINARY: &str = concat!("${CLUSTER_BINARY:-", env!("CARGO_BIN_EXE_cluster"), "}");
 pub(crate) const IMAGE: &str = "localhost/demo:latest";
 
 /// Thresholds for a host whose disk is nearly full.
@@ -247,7 +247,7 @@ impl Cluster {
     }
 
     fn command_line(&self, name: &str, arguments: &str) -> String {
-        let program = if name == "worker" { STOCK } else { &self.backend.program };
+        let program = if name == "worker" { BINARY } else { &self.backend.program };
         format!("{program} {arguments} --data-dir $PWD/data")
     }
 }

@@ -38,12 +38,17 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        let panics = self.run("grep -saH -A 1 'panicked at ' */*.log */data/logs/*/*/*.log* || true");
+        let has_no_panic = panics.as_deref() == Ok("");
+
+        if std::thread::panicking() || !has_no_panic {
             self.dir.disable_cleanup(true);
             let tails = self.run("tail -n 25 */*.log */data/logs/kube-system_*/*/*.log | cut -c -400");
             progress(&format!("failed\n{}\nkept {}", tails.unwrap_or_default(), self.dir()));
         }
         let _ = shell(&format!("ip netns delete {}", self.namespace));
+
+        assert!(has_no_panic || std::thread::panicking(), "a machine panicked: {panics:?}");
     }
 }
 

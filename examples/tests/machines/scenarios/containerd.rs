@@ -2,7 +2,7 @@
 
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster};
 use crate::machine::Machine;
 use crate::network::{CONTROL_PLANES, MACHINES, except};
 use crate::shell::eventually;
@@ -53,7 +53,7 @@ fn survives_loss_of_any_machine() {
         return;
     }
 
-    let backend = Backend { program: STOCK.into(), flags: RUNTIME.into(), prepare: BUILD_IMAGE, boot };
+    let backend = Backend { program: BINARY.into(), flags: RUNTIME.into(), prepare: BUILD_IMAGE, boot };
     let mut cluster = Cluster::new(backend);
     cluster.init();
     for name in except(&MACHINES, "one") {

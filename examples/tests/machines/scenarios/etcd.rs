@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster, IMAGE};
 use crate::machine::Machine;
 use crate::network::{CONTROL_PLANES, MACHINES, address, except};
 use crate::shell::{Output, assert_refused, ensure, eventually, progress, sleep};
@@ -36,7 +36,7 @@ fn survives_loss_of_any_machine() {
 
     let flags = format!("{} --etcd-prefix /ha", store_flags(TLS_DIR));
     let mut cluster =
-        Cluster::new(Backend { program: STOCK.into(), flags, prepare: CREATE_CERTIFICATES, boot });
+        Cluster::new(Backend { program: BINARY.into(), flags, prepare: CREATE_CERTIFICATES, boot });
     eventually(|| etcdctl(&cluster, "one", "endpoint health"));
     cluster.init();
 
@@ -81,7 +81,7 @@ fn other_stores_are_refused(cluster: &Cluster) {
 fn second_cluster_is_refused(cluster: &Cluster) {
     progress("a second cluster on the same store is refused");
     let flags = store_flags(TLS_DIR);
-    let command = format!("{STOCK} {flags} --etcd-prefix /ha --node-name fresh --data-dir $PWD/fresh");
+    let command = format!("{BINARY} {flags} --etcd-prefix /ha --node-name fresh --data-dir $PWD/fresh");
     assert_refused(cluster.machine("worker").run(&command), "another API server");
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn assert_join_refused(cluster: &Cluster, name: &str, arguments: &str
     progress(&format!("the join of {name:?} is refused"));
     let machine = cluster.machine("worker");
     assert_refused(
-        machine.run(&format!("{STOCK} {arguments} --node-name {name} --data-dir $PWD/{name}")),
+        machine.run(&format!("{BINARY} {arguments} --node-name {name} --data-dir $PWD/{name}")),
         cause,
     );
     assert!(cluster.machine("one").dir.join("data/pki/ca.key").exists());

@@ -3,7 +3,7 @@
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster, IMAGE};
 use crate::network::address;
 use crate::shell::{assert_refused, ensure, eventually, progress, shell};
 
@@ -15,7 +15,7 @@ fn kubelets_are_reached_through_tunnels() {
     if !require_root() || !require_programs(&["kubectl", "curl", "nft"]) {
         return;
     }
-    let backend = Backend { program: STOCK.into(), flags: String::new(), prepare: "", boot: |_| {} };
+    let backend = Backend { program: BINARY.into(), flags: String::new(), prepare: "", boot: |_| {} };
     let cluster = Cluster::new(backend);
     let router = Router::insert(&cluster);
 
@@ -125,7 +125,7 @@ fn assert_flags_revert(cluster: &Cluster) {
 }
 
 fn start(cluster: &Cluster, name: &str, arguments: &str) {
-    let script = format!("echo $$ >cluster.pid; exec {STOCK} {arguments} --data-dir $PWD/data");
+    let script = format!("echo $$ >cluster.pid; exec {BINARY} {arguments} --data-dir $PWD/data");
     cluster.machine(name).spawn("cluster", &script);
 }
 

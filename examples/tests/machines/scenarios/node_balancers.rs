@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster, IMAGE};
 use crate::network::address;
 use crate::shell::{Output, assert_refused, ensure, eventually, progress};
 
@@ -18,7 +18,7 @@ fn services_take_only_free_ports() {
         return;
     }
     let mut cluster = Cluster::new(Backend {
-        program: STOCK.to_owned(),
+        program: BINARY.to_owned(),
         flags: "$(<../flags)".to_owned(),
         prepare: "echo --load-balancer-on-nodes >flags",
         boot: |_| {},

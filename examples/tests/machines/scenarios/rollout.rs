@@ -3,7 +3,7 @@
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster, IMAGE};
 use crate::network::{CONTROL_PLANES, MACHINES, address, except};
 use crate::shell::{Output, assert_refused, ensure, eventually, progress};
 
@@ -149,7 +149,7 @@ fn first_machine() -> Option<Cluster> {
     let backend =
         Backend { program: "./cluster".into(), flags: String::new(), prepare: BAD_BINARIES, boot: |_| {} };
     let mut cluster = Cluster::new(backend);
-    cluster.network.run(&format!("cp {STOCK} first")).unwrap();
+    cluster.network.run(&format!("cp {BINARY} first")).unwrap();
     install(&cluster, "first", &MACHINES);
     cluster.init();
     Some(cluster)

@@ -3,7 +3,7 @@
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, IMAGE, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster, IMAGE};
 use crate::network::address;
 use crate::shell::{Output, assert_refused, ensure, eventually, progress};
 
@@ -31,7 +31,7 @@ fn all_answer_in_process_and_as_static_pods() {
     }
     let flags =
         format!("--metrics-bind-address {} --kube-scheduler-arg bind-address=0.0.0.0", address("one"));
-    let mut cluster = Cluster::new(Backend { program: STOCK.to_owned(), flags, prepare: "", boot: |_| {} });
+    let mut cluster = Cluster::new(Backend { program: BINARY.to_owned(), flags, prepare: "", boot: |_| {} });
     cluster.init();
 
     install(&cluster);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster};
 use crate::network::CONTROL_PLANES;
 use crate::shell::{ensure, eventually, progress, sleep};
 
@@ -21,7 +21,7 @@ fn reports_parts_that_do_not_work() {
     }
 
     let mut cluster =
-        Cluster::new(Backend { program: STOCK.into(), flags: String::new(), prepare: "", boot: |_| () });
+        Cluster::new(Backend { program: BINARY.into(), flags: String::new(), prepare: "", boot: |_| () });
     cluster.init();
     await_healthy(&cluster, &["store files   intact", "1 of 1 answer", NONE_MAY_FAIL]);
 
@@ -50,7 +50,7 @@ fn unreachable_kubelet(cluster: &Cluster) {
 }
 
 fn wrong_clock(cluster: &Cluster) {
-    let node = format!("sh -c 'echo $$ >cluster.pid; exec {STOCK} join --data-dir $PWD/data'");
+    let node = format!("sh -c 'echo $$ >cluster.pid; exec {BINARY} join --data-dir $PWD/data'");
     cluster.kill("worker");
     cluster.machine("worker").spawn("cluster", &format!("faketime -m --exclude-monotonic -f +90 {node}"));
     await_fault(cluster, &["node worker: the clock is", " s ahead of", "3 of 4 agree"]);

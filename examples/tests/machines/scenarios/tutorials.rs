@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use test_support::{require_programs, require_root};
 
-use crate::cluster::STOCK;
+use crate::cluster::BINARY;
 use crate::machine::Machine;
 use crate::network::{CONTROL_PLANES, Network, address};
 use crate::page;
@@ -71,7 +71,7 @@ fn ordinary_user_serves_own_application_with_tls() {
     }
     let network = Arc::new(Network::new());
     let laptop = Machine::power_on(&network, "one");
-    laptop.run(&format!("{PREPARE_PATHS}{PREPARE_USER}cp {STOCK} bin/")).unwrap();
+    laptop.run(&format!("{PREPARE_PATHS}{PREPARE_USER}cp {BINARY} bin/")).unwrap();
 
     let as_user = "setpriv --reuid ann --regid 59000 --clear-groups env XDG_RUNTIME_DIR=/run/user/59000 bash";
     follow(&laptop, "tutorial-app.md", as_user);
@@ -88,7 +88,7 @@ fn three_machines_are_backed_up_and_upgraded() {
     let machines = CONTROL_PLANES.map(|name| boot_server(&network, name));
 
     // With one more byte the binary is another image, so the upgrade also replaces the static pods.
-    machines[0].run(&format!("cd home; cp {STOCK} .; cp cluster cluster-new; echo >>cluster-new")).unwrap();
+    machines[0].run(&format!("cd home; cp {BINARY} .; cp cluster cluster-new; echo >>cluster-new")).unwrap();
     follow(&machines[0], "tutorial-machines.md", "bash");
 
     for machine in &machines {

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 use test_support::{require_programs, require_root};
 
-use crate::cluster::{Backend, Cluster, STOCK};
+use crate::cluster::{BINARY, Backend, Cluster};
 use crate::network::{MACHINES, address};
 use crate::shell::{assert_refused, ensure, eventually, progress};
 
@@ -16,8 +16,8 @@ fn machines_start_in_any_order() {
         return;
     }
     let cluster =
-        Cluster::new(Backend { program: STOCK.to_owned(), flags: String::new(), prepare: "", boot: |_| {} });
-    let prepare = format!("{STOCK} prepare files --address {} --control-plane", address("one"));
+        Cluster::new(Backend { program: BINARY.to_owned(), flags: String::new(), prepare: "", boot: |_| {} });
+    let prepare = format!("{BINARY} prepare files --address {} --control-plane", address("one"));
     cluster.network.run(&prepare).unwrap();
 
     start_waiting(&cluster, "worker", "worker", "kubelet-arg: [cloud-provider=external]");
@@ -78,7 +78,7 @@ fn assert_cloud_provider_initializes_worker(cluster: &Cluster) {
 
 fn assert_worker_token_yields_no_keys(cluster: &Cluster) {
     let join = format!(
-        "{STOCK} join --config files/worker/config.yaml --data-dir other --node-name other --dry-run"
+        "{BINARY} join --config files/worker/config.yaml --data-dir other --node-name other --dry-run"
     );
     let zeros = "0".repeat(64);
 

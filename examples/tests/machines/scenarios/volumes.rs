@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use test_support::{require_programs, require_root};
 
-use crate::cluster::STOCK;
+use crate::cluster::BINARY;
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::page;
@@ -208,7 +208,7 @@ fn run(machine: &Machine, script: &str) -> Output {
         "export KUBECONFIG=$PWD/data/admin.kubeconfig NO_PROXY='*' HOME=$PWD
         export RESTIC_REPOSITORY=$PWD/../repository RESTIC_PASSWORD_FILE=$PWD/../password
         NODE={} VOLUMES=$PWD/data/volumes
-        cluster() {{ {STOCK} \"$@\" --data-dir $PWD/data; }}\n{script}",
+        cluster() {{ {BINARY} \"$@\" --data-dir $PWD/data; }}\n{script}",
         machine.name
     ))
 }
@@ -218,7 +218,7 @@ fn start(machine: &Machine, arguments: &str) {
     progress(&format!("{name} starts"));
     machine.spawn(
         "cluster",
-        &format!("echo $$ >cluster.pid; exec {STOCK} {arguments} --node-name {name} --data-dir $PWD/data"),
+        &format!("echo $$ >cluster.pid; exec {BINARY} {arguments} --node-name {name} --data-dir $PWD/data"),
     );
 
     eventually(|| {
