@@ -148,7 +148,7 @@ def node_view(player: Player, _: list[str]) -> Object:
         view["eventOnLostNotReadyNode"] = events.pop("Event/Pod/Warning/NodeNotReady Node is not ready", False)
 
     # Stock may also cancel an eviction that it has carried out.
-    evicted = [key for key in events if "Marking for deletion" in key and player.cluster.has_stock_controllers]
+    evicted = [key for key in events if "Marking for deletion" in key]
     for key in evicted:
         events.pop(key.replace("Marking for deletion", "Cancelling deletion of"), None)
 

@@ -8,6 +8,7 @@ from ..kinds import PV, PVC
 from ..player import Player, step_type
 from ..shapes import EITHER, call, change, claim_spec, create, no_wait, pod_spec, volume_spec
 from ..values import Object, Shape, Step, dig
+from ..wait import wait_for
 
 CLAIMS = ("c0", "c0", "c1", "p-scratch")
 VOLUMES = ("$NS-v0", "$NS-v1", "$NS-v2")
@@ -30,6 +31,18 @@ def delete_released_volumes(player: Player) -> None:
     for volume in player.all(PV):
         if dig(volume, "status.phase") == "Released" and dig(volume, "spec.persistentVolumeReclaimPolicy") == "Delete":
             player.call("delete", PV, volume["metadata"]["name"])
+
+
+@step_type("await-consumer-event")
+def await_consumer_event(player: Player) -> None:
+    """Waits until a claim with delayed binding names its pod, which stock notices only at its next resync."""
+    mode = dig(player.call("get", "StorageClass", f"{player.namespace}-a"), "object.volumeBindingMode")
+    volume = dig(player.call("get", "Pod", "p"), "object.spec.volumes")[0]
+    spec = dig(volume, "ephemeral.volumeClaimTemplate.spec") or dig(player.call("get", PVC, "c0"), "object.spec")
+
+    if mode == "WaitForFirstConsumer" and spec["storageClassName"] and "volumeName" not in spec:
+        events = player.cluster.events[player.namespace]
+        wait_for("the claim's event", lambda: any(each.reason == "WaitForPodScheduled" for each in list(events)), 120)
 
 
 def provisioned(name: str) -> Step:
@@ -60,7 +73,7 @@ def provisioning(rng: Random) -> Iterator[Shape]:
     ephemeral = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}
     select = call("merge", PVC, CLAIMS, {"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "n"}}})
     yield no_wait(create("Pod", "p", spec=pod_spec(volumes=[(named, ephemeral)])))
-    yield from ({"do": "sleep", "seconds": 3}, select)  # stock notices the pod at its next resync
+    yield from ({"do": "await-consumer-event"}, select)
 
     alter = (
         call("delete", PVC, CLAIMS),

@@ -221,11 +221,13 @@ def recreate_pod(player: Player, outcome: Outcome, name: str, patch: Object) -> 
 
 
 def retry_on_stock(stock: Player, outcome: Outcome, name: str) -> None:
-    """Recreates a pending pod once, since 1.34 does not retry it when the pod whose anti-affinity blocked it goes."""
+    """Recreates a pending pod once, in the two cases of intended.toml where stock retries later than the product."""
     pod = stock.call("get", "Pod", name).get("object", {})
     message = condition(pod, "PodScheduled").get("message", "")
+    preempted_for_spread = "topology spread" in message and dig(pod, "status.nominatedNodeName")
+    retries_late = preempted_for_spread or "existing pods anti-affinity" in message
 
-    if "existing pods anti-affinity" in message and not dig(pod, "metadata.annotations.retried"):
+    if retries_late and not dig(pod, "metadata.annotations.retried"):
         recreate_pod(stock, outcome, name, {"metadata": {"annotations": {"retried": "true"}}})
 
 
