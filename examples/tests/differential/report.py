@@ -36,9 +36,11 @@ def count_verdicts(outcomes: list[Outcome]) -> str:
 def write_outcome(outcome: Outcome, folder: Path | None) -> None:
     scenario = outcome.scenario
     if outcome.verdict != "agree":
-        print(f"{outcome.verdict.upper()} {scenario.name} at step {len(scenario.steps)} {outcome.note}")
-        print(f"    after {text(scenario.steps[-1:])[:240]}")
+        print(f"{outcome.verdict.upper()} {scenario.name} {outcome.note}")
         print(f"    attempts: {', '.join(outcome.attempts)}")
+        if outcome.found:
+            print(f"    after step {len(scenario.steps)}: {text(scenario.steps[-1:])[:240]}")
+
         for difference in list({each.kind: each for each in outcome.found}.values())[:8]:
             print(f"    {difference}")
 
