@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from ...player import Player
@@ -13,6 +14,7 @@ from .node import Node
 from .reports import ContainerReport
 
 POD = "pod"
+FIRST_BACK_OFF_SECONDS = 10
 CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 PROBES = ("startupProbe", "readinessProbe", "livenessProbe")
@@ -72,9 +74,18 @@ class PodPlayer:
         self.expect_exit(container)
         if probe == "readinessProbe":
             self.has_reacted = lambda: not self.status(container)["ready"]
+        else:
+            self.outlast_back_off(container)
 
         report = self.report(container)
         report.path(f"{probe}.failing").write_text(str(report.starts()))
+
+    def outlast_back_off(self, container: str) -> None:
+        """A failed liveness probe causes a back-off only this soon after the last exit, so timing would decide."""
+        status = self.status(container)
+        if restarts := status["restartCount"]:
+            started = datetime.fromisoformat(status["state"]["running"]["startedAt"]).timestamp() + 1  # truncated
+            time.sleep(max(0, started + FIRST_BACK_OFF_SECONDS * 2 ** (restarts - 1) - time.time()))
 
     def set_image(self, container: str, image: str) -> None:
         if image != self.containers()[container]["image"]:

@@ -12,7 +12,7 @@ from ...context import NAMESPACES, Context
 from ...player import Player
 from ...runner import PairRunner
 from ...scenario import Outcome, Scenario
-from ...values import Object, Step, dig
+from ...values import Object
 from ...wait import HarnessError, StockStalled
 from .canary import Canary
 from .events import EventLog
@@ -87,33 +87,13 @@ class PodAttempt:
             self.outcome.stock_states.append(stock)
             self.outcome.product_state = product
 
-            if self.stock_forgot_restart(step, stock, product):
-                self.outcome.ended_at = "a fault of stock"
-            else:
-                self.context.record(self.outcome, differences(stock, product))
-
-            if self.outcome.ended_at or self.outcome.found:
+            self.context.record(self.outcome, differences(stock, product))
+            if self.outcome.found:
                 self.outcome.scenario = replace(scenario, steps=scenario.steps[: index + 1])
                 return
 
             if not stock["at-rest"]:
                 raise StockStalled(f"neither pod came to rest after {step['do']}")
-
-    def stock_forgot_restart(self, step: Step, stock_view: Object, product_view: Object) -> bool:
-        """Tells whether a back-off kept only stock from restarting a container that its liveness probe stopped."""
-        if step.get("probe") != "livenessProbe" or not product_view["at-rest"]:
-            return False
-
-        stock, product = self.players
-        name = step["container"]
-        found = self.context.unlisted(self.outcome.scenario.area, stock_view, product_view)
-        unexplained = {each.path[0] for each in found} - {f"container {name}", "status", "events", "at-rest"}
-        if unexplained and not stock.has_ended():  # the end of a pod also stops its sidecars
-            return False
-
-        has_completed = dig(stock.status(name), "state.terminated.exitCode") == 0
-        was_restarted = product.status(name)["restartCount"] == stock.status(name)["restartCount"] + 1
-        return has_completed and was_restarted and stock.restarts_after(name, 1) and stock.has_event("BackOff", name)
 
     def settle(self) -> list[Object]:
         """Waits until both pods are at rest and equal, or their differences have outlasted a canary."""
