@@ -33,6 +33,10 @@ def pod_view(player: PodPlayer) -> Object:
     pod = player.pod
     status = {key: value for key, value in pod.get("status", {}).items() if key not in STATUS_LISTS}
     status["conditions"] = {each["type"]: each for each in status.get("conditions", [])}
+    if dig(pod, "spec.hostNetwork"):
+        mark(status, "podIP", "OnHostNetwork")
+        mark(status, "podIPs", "OnHostNetwork")
+
     view: Object = {"status": status}
     if dig(pod, "metadata.deletionTimestamp"):
         view = {"deleted": view}  # for intended.toml
@@ -88,15 +92,17 @@ def mark_container(view: Object, name: str) -> None:
 
 def mark_security_context(view: Object, container: Object, pod: Object) -> None:
     context = dig(pod, "spec.securityContext", {}) | container.get("securityContext", {})
+    process = dig(view, "sees.process", {})
+    ids = [set(map(int, process.get(key, "").split())) for key in ("Uid", "Gid", "Groups")]
+
+    as_root = " as root" if ids[0] == {0} else ""
     for action, name, bit in PREFIXED_CAPABILITIES:
         if name in dig(context, f"capabilities.{action}", []):
-            mark(dig(view, "sees.capabilities", {}), bit, f" after {action} {name}")
+            mark(dig(view, "sees.capabilities", {}), bit, f" after {action} {name}{as_root}")
 
     if context.get("privileged"):
         mark(dig(view, "sees.mounts", {}), "/sys/fs/cgroup", "WhilePrivileged")
 
-    process = dig(view, "sees.process", {})
-    ids = [set(map(int, process.get(key, "").split())) for key in ("Uid", "Gid", "Groups")]
     user = dig(view, "status.user.linux")
     if user and process and ids != [{user["uid"]}, {user["gid"]}, set(user.get("supplementalGroups", []))]:
         mark(view["status"], "user", "UnlikeProcess")
