@@ -8,7 +8,20 @@ use crate::hooks::{FakeWebhookServer, patch_response};
 use crate::raw::admin;
 
 #[tokio::test]
-async fn webhook_patch_that_is_not_base64_is_a_failed_call() {
+async fn webhook_patch_may_be_an_array_of_bytes() {
+    let patch = json!([{"op": "add", "path": "/data", "value": {"a": "b"}}]).to_string();
+    let response = json!({"allowed": true, "patchType": "JSONPatch", "patch": patch.as_bytes()});
+    let hooks = FakeWebhookServer::start(move |_, _| Some(response.clone())).await;
+    let admin = admin().await;
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("bytes", json!({}))]).await;
+
+    let created = admin.post(MAPS, config_map("a", json!({}))).await.ok();
+
+    assert_eq!(created["data"], json!({"a": "b"}));
+}
+
+#[tokio::test]
+async fn webhook_patch_that_is_not_encoded_is_a_failed_call() {
     let patch = json!([{"op": "add", "path": "/data", "value": {"a": "b"}}]);
     let hooks = FakeWebhookServer::start(move |_, _| Some(json!({"allowed": true, "patch": patch}))).await;
 

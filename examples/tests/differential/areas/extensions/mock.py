@@ -101,7 +101,10 @@ def respond(review: Object, answer: Object) -> Any:
         response["result"] = {"status": "Success"}
 
     if "patch" in answer:
-        response |= {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(answer["patch"]).encode()).decode()}
+        # About half of the patches are arrays of bytes, as kube-rs sends them.
+        patch = json.dumps(answer["patch"]).encode()
+        encoded = list(patch) if len(patch) % 2 else base64.b64encode(patch).decode()
+        response |= {"patchType": "JSONPatch", "patch": encoded}
 
     return merged(review | {"response": merged(response, answer.get("response", {}))}, answer.get("review", {}))
 

@@ -2,6 +2,7 @@
 
 use kube_api_compat::base64;
 use kube_api_schema::nesting;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The parsed `response` of an `AdmissionReview`.
@@ -78,9 +79,13 @@ pub(super) fn parse_response(
 }
 
 fn decode_patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, String> {
-    let patch = response.get("patch").and_then(Value::as_str).unwrap_or_default();
+    // Go also reads bytes from an array of numbers, which is what webhooks built on kube-rs send.
+    let patch = &response["patch"];
+    let bytes = Vec::<u8>::deserialize(patch).ok();
+    let is_empty = patch.as_str().is_none_or(str::is_empty) && bytes.as_ref().is_none_or(Vec::is_empty);
+
     let kind = response.get("patchType").filter(|kind| !kind.is_null());
-    let problem = match (mutating, patch.is_empty(), kind) {
+    let problem = match (mutating, is_empty, kind) {
         _ if !strict => None,
         (false, false, _) => Some("validating webhook may not return response.patch"),
         (false, true, Some(_)) => Some("validating webhook may not return response.patchType"),
@@ -96,12 +101,10 @@ fn decode_patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8
         return Ok(Vec::new());
     }
 
-    match &response["patch"] {
+    match patch {
         Value::Null => Ok(Vec::new()),
-        // Go also reads bytes from an array, so upstream accepts an empty one.
-        Value::Array(items) if items.is_empty() => Ok(Vec::new()),
-        Value::String(_) => base64::decode(patch).map_err(|error| format!("response.patch: {error}")),
-        _ => Err("response.patch is not a base64 string".to_owned()),
+        Value::String(text) => base64::decode(text).map_err(|error| format!("response.patch: {error}")),
+        _ => bytes.ok_or_else(|| "response.patch is not a base64 string".to_owned()),
     }
 }
 
