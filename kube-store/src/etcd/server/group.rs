@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use tonic::Status;
 
-#[cfg(feature = "raft")]
 use super::convert;
 use super::etcd_server::Member;
 use super::metrics::EtcdServerMetrics;
@@ -219,6 +218,9 @@ impl ClusterMembership {
 
     /// Updates a member's peer URLs.
     pub(super) async fn update(&self, id: u64, urls: Vec<String>) -> Result<(), Status> {
+        // An update replaces the whole record, so the local view must not lag.
+        self.members_linearizable().await.map_err(convert::status)?;
+
         let member = self.find(id)?;
         if member.peer_ur_ls == urls {
             return Ok(());

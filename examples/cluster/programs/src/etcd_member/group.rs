@@ -113,27 +113,31 @@ fn exit_result(store: &RaftStore) -> Result<(), Failure> {
 async fn publish(store: &RaftStore, attributes: Member) {
     /// The delay between attempts to publish.
     const RETRY_DELAY: Duration = Duration::from_millis(500);
-    loop {
-        let find_self =
-            |members: &[MemberInfo]| members.iter().find(|member| member.id == store.id()).cloned();
-        let Ok(status) = store.wait_for(|s| s.leader.is_some() && find_self(&s.members).is_some()).await
-        else {
-            return;
-        };
-        let Some(current) = find_self(&status.members) else { continue };
-        let desired = MemberInfo {
-            name: attributes.name.clone(),
-            client_urls: attributes.client_urls.clone(),
-            ..current.clone()
-        };
-        if current == desired {
-            return;
-        }
-        if let Err(error) = store.change_members(vec![MemberChange::Update(desired)]).await {
-            tracing::warn!(%error, "failed to publish this member's URLs to the cluster");
+
+    let is_member = |members: &[MemberInfo]| members.iter().any(|member| member.id == store.id());
+    while store.wait_for(|status| status.leader.is_some() && is_member(&status.members)).await.is_ok() {
+        match update_attributes(store, &attributes).await {
+            Ok(()) => return,
+            Err(error) => tracing::warn!(%error, "failed to publish this member's URLs to the cluster"),
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
+}
+
+async fn update_attributes(store: &RaftStore, attributes: &Member) -> kube_store::Result<()> {
+    // An update replaces the whole record, so a stale read would bring back old peer URLs.
+    let members = store.members().await?;
+    let Some(current) = members.into_iter().find(|member| member.id == store.id()) else { return Ok(()) };
+
+    let desired = MemberInfo {
+        name: attributes.name.clone(),
+        client_urls: attributes.client_urls.clone(),
+        ..current.clone()
+    };
+    if current == desired {
+        return Ok(());
+    }
+    store.change_members(vec![MemberChange::Update(desired)]).await
 }
 
 /// Transfers leadership if this member is the leader, so that the others need not wait for an election timeout.
