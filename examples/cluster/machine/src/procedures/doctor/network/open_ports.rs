@@ -119,7 +119,7 @@ fn ufw_gateway_commands(target: &PreflightCheckContext) -> Vec<String> {
     let insert = |protocol| {
         let condition = format!("-p {protocol} --dport {first}:{last} -m conntrack --ctstate DNAT");
         let rule = format!("-A ufw{suffix}-before-input {condition} -j ACCEPT");
-        format!("sed -i -e '/^{rule}$/d' -e '/^# End required lines/a {rule}' {file}")
+        format!("sed -i -e '/^{rule}$/d' -e '/^:ufw{suffix}-before-input /a {rule}' {file}")
     };
     vec![insert("tcp"), insert("udp"), "ufw reload".to_owned()]
 }
