@@ -37,8 +37,10 @@ class Player:
     namespace: str
     uids: dict[str, str] = field(default_factory=dict)
     state: Object = field(default_factory=dict)  # for an area's own step types
+    last_step: Step = field(default_factory=dict)
 
     def play(self, step: Step) -> Any:
+        self.last_step = step
         source = json.dumps(step).replace("$NS", self.namespace)
         arguments = json.loads(re.sub(r"\$UID\((.*?)\)", lambda m: self.uids.get(m[1], self.namespace + m[1]), source))
         arguments.pop("no_wait", None)

@@ -9,7 +9,7 @@ from .kinds import PDB
 from .normalize import scrubbed
 from .player import Player
 from .pod_steps import ordered_pods
-from .values import Object, dig, text
+from .values import Object, Step, dig, text
 
 
 def controller_view(player: Player, kinds: list[str]) -> Object:
@@ -57,7 +57,8 @@ def response_view(player: Player, response: Any, with_object: bool = False) -> A
 
     item = response.pop("object", None)
     if response["code"] in (400, 422, 500):  # the wording of these is not part of the contract
-        return {"code": response["code"], "causes": text(response["causes"]), "note": response["message"]}
+        key = causes_key(player.last_step, response["code"])
+        return {"code": response["code"], key: text(response["causes"]), "note": response["message"]}
 
     if "Apply failed" in dig(response, "message", ""):
         response["message"] = text(sorted(re.split(r"\n|(?<=conflicts): ", response["message"])))
@@ -71,6 +72,16 @@ def response_view(player: Player, response: Any, with_object: bool = False) -> A
         response[item["kind"]] = item | {"owners": {path: " ".join(sorted(who)) for path, who in owners.items()}}
 
     return response
+
+
+def causes_key(step: Step, code: int) -> str:
+    """Names the request, so that a pattern of intended.toml applies only to it."""
+    return f"causes of {code} for {step.get('verb', step['do'])} {step.get('kind', '')}".strip()
+
+
+def mark_causes(view: Object, circumstance: str) -> None:
+    for key in [each for each in view if each.startswith("causes of ")]:
+        view[f"{key} {circumstance}"] = view.pop(key)
 
 
 def owned_paths(fields: Object, prefix: str = "") -> Iterator[str]:

@@ -42,6 +42,8 @@ def write_view(player: Player, response: Any) -> Any:
     view["written"] = dig(before, "metadata.resourceVersion") != dig(item, "metadata.resourceVersion")
     if is_changed_in_place(player, item) and not view["written"]:
         view["written"] = "changed under the same resourceVersion"  # as in a dry run
+    elif view["written"] and before and has_same_content(first_seen(player, before), item):
+        view["written"] = "without a change"
 
     view["managers"] = scrubbed(player, Counter(map(manager_key, dig(item, "metadata.managedFields", []))))
     if any(count > 1 for count in view["managers"].values()):
@@ -61,16 +63,36 @@ def may_diverge(stock: Object, product: Object, difference: Difference) -> bool:
         return bool(stock["code"] >= 400 and product["code"] in (200, 201) or is_later_refusal)
 
     if difference.kind == "response.causes":
-        return set(json.loads(product["causes"])) <= set(json.loads(stock["causes"]))
+        is_in_both = "<absent>" not in (difference.stock, difference.product)
+        return is_in_both and set(json.loads(difference.product)) <= set(json.loads(difference.stock))
 
     return bool(DIVERGING_FIELDS.match(difference.kind))
 
 
 def is_changed_in_place(player: Player, item: Object) -> bool:
+    return mutable_metadata(item) != mutable_metadata(first_seen(player, item))
+
+
+def first_seen(player: Player, item: Object) -> Object:
+    """Returns the first response with this object's resourceVersion. A later one may be from a dry run."""
     metadata = item["metadata"]
-    content = [metadata.get(key) or None for key in ("generation", "labels", "annotations", "finalizers")]
-    first_seen = player.state.setdefault(f"{metadata['uid']}@{metadata.get('resourceVersion')}", content)
-    return bool(content != first_seen)
+    first: Object = player.state.setdefault(f"{metadata['uid']}@{metadata.get('resourceVersion')}", item)
+    return first
+
+
+def mutable_metadata(item: Object) -> list[Any]:
+    return [item["metadata"].get(key) or None for key in ("generation", "labels", "annotations", "finalizers")]
+
+
+def has_same_content(before: Object, after: Object) -> bool:
+    """Compares objects and their field owners. Across API versions, the generation stands for the spec."""
+    skipped = {"metadata"} if before["apiVersion"] == after["apiVersion"] else {"metadata", "apiVersion", "spec"}
+
+    def content(item: Object) -> list[Any]:
+        owners = sorted(text(entry | {"time": None}) for entry in dig(item, "metadata.managedFields", []))
+        return [mutable_metadata(item), owners, {key: item[key] for key in item.keys() - skipped}]
+
+    return content(before) == content(after)
 
 
 def null_maps(item: Object | None) -> int:

@@ -2,11 +2,14 @@
 
 from collections.abc import Iterator
 from random import Random
+from typing import Any
 
 from ..area import Area
 from ..kinds import PDB, PV, PVC
+from ..player import Player
 from ..shapes import LONG_AGO, Some, call, claim_spec, create, draw, pod_spec, template, volume_spec, workload
-from ..values import Object, Shape
+from ..values import Object, Shape, dig
+from ..views import mark_causes
 from ..writes import DIVERGES, write_view
 
 
@@ -83,4 +86,12 @@ def statuses(rng: Random) -> Iterator[Shape]:
         yield call("merge", kind, "$NS-w/status", {"status": status, "metadata??": meta})
 
 
-AREAS = {"status": Area(statuses, programs=(), response_view=write_view, stock_fault=DIVERGES)}
+def status_view(player: Player, response: Any) -> Any:
+    view = write_view(player, response)
+    if dig(player.last_step, "body.status.allocatedResources.cpu") == "-1":
+        mark_causes(view, "with a negative allocation")
+
+    return view
+
+
+AREAS = {"status": Area(statuses, programs=(), response_view=status_view, stock_fault=DIVERGES)}

@@ -6,12 +6,13 @@ import time
 from typing import Any
 
 from ...cluster import VERBS
-from ...compare import differences
+from ...compare import Difference, differences
 from ...kinds import CRD, register_kind
 from ...normalize import scrubbed
 from ...player import Player, step_type
 from ...shapes import create, manifest
 from ...values import Object, dig, merged
+from ...views import mark_causes
 from ...wait import wait_for
 from ...writes import DIVERGES, manager_key, write_view
 from .mock import SERVERS
@@ -142,9 +143,14 @@ def failed_before_admission(stock: Object, product: Object) -> bool:
 
 
 def kept_scale_metadata(stock: Object, product: Object) -> bool:
-    keys = {each.path[0] for each in differences(stock, product)}
+    keys = {each.path[0] for each in differences(stock, product) if not is_explicit_zero(each)}
     are_mutating_webhooks = keys <= {"webhook first", "webhook second"}
     return are_mutating_webhooks and any(has_mutated_scale_metadata(stock.get(key, [])) for key in keys)
+
+
+def is_explicit_zero(difference: Difference) -> bool:
+    is_in_scale = difference.path[-2:] in (("spec of Scale", "replicas"), ("status of Scale", "selector"))
+    return is_in_scale and difference.stock == "<absent>" and difference.product in ("0", "")
 
 
 def extension_view(player: Player, response: Any) -> Any:
@@ -161,7 +167,15 @@ def extension_view(player: Player, response: Any) -> Any:
     if is_untracked or is_unconvertible or any(has_mutated_scale_metadata(each) for each in requests.values()):
         view["note"] = f"{view.get('note')}: {DIVERGES}"
 
+    if any(mistypes_labels(player, key.removeprefix("webhook ")) for key in requests):
+        mark_causes(view, "with mistyped labels")
+
     return view
+
+
+def mistypes_labels(player: Player, webhook: str) -> bool:
+    patch = dig(SERVERS[player.cluster].answers.get((player.namespace, webhook)), "patch", [])
+    return any(each.get("path") == "/metadata/labels" and isinstance(each.get("value"), int) for each in patch)
 
 
 def has_mutated_scale_metadata(requests: list[Object]) -> bool:
@@ -185,14 +199,13 @@ def admission_requests(player: Player) -> Object:
 
 
 def drop_intended_differences(item: Any) -> None:
-    """Removes a Scale's unknown fields and zero values, and a mistyped Gadget's managers. See intended.toml."""
+    """Removes a Scale's unknown fields, and a mistyped Gadget's managers. See intended.toml."""
     if dig(item, "kind") == "Scale":
         for field in ("color", "tags", "unknown"):
             dig(item, "spec", {}).pop(field, None)
 
-        for part, field in (("spec", "replicas"), ("status", "selector")):
-            if dig(item, f"{part}.{field}") in (0, ""):
-                del item[part][field]
+        for part in item.keys() & {"spec", "status"}:
+            item[f"{part} of Scale"] = item.pop(part)  # for intended.toml
 
     if dig(item, "kind") == "Gadget" and isinstance(dig(item, "spec.mode"), int):
         item["metadata"].pop("managedFields", None)

@@ -27,6 +27,7 @@ class PodPlayer:
     node: Node
     log: EventLog
     has_reacted: Callable[[], object] = lambda: True  # to the last step
+    phase_at_deletion: str = ""
 
     @property
     def pod(self) -> Object:
@@ -114,6 +115,7 @@ class PodPlayer:
         self.has_reacted = self.has_ended
 
     def delete(self) -> None:
+        self.phase_at_deletion = dig(self.pod, "status.phase", "")
         self.announce_termination()
         self.api.must(call("delete", "Pod", POD))
         self.has_reacted = lambda: self.has_ended() and dig(self.pod, "metadata.deletionGracePeriodSeconds") == 0
@@ -151,6 +153,11 @@ class PodPlayer:
 
     def has_ended(self) -> bool:
         return dig(self.pod, "status.phase") in ("Succeeded", "Failed")
+
+    def has_ended_by_itself(self) -> bool:
+        """Returns whether the pod ended with its containers, rather than by a deletion or its deadline."""
+        was_stopped = self.phase_at_deletion in ("Pending", "Running") or dig(self.pod, "status.reason")
+        return self.has_ended() and not was_stopped
 
     def events(self) -> list[Object]:
         return self.log.in_namespace(self.api.namespace)

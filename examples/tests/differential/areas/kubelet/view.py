@@ -57,6 +57,8 @@ def pod_view(player: PodPlayer) -> Object:
 
         mark_container(result, name)
         mark_security_context(result[f"container {name}"], container, pod)
+        if dig(pod, "spec.hostIPC"):
+            mark(dig(result, f"container {name}.sees.mounts", {}), "/dev/shm", "WithHostIPC")
 
     conditions = result.get("deleted", result)["status"]["conditions"]
     if dig(conditions, "PodReadyToStartContainers.status") == "False":
@@ -65,6 +67,7 @@ def pod_view(player: PodPlayer) -> Object:
     if has_only_stopped_sidecars_left(result):
         mark(conditions, "Initialized", "AfterSidecarStopped")
 
+    mark(result, "deleted", f"While{player.phase_at_deletion}")
     if status.get("message", "").startswith("Pod was rejected"):
         result = {"rejected": result}
 
@@ -82,8 +85,9 @@ def mark_container(view: Object, name: str) -> None:
     if "deleted" in view:
         mark(dig(container, "status.state", {}), "waiting", "WhenDeleted")
 
-    if dig(container, "status.restartCount"):
-        mark(dig(container, "status.lastState", {}), "terminated", "BeforeRestart")
+    # Stock keeps one dead instance of a container, and none in a deleted pod.
+    if dig(container, "status.restartCount") and ("deleted" in view or dig(container, "status.state.terminated")):
+        mark(dig(container, "status.lastState", {}), "terminated", "AndRemovable")
 
     modes = dig(container, "sees.modes", {})
     for path in [each for each in modes if each.endswith("/token") and "container debug" in view]:
@@ -172,6 +176,9 @@ def messages_by_reason(player: PodPlayer, level: str) -> Object:
 
         if event["reason"] == "FailedToRetrieveImagePullSecret" and not player.has_event("Pulling"):
             subject = "unpulled"  # for intended.toml
+
+        if event["reason"] == "Killing" and player.has_ended_by_itself():
+            subject += "InFinishedPod"  # for intended.toml
 
         messages[f"{event['reason']} {subject}"].add(normalized(player, message))
 

@@ -5,7 +5,7 @@ import re
 from http.client import RemoteDisconnected
 from typing import Any
 
-from ...cluster import Cluster
+from ...cluster import Cluster, Response
 from ...player import Player, step_type
 from ...values import Object, Shape, Step, dig
 from ...wait import HarnessError
@@ -13,6 +13,7 @@ from .view import response_view
 
 EMPTY_NUMBER = re.compile(r"\w*(Seconds|Lines|Bytes|limit)=(&|$)")
 LENIENT_HEADER = re.compile(r"Accept=application/\*|as=PartialObjectMetadata|Content-Type=\*/\*")
+JSON_DOCUMENTS = ("/version", "/version/", "/.well-known/openid-configuration")
 
 
 def request(method: Shape, path: Shape, query: Shape = "", headers: Shape = None, **more: Shape) -> Step:
@@ -61,17 +62,20 @@ def play_request(
     content = None if body is None else expand(body if isinstance(body, str) else json.dumps(body)).encode()
     sent = {name: value for name, value in (cluster.headers("json") | headers).items() if value}
 
-    plain = plain_code(cluster, method, expand(target), content) if is_lenient(method, query, headers) else None
+    plain = send_plain(cluster, method, expand(target), content) if is_lenient(method, path, query, headers) else None
     try:
         view = response_view(cluster.send(method, expand(target), content, sent))
     except RemoteDisconnected:
         view = {"code": "disconnected"}
 
     if plain:
-        view["note"] = f"(plain {plain}) {view.get('note', '')}"
+        view["note"] = f"(plain {plain.code}) {view.get('note', '')}"
+        if method == "GET" and "as=PartialObjectMetadata" not in headers.get("Accept", ""):
+            view["plain-response"] = response_view(plain)
 
-    if method == "GET" and "Selector=" in query and dig(view, "json.metadata.continue"):
-        mark_empty_next_page(cluster, expand(target), view["json"]["metadata"])
+    for page, source in ((view, target), (view.get("plain-response", {}), EMPTY_NUMBER.sub("", target))):
+        if method == "GET" and "Selector=" in query and dig(page, "json.metadata.continue"):
+            mark_empty_next_page(cluster, expand(source), page["json"]["metadata"])
 
     if then:
         view["then"] = response_view(cluster.send("GET", then, None, cluster.headers("json")))
@@ -80,18 +84,21 @@ def play_request(
     return {" ".join(filter(None, words)) + " >": view}
 
 
-def is_lenient(method: str, query: str, headers: dict[str, str]) -> bool:
+def is_lenient(method: str, path: str, query: str, headers: dict[str, str]) -> bool:
     """Tells whether stock may refuse a request only for its form."""
+    if path in JSON_DOCUMENTS and "Accept" in headers:
+        return True
+
     has_lenient_header = any(LENIENT_HEADER.search("=".join(header)) for header in headers.items())
     return has_lenient_header or method == "HEAD" or (method == "GET" and bool(EMPTY_NUMBER.search(query)))
 
 
-def plain_code(cluster: Cluster, method: str, target: str, content: bytes | None) -> int:
-    """Returns the code for a lenient request in its usual form. intended.toml requires that code of the product."""
+def send_plain(cluster: Cluster, method: str, target: str, content: bytes | None) -> Response:
+    """Sends a lenient request in its usual form. The product must answer both forms as stock answers this one."""
     if method in ("GET", "HEAD"):
-        return cluster.send("GET", EMPTY_NUMBER.sub("", target), None, cluster.headers("json")).code
+        return cluster.send("GET", EMPTY_NUMBER.sub("", target), None, cluster.headers("json"))
 
-    return cluster.send(method, f"{target}?dryRun=All", content, cluster.headers("json")).code
+    return cluster.send(method, f"{target}?dryRun=All", content, cluster.headers("json"))
 
 
 def mark_empty_next_page(cluster: Cluster, target: str, metadata: Object) -> None:
