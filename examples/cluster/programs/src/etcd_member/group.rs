@@ -148,3 +148,42 @@ async fn transfer_leadership(store: &RaftStore) {
         let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, store.transfer_leader(other.id)).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kube_store::engine::MemoryEngine;
+    use kube_store::raft::LocalNetwork;
+
+    use super::*;
+
+    async fn open(network: &LocalNetwork, id: u64) -> RaftStore {
+        let config = RaftConfig::member(id, 3);
+        let store = RaftStore::open(MemoryEngine::default(), config, network.transport(id)).await.unwrap();
+        network.attach(id, store.inbox());
+        store
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn publish_from_lagging_log_keeps_new_peer_url() {
+        let network = LocalNetwork::default();
+        let mut stores = futures::future::join_all((1..=3).map(|id| open(&network, id))).await;
+        for store in &stores {
+            store.members().await.unwrap();
+        }
+        stores.sort_by_key(|store| store.leader() != Some(store.id()));
+        let [leader, lagging, _] = &stores[..] else { unreachable!() };
+
+        let moved =
+            MemberInfo { peer_urls: vec!["https://new:2380".into()], ..MemberInfo::new(lagging.id()) };
+        network.cut_off(&[lagging.id()]);
+        leader.change_members(vec![MemberChange::Update(moved.clone())]).await.unwrap();
+        network.cut_off(&[]);
+        assert!(!lagging.raft_status().members.contains(&moved));
+
+        let client_urls = vec!["https://new:2379".to_owned()];
+        publish(lagging, Member { client_urls: client_urls.clone(), ..Member::default() }).await;
+
+        let members = leader.members().await.unwrap();
+        assert!(members.contains(&MemberInfo { client_urls, ..moved }), "{members:?}");
+    }
+}
