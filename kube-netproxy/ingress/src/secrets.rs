@@ -19,25 +19,27 @@ use crate::problems::WarningEvent;
 pub(crate) struct CertificateCache(HashMap<Key, ParsedSecret>);
 
 #[derive(Debug, Clone)]
-struct ParsedSecret {
+pub(crate) struct ParsedSecret {
     version: Option<String>,
     /// The certificate of the latest valid version.
-    certificate: Option<Arc<CertifiedKey>>,
-    /// The reason why this version is invalid.
-    problem: Option<String>,
+    pub(crate) certificate: Option<Arc<CertifiedKey>>,
+    /// The reason why this version is invalid, or the Secret is missing.
+    pub(crate) problem: Option<String>,
 }
 
 impl CertificateCache {
-    /// Returns the certificate of a single Secret, or the reason why it has none.
-    pub(crate) fn get(&mut self, key: &Key, secret: Option<&Secret>) -> Result<Arc<CertifiedKey>, String> {
-        let secret = secret.ok_or_else(|| not_found(key))?;
+    pub(crate) fn get(&mut self, key: &Key, secret: Option<&Secret>) -> ParsedSecret {
+        let Some(secret) = secret else {
+            return ParsedSecret { version: None, certificate: None, problem: Some(not_found(key)) };
+        };
+
         let parsed = match self.0.remove(key) {
             Some(cached) if cached.version == secret.metadata.resource_version => cached,
             cached => ParsedSecret::new(key, secret, cached.and_then(|cached| cached.certificate)),
         };
 
         self.0.insert(key.clone(), parsed.clone());
-        parsed.certificate.ok_or(parsed.problem.unwrap_or_default())
+        parsed
     }
 
     /// Evicts the Secrets that no longer exist.
@@ -60,7 +62,7 @@ impl CertificateCache {
                 let key = Key::new(ingress.metadata.namespace.clone().unwrap_or_default(), name);
                 let Some(secret) = find(&key) else { continue };
                 in_use.insert(key.clone());
-                let Ok(certificate) = self.get(&key, Some(&secret)) else { continue };
+                let Some(certificate) = self.get(&key, Some(&secret)).certificate else { continue };
                 // A TLS entry without hosts applies to all hosts in the Ingress's rules.
                 let tls_hosts: Vec<_> = tls.hosts.iter().flatten().collect();
                 let rule_hosts = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());

@@ -178,18 +178,17 @@ fn resolve_certificates(
         let from = ReferenceSource { kind: GatewaySpec::KIND, namespace: gateway_namespace };
 
         // The lookup comes last, since it logs a Secret's faults and shares the Secret with workers.
-        let resolved = if !is_secret {
-            Err(invalid("certificateRefs must refer to Secrets".into()))
+        let failure = if !is_secret {
+            Some(invalid("certificateRefs must refer to Secrets".into()))
         } else if is_reference_permitted(&input.grants, from, "Secret", &key.namespace, &key.name) {
-            (input.certificate)(&key).map_err(invalid)
+            let secret = (input.certificate)(&key);
+            found.extend(secret.certificate);
+            secret.problem.map(invalid)
         } else {
             let message = format!("no ReferenceGrant permits the reference to Secret {key}");
-            Err(Condition::new_false("ResolvedRefs", "RefNotPermitted", message))
+            Some(Condition::new_false("ResolvedRefs", "RefNotPermitted", message))
         };
-        match resolved {
-            Ok(certificate) => found.push(certificate),
-            Err(failure) => invalid_ref = invalid_ref.or(Some(failure)),
-        }
+        invalid_ref = invalid_ref.or(failure);
     }
     if found.is_empty() && invalid_ref.is_none() {
         invalid_ref = Some(invalid("listener has no certificateRefs".into()));

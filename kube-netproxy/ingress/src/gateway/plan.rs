@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use k8s_openapi::jiff::Timestamp;
 use kube_ctrl_informer::Key;
-use rustls::sign::CertifiedKey;
 
 use super::attach::attach_route;
 use super::backend_tls::{BackendTlsPolicies, BackendTlsPolicy};
@@ -24,6 +23,7 @@ use super::status::{ConditionTimeAndGeneration, StatusUpdate};
 use super::table::GatewayRoutingTables;
 use crate::ServiceWithSlices;
 use crate::ownership::{HostClaim, HostClaimCertificate};
+use crate::secrets::ParsedSecret;
 use crate::upstream::CaBundle;
 
 /// The inputs for computing the Gateway routing tables and statuses: the cluster's objects, the proxy's
@@ -50,8 +50,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) find: &'a dyn Fn(&str, &str) -> ServiceWithSlices,
     /// Compiles a regular expression.
     pub(crate) pattern: CompileRegexFn<'a>,
-    /// Looks up the certificate in a TLS Secret, or the reason why there is none.
-    pub(crate) certificate: &'a dyn Fn(&Key) -> Result<Arc<CertifiedKey>, String>,
+    /// Looks up a TLS Secret.
+    pub(crate) certificate: &'a dyn Fn(&Key) -> ParsedSecret,
     /// Looks up the CA certificates in a ConfigMap.
     pub(crate) ca_bundle: &'a dyn Fn(&Key) -> Option<CaBundle>,
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
+use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use kube_ctrl_informer::Key;
 use serde::de::DeserializeOwned;
@@ -20,7 +21,7 @@ use super::{
     TcpRouteSpec, TlsRouteSpec, UdpRouteSpec, build_plan,
 };
 use crate::ServiceWithSlices;
-use crate::certificates::parse_certified_key;
+use crate::secrets::{CertificateCache, ParsedSecret};
 use crate::upstream::CaBundle;
 
 const CONTROLLER: &str = "cluster.local/ingress";
@@ -33,6 +34,24 @@ fn from_json<T: DeserializeOwned>(value: &Value) -> T {
 fn self_signed() -> (String, String) {
     let generated = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
     (generated.cert.pem(), generated.signing_key.serialize_pem())
+}
+
+/// A lookup with the Secrets `valid`, and `emptied`, whose previous version was valid.
+fn find_secret(key: &Key) -> ParsedSecret {
+    let mut cache = CertificateCache::default();
+    let mut update = |version: &str, (cert, private_key): (String, String)| {
+        let data = json!({"tls.crt": ByteString(cert.into()), "tls.key": ByteString(private_key.into())});
+        cache.get(key, Some(&from_json(&json!({"metadata": {"resourceVersion": version}, "data": data}))))
+    };
+
+    match key.name.as_str() {
+        "valid" => update("1", self_signed()),
+        "emptied" => {
+            update("1", self_signed());
+            update("2", Default::default())
+        }
+        _ => cache.get(key, None),
+    }
 }
 
 /// A Service lookup in which every Service except `missing` exists, with TCP port 80, UDP port 53 and one endpoint.
@@ -98,12 +117,7 @@ impl GatewayFixture {
             labels: &|namespace| BTreeMap::from([("name".to_owned(), namespace.to_owned())]),
             find: &find_service,
             pattern: &|text| RegexCache::default().get(text),
-            certificate: &|key| {
-                has_certificate(key)
-                    .then(self_signed)
-                    .map(|(cert, key)| parse_certified_key(cert.as_bytes(), key.as_bytes()).unwrap())
-                    .ok_or_else(String::new)
-            },
+            certificate: &find_secret,
             ca_bundle: &|key| {
                 has_certificate(key).then(self_signed).and_then(|(cert, _)| CaBundle::parse(cert.as_bytes()))
             },

@@ -24,6 +24,19 @@ fn gateway_with_parameters_ref_is_not_accepted() {
 }
 
 #[test]
+fn listener_reports_invalid_tls_secret_while_serving_its_previous_certificate() {
+    let tls = json!({"certificateRefs": [{"name": "emptied"}]});
+    let listener = json!({"name": "l", "port": 443, "protocol": "HTTPS", "tls": tls});
+    let mut fixture = GatewayFixture::new([gateway(json!([listener]))]);
+    fixture.apply_statuses();
+
+    assert_eq!(
+        fixture.conditions("g", "/listeners/0/conditions")[2..],
+        ["ResolvedRefs=False InvalidCertificateRef", "Programmed=True Programmed"]
+    );
+}
+
+#[test]
 fn attached_routes_count_ignores_duplicates_and_unsupported_protocols() {
     let mut twice = route("r", &[], json!([{"backendRefs": backend_refs("s")}]));
     twice["spec"]["parentRefs"] = json!([{"name": "g"}, {"name": "g", "namespace": "shop"}]);
