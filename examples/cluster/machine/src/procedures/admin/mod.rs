@@ -17,7 +17,7 @@ pub use backup::{
     BackupFiles, TakenBackup, backup, backup_files, backup_with, list_backups, take_backup, take_backup_with,
 };
 pub use certificate::{check_certificates, rotate_certificates};
-pub(crate) use config::effective_cluster_settings;
+pub(crate) use config::effective_config;
 pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
 pub use prepare::{PreparedInstall, UnattendedInstall, is_only_prepared};

@@ -73,10 +73,14 @@ impl PreflightCheckContext {
         let is_new = !has_started && stored.is_none();
         let is_running = state_dir::holder(&machine.data_dir).is_some();
 
-        // Another machine may own a cluster-wide setting. The check of the configuration reports a failed merge.
-        let settings = admin::effective_cluster_settings(machine.clone()).await;
+        // Another machine may own a cluster-wide setting, and a first start may replace a default CIDR. The check of
+        // the configuration reports a failed merge.
+        let effective = admin::effective_config(machine.clone()).await;
         let mut machine = last_runtime::apply(node_name::apply(stored.unwrap_or(machine)));
-        machine.cluster = settings.unwrap_or(machine.cluster);
+        if let Ok(effective) = effective {
+            machine.cluster = effective.cluster;
+            machine.ranges = effective.ranges;
+        }
         Ok(Self { machine, is_new, is_worker, is_running })
     }
 }

@@ -80,11 +80,9 @@ pub async fn effective_settings(
     Ok(ConfigPreview::resolve(machine.normalized_if_valid()).await?.settings)
 }
 
-/// Returns the cluster-wide settings of this machine's next start.
-pub(crate) async fn effective_cluster_settings(
-    machine: MachineConfig,
-) -> Result<config::ClusterSettings, Failure> {
-    Ok(ConfigPreview::resolve(machine).await?.machine.cluster)
+/// Returns the configuration of this machine's next start.
+pub(crate) async fn effective_config(machine: MachineConfig) -> Result<MachineConfig, Failure> {
+    Ok(ConfigPreview::resolve(machine).await?.machine)
 }
 
 /// Validates the configuration and the files that it references, as startup would. `request` is set for a

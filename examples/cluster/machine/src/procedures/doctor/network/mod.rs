@@ -81,8 +81,8 @@ fn open_ports_hints(
 fn source_warnings(target: &PreflightCheckContext, sources: &Sources) -> Vec<PreflightCheckResult> {
     let too_few = sources.uncovered.iter().map(|ip| {
         PreflightCheckResult::warning(
-            format!("these commands admit no other node to {ip}"),
-            "if there are others, name their addresses or private networks with --allow-nodes",
+            format!("these commands admit no worker to {ip}"),
+            "if there are any, name their addresses or private networks with --allow-nodes",
         )
     });
     let too_many = sources.assumed.iter().filter(|_| open_ports::serves_gateways(target)).map(|subnet| {

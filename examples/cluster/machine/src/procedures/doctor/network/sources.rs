@@ -14,7 +14,7 @@ pub(super) struct Sources {
     pub(super) assumed: Vec<IpNet>,
     /// Empty unless the caller has named them.
     pub(super) control_plane: Vec<IpNet>,
-    /// The node IPs in whose IP family no source is known.
+    /// The node IPs in whose IP family no worker is admitted.
     pub(super) uncovered: Vec<IpAddr>,
 }
 
@@ -22,9 +22,10 @@ impl Sources {
     pub(super) fn new(options: &DoctorOptions, node_ips: &[IpAddr], host: &HostNetwork) -> Self {
         let subnets = node_ips.iter().filter_map(|ip| private_subnet(*ip, host));
         let assumed = if options.allow_nodes.is_empty() { subnets.collect() } else { Vec::new() };
-        let nodes = [&assumed[..], &options.allow_nodes, &options.allow_control_plane].concat();
+        let workers = [&assumed[..], &options.allow_nodes].concat();
+        let nodes = [&workers[..], &options.allow_control_plane].concat();
 
-        let is_covered = |ip: &IpAddr| nodes.iter().any(|network| network.addr().is_ipv4() == ip.is_ipv4());
+        let is_covered = |ip: &IpAddr| workers.iter().any(|network| network.addr().is_ipv4() == ip.is_ipv4());
         Self {
             uncovered: node_ips.iter().copied().filter(|ip| !is_covered(ip)).collect(),
             nodes: without_overlaps(&nodes),

@@ -67,6 +67,17 @@ fn firewall_commands_warn_if_they_open_gateways_to_an_assumed_subnet() {
 }
 
 #[test]
+fn firewall_commands_warn_if_they_admit_only_the_control_plane() {
+    let count = |fixture: &Fixture| source_warnings(&fixture.target, &fixture.sources()).len();
+    let mut fixture = Fixture::new("203.0.113.5/24");
+    fixture.options.allow_control_plane = vec!["203.0.113.6/32".parse().unwrap()];
+    assert_eq!(count(&fixture), 1);
+
+    fixture.options.allow_nodes = vec!["203.0.113.7/32".parse().unwrap()];
+    assert_eq!(count(&fixture), 0);
+}
+
+#[test]
 fn firewall_commands_open_etcd_to_a_private_subnet_or_named_machines() {
     let rule = |source: &str| format!("ufw allow from {source} to any port 2379:2380 proto tcp");
     for (address, subnet) in [
