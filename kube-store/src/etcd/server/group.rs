@@ -396,4 +396,38 @@ mod tests {
         assert_eq!((count_started(&all), quorum(all.len())), (2, 2));
         assert_eq!(quorum(4), 3);
     }
+
+    #[cfg(feature = "raft")]
+    #[tokio::test(start_paused = true)]
+    async fn member_update_on_lagging_member_keeps_newer_attributes() {
+        use crate::engine::MemoryEngine;
+        use crate::raft::{LocalNetwork, RaftConfig};
+
+        let network = LocalNetwork::default();
+        let mut stores = Vec::new();
+        for id in 1..=3 {
+            let config = RaftConfig::member(id, 3);
+            let store =
+                RaftStore::open(MemoryEngine::default(), config, network.transport(id)).await.unwrap();
+            network.attach(id, store.inbox());
+            stores.push(Arc::new(store));
+        }
+        for store in &stores {
+            store.members().await.unwrap();
+        }
+        stores.sort_by_key(|store| store.leader() != Some(store.id()));
+        let [leader, lagging, other] = &stores[..] else { unreachable!() };
+
+        let named = MemberInfo { name: "named".into(), ..MemberInfo::new(other.id()) };
+        network.cut_off(&[lagging.id()]);
+        leader.change_members(vec![MemberChange::Update(named.clone())]).await.unwrap();
+        network.cut_off(&[]);
+        assert!(!lagging.raft_status().members.contains(&named));
+
+        let peer_urls = vec!["https://new:2380".to_owned()];
+        ClusterMembership::Raft(lagging.clone()).update(other.id(), peer_urls.clone()).await.unwrap();
+
+        let members = leader.members().await.unwrap();
+        assert!(members.contains(&MemberInfo { peer_urls, ..named }), "{members:?}");
+    }
 }
