@@ -17,6 +17,7 @@ from .writes import may_diverge
 
 SETTLE_TIMEOUT = 6.0  # seconds without a change after which unequal states count as settled
 EVENT_TIMEOUT = 40.0  # the same if events differ: a controller writes them one at a time, for all scenarios
+STALL_TIMEOUT = 120.0  # seconds without an answered heartbeat after which stock counts as stalled
 
 
 @dataclass
@@ -118,10 +119,10 @@ class Attempt:
                 for difference in found:
                     if self.area.break_tie:
                         self.area.break_tie(self.stock, self.product, self.outcome, difference)
-            elif idle >= timeout + self.area.quiet and heartbeats >= 5:
+            elif heartbeats >= 5 and min(map(last_heartbeat, players)) >= changed_at + timeout + self.area.quiet:
                 return stock, product
 
-        if max(self.stock.cluster.heartbeats, default=0) < begun:
+        if last_heartbeat(self.stock) < max(begun, time.monotonic() - STALL_TIMEOUT):
             raise StockStalled("its controllers answered no heartbeat")
 
         raise HarnessError("the clusters did not settle")
@@ -129,3 +130,8 @@ class Attempt:
     def clean_up(self) -> None:
         for player, kind in itertools.product((self.stock, self.product), self.area.cleanup.split()):
             player.delete_all(kind)
+
+
+def last_heartbeat(player: Player) -> float:
+    """Returns when the cluster was last seen working. Time after that does not show that it has settled."""
+    return max(player.cluster.heartbeats[-1:], default=0)
