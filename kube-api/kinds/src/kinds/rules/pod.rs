@@ -24,7 +24,7 @@ pub(super) fn rules() -> BuiltinStrategy {
         set_defaults: default_with_pod_resources,
         on_create: prepare_create,
         pod_pointer: "/spec",
-        on_status_update: keep_qos_class,
+        on_status_update: keep_omitted_status,
         warnings: warnings::pod,
         ..BuiltinStrategy::NONE
     }
@@ -42,10 +42,30 @@ pub(super) fn default_template(object: &mut Value, pointer: &str) {
     }
 }
 
-/// Keeps a pod's `qosClass` if a status update omits it.
-pub(super) fn keep_qos_class(new: &mut Value, old: &Value) {
+/// Keeps the status fields that an older client omits because it does not know them.
+pub(super) fn keep_omitted_status(new: &mut Value, old: &Value) {
     if new["status"]["qosClass"].is_null() {
         super::restore(new, old, "status", "qosClass");
+    }
+
+    let Some(status) = new.get_mut("status") else { return };
+    keep_observed_generation(status, &old["status"]);
+
+    // A type may occur several times, so each old condition is matched once.
+    let mut unmatched = Vec::from_iter(list(old, "/status/conditions"));
+    for condition in status.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(index) = unmatched.iter().position(|old| old["type"] == condition["type"]) {
+            keep_observed_generation(condition, unmatched.remove(index));
+        }
+    }
+}
+
+fn keep_observed_generation(new: &mut Value, old: &Value) {
+    const FIELD: &str = "observedGeneration";
+
+    let is_omitted = new[FIELD].as_i64().unwrap_or_default() == 0;
+    if is_omitted && let (Value::Object(new), Some(generation)) = (new, old.get(FIELD)) {
+        new.insert(FIELD.to_owned(), generation.clone());
     }
 }
 

@@ -44,7 +44,7 @@ fn prepare_pod(new: &mut Value) {
 /// Keeps a pod's resource claim statuses if an older client omits them; the claims would otherwise never be
 /// released.
 fn prepare_pod_status(new: &mut Value, old: &Value) {
-    pod::keep_qos_class(new, old);
+    pod::keep_omitted_status(new, old);
     for key in
         ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"]
     {
