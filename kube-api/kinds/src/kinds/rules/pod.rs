@@ -51,11 +51,15 @@ pub(super) fn keep_omitted_status(new: &mut Value, old: &Value) {
     let Some(status) = new.get_mut("status") else { return };
     keep_observed_generation(status, &old["status"]);
 
-    // A type may occur several times, so each old condition is matched once.
-    let mut unmatched = Vec::from_iter(list(old, "/status/conditions"));
+    // A type may occur several times, and its conditions are then matched in order.
+    let mut unmatched: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
+    for condition in list(old, "/status/conditions").iter().rev() {
+        unmatched.entry(super::text(condition, "/type")).or_default().push(condition);
+    }
+
     for condition in status.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some(index) = unmatched.iter().position(|old| old["type"] == condition["type"]) {
-            keep_observed_generation(condition, unmatched.remove(index));
+        if let Some(old) = unmatched.get_mut(super::text(condition, "/type")).and_then(Vec::pop) {
+            keep_observed_generation(condition, old);
         }
     }
 }
