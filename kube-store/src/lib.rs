@@ -21,6 +21,12 @@
 //! # }
 //! ```
 //!
+//! # Start here
+//! - [`Store`] is the central trait; [`StoreExt`] adds conveniences to every implementation. Requests and responses are
+//!   plain values: [`RangeRequest`], [`TxnRequest`], [`WatchRequest`], [`LeaseRequest`].
+//! - [`Config`] has the limits; [`Error`] groups failures by what the caller can do.
+//! - `snapshot` (feature `server`) saves and verifies etcd snapshots without a running store, and bumps a restored revision.
+//!
 //! # What to use
 //! | for | use | feature |
 //! |---|---|---|
@@ -40,13 +46,20 @@
 //! of their size.
 //!
 //! # Map
-//! - [`Store`] is the central trait; [`StoreExt`] adds conveniences to every implementation. Requests and responses are
-//!   plain values: [`RangeRequest`], [`TxnRequest`], [`WatchRequest`], [`LeaseRequest`].
-//! - [`Config`] has the limits; [`Error`] groups failures by what the caller can do.
-//! - `snapshot` (feature `server`) saves and verifies etcd snapshots without a running store, and bumps a restored revision.
-//! - `raft` (feature `raft`) replicates the store over several members.
-//! - `testing` (feature `testing`) is the conformance suite that every implementation of [`Store`] must pass.
-//! - `mvcc` (private) is the pure, synchronous core that all our stores share; `driver` runs it.
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `key_value`, `error`, `config`, `range`, `txn`, `watch`, `lease` | requests, responses, errors and limits |
+//! | `store`, `ext`, `rooted` | the trait, its conveniences, and a store under a key prefix |
+//! | `metric_types`, `packer`, [`engine`] | counters, compression of values in memory, and storage on disk |
+//! | `mvcc` | the pure, synchronous core that all our stores share: revisions, transactions, leases, compaction |
+//! | `driver`, `memory` | the task that runs the core, with group commit and watchers; the store without a disk |
+//! | `net` | dialing, listening and TLS |
+//! | `raft` | replication: consensus, membership, snapshots and the peer protocol |
+//! | `etcd` | the etcd v3 API: the client, and the server with its authentication and JSON gateway |
+//! | `embedded` | the store in a directory, and its restore from an etcd snapshot |
+//! | `testing` | the conformance suite for every [`Store`], and the Raft simulation |
 
 mod config;
 mod driver;
@@ -62,6 +75,8 @@ mod memory;
 #[cfg(feature = "server")]
 mod metric_types;
 mod mvcc;
+#[cfg(any(feature = "etcd", feature = "server"))]
+mod net;
 mod packer;
 #[cfg(feature = "raft")]
 pub mod raft;
@@ -79,14 +94,16 @@ pub use error::{Error, InvalidRequest, Precondition, Result};
 #[cfg(feature = "etcd")]
 pub use etcd::{EtcdConfig, EtcdStore};
 #[cfg(feature = "server")]
-pub use etcd::{
-    EtcdServer, JsonWebTokens, Keepalive, Listener, Member, ServerConfig, SnapshotCheck, TokenKeyError,
-    common_name, snapshot,
-};
+pub use etcd::{EtcdServer, JsonWebTokens, Member, ServerConfig, SnapshotCheck, TokenKeyError, snapshot};
 pub use ext::{StoreExt, Swap};
 pub use key_value::{KeyRange, KeyValue, Revision};
 pub use lease::{LeaseRequest, LeaseResponse};
 pub use memory::MemoryStore;
+#[cfg(feature = "server")]
+pub use net::{
+    client_identity::common_name,
+    listen::{Keepalive, Listener},
+};
 pub use packer::{CompressedValue, ValueCompressor};
 pub use range::{RangeContent, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget};
 pub use rooted::RootedStore;

@@ -1,6 +1,7 @@
 //! Internal crate: use `kube-store` instead.
 //! Formats errors and logs outages for operators. It installs no subscriber.
 //!
+//! # Start here
 //! | item | purpose |
 //! |---|---|
 //! | [`error_chain`], [`plain_message`] | an error and its causes on one line, without type names and debug dumps |

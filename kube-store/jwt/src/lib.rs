@@ -6,6 +6,10 @@
 //!
 //! As the lowest crate that uses rustls, it also selects the [`crypto_provider`] for the TLS of all others, and
 //! accepts their TLS connections.
+//!
+//! # Start here
+//! [`SigningKey`] signs, and [`VerifyingKey`] verifies; each has a module of its name. `provider` and `key_exchange`
+//! have the TLS part.
 
 mod integer;
 mod key_exchange;

@@ -5,23 +5,12 @@ use std::fmt::{Display, Write};
 use prometheus_client::registry::Registry;
 
 use crate::Histogram;
+use crate::metric_type::MetricType;
 use crate::open_metrics::from_open_metrics;
 use crate::protobuf::ProtobufEncoder;
 
 /// The `Content-Type` of the Prometheus text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// The type of a metric family.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MetricType {
-    /// A value that only increases.
-    Counter,
-    /// A value that can go up and down.
-    Gauge,
-    /// Observations counted in buckets.
-    Histogram,
-}
 
 /// Builds a metrics page, one family at a time.
 #[derive(Debug, Default)]

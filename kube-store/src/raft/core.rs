@@ -98,7 +98,7 @@ pub(crate) struct RaftCore {
     /// The state of a removed leader that still has to announce the commit of its removal.
     leader_removal: Option<LeaderRemoval>,
     #[cfg(any(test, feature = "testing"))]
-    mutation: Option<crate::testing::simulation::Mutation>,
+    mutation: Option<crate::raft::mutation::Mutation>,
 }
 
 /// An encoded frame and its destination member.

@@ -53,6 +53,8 @@ mod driver;
 mod force;
 mod log;
 mod members;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod mutation;
 #[cfg(feature = "server")]
 mod peer;
 mod read_lease;

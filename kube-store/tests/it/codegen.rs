@@ -90,7 +90,7 @@ fn add_message(messages: &mut BTreeMap<String, String>, message: &MessageDescrip
 }
 
 /// Generates the gateway's tables of methods and message descriptors.
-fn gateway_tables() -> String {
+fn gateway_tables() -> (String, String) {
     let mut methods = String::new();
     let mut messages = BTreeMap::new();
     let mut all = Vec::new();
@@ -111,23 +111,33 @@ fn gateway_tables() -> String {
             (true, false) => panic!("the gateway has no stream that only goes up"),
         };
         let path = format!("/{}/{}", service.full_name(), method.name());
-        writeln!(methods, "pub(super) static {name}: Method =\n    method(\"{path}\", &{request}, &{response}, Streams::{streams});")
+        writeln!(methods, "pub(super) static {name}: Method =\n    method(\"{path}\", &m::{request}, &m::{response}, Streams::{streams});")
             .unwrap();
         all.push(format!("&{name}"));
     }
-    let messages: String =
-        messages.iter().map(|(name, message)| format!("\nstatic {name}: Message = {message};\n")).collect();
-    format!(
-        "//! Generated from the proto files: their methods, and their messages as far as these need them.\n\n\
-         use super::schema::{{Kind, Message, Method, Streams, many, method, one}};\n\n\
-         #[cfg(test)]\npub(super) const METHODS: &[&Method] = &[\n    {},\n];\n\n{methods}{messages}",
+
+    let methods = format!(
+        "//! Generated from the proto files: their methods.\n\n\
+         use super::messages as m;\nuse super::schema::{{Method, Streams, method}};\n\n\
+         #[cfg(test)]\npub(super) const METHODS: &[&Method] = &[\n    {},\n];\n\n{methods}",
         all.join(",\n    ")
-    )
+    );
+    let messages: String = messages
+        .iter()
+        .map(|(name, message)| format!("\npub(super) static {name}: Message = {message};\n"))
+        .collect();
+    let messages = format!(
+        "//! Generated from the proto files: the messages that their methods need.\n\n\
+         use super::schema::{{Kind, Message, many, one}};\n{messages}"
+    );
+    (methods, messages)
 }
 
 #[test]
 fn generated_gateway_descriptors_match_proto_files() {
-    check_file(&gateway_tables(), "src/etcd/server/gateway/messages.rs");
+    let (methods, messages) = gateway_tables();
+    check_file(&methods, "src/etcd/server/gateway/methods.rs");
+    check_file(&messages, "src/etcd/server/gateway/messages.rs");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::io;
 
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream, duplex, join, split};
 
-use crate::etcd::AsyncByteStream;
+use crate::net::byte_stream::AsyncByteStream;
 
 /// The maximum number of bytes buffered, or transferred by one system call.
 const BUFFER_SIZE: usize = 64 * 1024;

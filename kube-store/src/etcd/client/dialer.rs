@@ -11,8 +11,8 @@ use tonic::codegen::http::uri::{Parts, Uri};
 
 use super::EtcdConfig;
 use super::batch::coalesce_writes;
-use crate::etcd::AsyncByteStream;
-use crate::etcd::dial::DialTarget;
+use crate::net::byte_stream::AsyncByteStream;
+use crate::net::dial::DialTarget;
 use crate::{Error, Result};
 
 /// Connects to the first reachable endpoint, starting with the preferred one. Clones share that preference.

@@ -11,14 +11,15 @@ use tonic::{Request, Response, Status};
 
 use super::alarm::AlarmStore;
 use super::auth::{AuthConfig, AuthStore, AuthenticatedCaller, JsonWebTokens};
-use super::client_identity::ClientIdentity;
 use super::group::ClusterMembership;
 use super::health::GrpcHealthService;
-use super::listen::{self, AcceptConfig, Keepalive, Listener};
 use super::metrics::EtcdServerMetrics;
 use super::{convert, http1, router, rpc, watch};
 use crate::engine::DiskMetrics;
 use crate::etcd::r#gen::{etcdserverpb as pb, v3electionpb, v3lockpb};
+use crate::net::accepted_connection::AcceptedConnection;
+use crate::net::client_identity::ClientIdentity;
+use crate::net::listen::{self, AcceptConfig, Keepalive, Listener};
 use crate::{Revision, Store, StoreStatus};
 
 /// The etcd version whose API is implemented. Clients use it for feature detection.
@@ -381,11 +382,7 @@ impl EtcdServer {
         Ok(())
     }
 
-    async fn serve_connection(
-        mut self,
-        mut connection: listen::AcceptedConnection,
-        router: router::RequestRouter,
-    ) {
+    async fn serve_connection(mut self, mut connection: AcceptedConnection, router: router::RequestRouter) {
         let shutdown = self.shutdown.clone();
         match shutdown.run_until_cancelled(connection.speaks_http2()).await {
             Some(Ok(true)) => {

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
-use super::listen::AcceptedConnection;
 use super::router::RequestRouter;
+use crate::net::accepted_connection::AcceptedConnection;
 
 /// Serves a connection until the client closes it. On `shutdown`, lets the in-flight request finish first.
 pub(super) async fn serve(

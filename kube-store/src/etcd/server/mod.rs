@@ -1,12 +1,10 @@
 //! The etcd v3 server. Each gRPC service has its own module, and their shared state is in `etcd_server`.
 
-mod accepted_connection;
 mod alarm;
 mod auth;
 mod bolt;
 mod check;
 mod checksum;
-mod client_identity;
 mod cluster;
 mod convert;
 #[cfg(any(test, feature = "testing"))]
@@ -23,7 +21,6 @@ mod http1;
 mod http_endpoints;
 mod kv;
 mod lease;
-mod listen;
 mod lock;
 mod maintenance;
 mod metrics;
@@ -35,15 +32,11 @@ mod waiters;
 mod watch;
 
 pub use self::auth::{JsonWebTokens, TokenKeyError};
-pub use self::client_identity::common_name;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::decode::{decode_requests, decode_token};
 #[cfg(all(any(test, feature = "testing"), feature = "raft"))]
 pub(crate) use self::decode::{valid_requests, valid_snapshot, valid_token};
 pub use self::etcd_server::{EtcdServer, Member, ServerConfig};
-#[cfg(feature = "raft")]
-pub(crate) use self::listen::{AcceptConfig, connections};
-pub use self::listen::{Keepalive, Listener};
 pub use self::restore::SnapshotCheck;
 pub(crate) use self::restore::restore;
 #[cfg(any(test, feature = "testing"))]

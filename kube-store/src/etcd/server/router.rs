@@ -11,11 +11,11 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::service::Routes;
 
-use super::client_identity::ClientIdentity;
 use super::etcd_server::{EtcdServer, no_leader, not_supported_for_learner};
 use super::gateway;
 use super::http_endpoints::{self, HttpResponse, serve_endpoint};
 use super::metrics::EtcdServerMetrics;
+use crate::net::client_identity::ClientIdentity;
 
 /// A tower service that serves plain HTTP requests itself and forwards the rest to the gRPC services.
 #[derive(Debug, Clone)]

@@ -19,7 +19,7 @@ impl RaftCore {
     /// Takes the committed entries out of `ready`.
     pub(super) fn take_committed_entries(&self, ready: &mut Ready, _appended: &[Entry]) -> Vec<Entry> {
         #[cfg(any(test, feature = "testing"))]
-        if self.mutation == Some(crate::testing::simulation::Mutation::ApplyUncommitted) {
+        if self.mutation == Some(crate::raft::mutation::Mutation::ApplyUncommitted) {
             return _appended.to_vec();
         }
         ready.take_committed_entries()

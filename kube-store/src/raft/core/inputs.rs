@@ -124,7 +124,7 @@ impl RaftCore {
     /// before this call.
     pub(crate) fn read(&mut self, token: u64) {
         #[cfg(any(test, feature = "testing"))]
-        if self.mutation == Some(crate::testing::simulation::Mutation::StaleRead) {
+        if self.mutation == Some(crate::raft::mutation::Mutation::StaleRead) {
             return self.released_reads.push(token);
         }
         self.reads.add(token);
@@ -344,7 +344,7 @@ impl RaftCore {
 
     fn is_duplicate(&self, term: u64, request: RequestId) -> bool {
         #[cfg(any(test, feature = "testing"))]
-        if self.mutation == Some(crate::testing::simulation::Mutation::TakeTwice) {
+        if self.mutation == Some(crate::raft::mutation::Mutation::TakeTwice) {
             return false;
         }
         self.window.contains(term, request)

@@ -36,7 +36,7 @@ impl RaftCore {
             return;
         }
         #[cfg(any(test, feature = "testing"))]
-        if self.mutation == Some(crate::testing::simulation::Mutation::LeaveAtOnce) {
+        if self.mutation == Some(crate::raft::mutation::Mutation::LeaveAtOnce) {
             return;
         }
         let prs = self.node.raft.prs();

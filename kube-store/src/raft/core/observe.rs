@@ -7,7 +7,7 @@ use super::super::command::RaftCommand;
 use super::super::record::LogPosition;
 use super::RaftCore;
 use crate::Op;
-use crate::testing::simulation::Mutation;
+use crate::raft::mutation::Mutation;
 
 impl RaftCore {
     /// Injects a bug into this member, to check that the simulation detects it.

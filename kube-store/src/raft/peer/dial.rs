@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tonic::codegen::{Service, http};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::etcd::AsyncByteStream;
-use crate::etcd::dial::DialTarget;
+use crate::net::byte_stream::AsyncByteStream;
+use crate::net::dial::DialTarget;
 use crate::{Error, Result};
 
 /// The peer TLS client configuration (certificate and trusted CAs); it can be replaced while in use.

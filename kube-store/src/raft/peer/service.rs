@@ -14,7 +14,7 @@ use super::r#gen::messages::peer_server::PeerServer as Service;
 use super::metrics::PeerMetrics;
 use super::network::PeerNetwork;
 use super::{CLUSTER_ID_KEY, MAX_MESSAGE_BYTES, MEMBER_ID_KEY, MEMBER_REMOVED_MESSAGE};
-use crate::etcd::server::{AcceptConfig, Listener, connections};
+use crate::net::listen::{AcceptConfig, Listener, connections};
 use crate::raft::{Inbox, MemberInfo, RaftStatus, RaftStore};
 
 /// The gRPC server that receives a member's peer traffic.

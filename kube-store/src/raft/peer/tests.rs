@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{PeerConfig, PeerNetwork, PeerServer, PeerTls, ask_for_members, derive_cluster_ids};
 use crate::engine::MemoryEngine;
-use crate::etcd::server::Listener;
+use crate::net::listen::Listener;
 use crate::raft::{BootstrapMode, MemberChange, MemberInfo, RaftConfig, RaftStore};
 use crate::{Error, StoreExt};
 

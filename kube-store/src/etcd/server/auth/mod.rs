@@ -21,9 +21,9 @@ use tonic::{Request, Status};
 
 use self::model::AuthState;
 use self::token::{TokenCache, TokenTimestamp};
-use super::client_identity::ClientIdentity;
 use super::convert;
 use super::etcd_server::EtcdServer;
+use crate::net::client_identity::ClientIdentity;
 use crate::{LeaseRequest, LeaseResponse, Store};
 
 pub use self::jwt::{JsonWebTokens, TokenKeyError};

@@ -14,7 +14,6 @@ use tonic::codegen::{Service, http};
 use tonic::service::Routes;
 use tonic::{Code, Status};
 
-use super::super::client_identity::ClientIdentity;
 use super::super::etcd_server::EtcdServer;
 use super::super::http_endpoints::HttpResponse;
 use super::super::metrics::{MessageCounters, code_of};
@@ -24,6 +23,7 @@ use super::requests::JsonRequestDecoder;
 use super::responses;
 use super::schema::{Method, Streams};
 use super::to_json::write;
+use crate::net::client_identity::ClientIdentity;
 
 /// A response message as JSON text, or the status that ended the call.
 pub(super) type JsonResponseResult = Result<String, Status>;

@@ -2,8 +2,8 @@
 //!
 //! A JSON request is transcoded to protobuf and sent through the regular gRPC services, and their response is
 //! transcoded back to JSON. No method is implemented twice, so both protocols behave the same. [`routes`]
-//! maps paths to methods. The message descriptors in `messages.rs` are generated from the proto files and
-//! checked by a test.
+//! maps paths to methods. The descriptors in `methods.rs` and `messages.rs` are generated from the proto files
+//! and checked by a test.
 //!
 //! The JSON mapping follows etcd 3.5. Output uses the proto field names, strings for 64-bit integers, base64
 //! for bytes and names for enum values, and omits default values. Input may also use camelCase names, and
@@ -15,6 +15,8 @@ mod call;
 mod responses;
 #[rustfmt::skip]
 mod messages;
+#[rustfmt::skip]
+mod methods;
 mod json_splitter;
 mod requests;
 mod routes;
@@ -32,9 +34,9 @@ use tonic::service::Routes;
 
 use self::call::GatewayCall;
 pub(super) use self::routes::is_gateway_path;
-use super::client_identity::ClientIdentity;
 use super::etcd_server::EtcdServer;
 use super::http_endpoints::{self, HttpResponse};
+use crate::net::client_identity::ClientIdentity;
 
 /// Serves a gateway request through the gRPC `services`, for a client with the given certificate identity.
 pub(super) async fn respond(

@@ -1,6 +1,6 @@
 //! Maps gateway paths to gRPC methods.
 
-use super::messages as m;
+use super::methods as m;
 use super::schema::Method;
 
 /// The gateway's current and legacy path prefixes.

@@ -1,4 +1,5 @@
-//! Descriptor types for transcoding between JSON and protobuf. etcd's descriptors are in `messages.rs`.
+//! Descriptor types for transcoding between JSON and protobuf. etcd's descriptors are in `methods.rs` and
+//! `messages.rs`.
 
 /// A protobuf message descriptor: its fields in JSON output order.
 pub(super) struct Message(pub(super) &'static [FieldDescriptor]);

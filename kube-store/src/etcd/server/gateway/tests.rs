@@ -1,6 +1,6 @@
 use prost::Message;
 
-use super::messages as m;
+use super::methods as m;
 use super::schema::Method;
 use super::{responses, routes, to_json, to_protobuf};
 use crate::etcd::r#gen::etcdserverpb as pb;

@@ -10,6 +10,7 @@ use kube_store_prometheus::Histogram;
 
 pub(super) use self::calls::{GrpcMetrics, InFlightCall, MessageCounters, code_of};
 use crate::metric_types::{Counter, Gauge};
+use crate::net::accepted_connection::TrafficCounters;
 use crate::{Error, OpResult, RangeResponse, TxnResponse};
 
 /// The counters, gauges and histograms of the etcd server.
@@ -50,13 +51,6 @@ pub(super) struct EtcdServerMetrics {
     pub(super) defragmenting: Gauge,
     pub(super) hashes: Histogram,
     pub(super) revision_hashes: Histogram,
-}
-
-/// Counters of the bytes sent and received.
-#[derive(Debug, Default)]
-pub(crate) struct TrafficCounters {
-    pub(crate) received: Counter,
-    pub(crate) sent: Counter,
 }
 
 impl EtcdServerMetrics {

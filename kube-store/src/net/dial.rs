@@ -9,7 +9,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 
-use super::AsyncByteStream;
+use super::byte_stream::AsyncByteStream;
 use crate::{Error, Result};
 
 /// An endpoint to dial, with its TLS settings.

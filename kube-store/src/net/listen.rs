@@ -11,10 +11,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(super) use super::accepted_connection::AcceptedConnection;
+use super::accepted_connection::{AcceptedConnection, TrafficCounters};
 use super::client_identity::ClientIdentity;
-use super::metrics::TrafficCounters;
-use crate::etcd::AsyncByteStream;
+use crate::net::byte_stream::AsyncByteStream;
 
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -171,7 +170,7 @@ async fn accept(
 
 /// Runs `serve` for each connection in its own task. After `shutdown`, waits for a grace period and then
 /// cancels the remaining tasks.
-pub(super) async fn serve_each<F>(
+pub(crate) async fn serve_each<F>(
     mut connections: ReceiverStream<io::Result<AcceptedConnection>>,
     shutdown: CancellationToken,
     serve: impl Fn(AcceptedConnection) -> F,

@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::client_identity::ClientIdentity;
-use super::metrics::TrafficCounters;
-use crate::etcd::AsyncByteStream;
+use crate::metric_types::Counter;
+use crate::net::byte_stream::AsyncByteStream;
 
 /// An accepted client connection, with or without TLS.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct AcceptedConnection {
 }
 
 impl AcceptedConnection {
-    pub(super) fn new(
+    pub(crate) fn new(
         stream: Box<dyn AsyncByteStream>,
         client_identity: ClientIdentity,
         traffic: Arc<TrafficCounters>,
@@ -31,12 +31,12 @@ impl AcceptedConnection {
     }
 
     /// Waits for the client's first bytes and returns whether they are the HTTP/2 preface.
-    pub(super) async fn speaks_http2(&mut self) -> io::Result<bool> {
+    pub(crate) async fn speaks_http2(&mut self) -> io::Result<bool> {
         self.inner.speaks_http2().await
     }
 
     /// Returns the identity from the client's certificate.
-    pub(super) fn client_identity(&self) -> &ClientIdentity {
+    pub(crate) fn client_identity(&self) -> &ClientIdentity {
         &self.client_identity
     }
 
@@ -96,4 +96,11 @@ impl AsyncWrite for AcceptedConnection {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(self.inner.get_mut()).poll_shutdown(cx)
     }
+}
+
+/// Counters of the bytes sent and received.
+#[derive(Debug, Default)]
+pub(crate) struct TrafficCounters {
+    pub(crate) received: Counter,
+    pub(crate) sent: Counter,
 }

@@ -10,12 +10,12 @@ pub(crate) struct ClientIdentity(Option<Arc<str>>);
 
 impl ClientIdentity {
     /// Reads the identity from a connection whose TLS handshake has completed.
-    pub(super) fn from_connection(connection: &rustls::ServerConnection) -> Self {
+    pub(crate) fn from_connection(connection: &rustls::ServerConnection) -> Self {
         let leaf = connection.peer_certificates().and_then(|chain| chain.first());
         Self(leaf.and_then(|certificate| common_name(certificate)).map(Arc::from))
     }
 
-    pub(super) fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         self.0.as_deref().filter(|name| !name.is_empty())
     }
 }
