@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::authorizer::AuthorizerCheck;
-use crate::types::Type;
+use crate::scalars::authorizer::AuthorizerCheck;
+use crate::type_system::types::Type;
 
 /// A CEL evaluation error.
 #[doc(alias = "EvalError")]

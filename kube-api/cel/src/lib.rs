@@ -16,6 +16,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # Start here
+//! - [`Environment`] declares variables, each with a [`Type`], and compiles an expression into a [`Program`].
+//! - [`Scope`] binds the variables to [`Value`]s and evaluates programs.
+//! - [`CompileError`] and [`Failure`] are the errors of those two steps.
+//!
 //! # Supported features
 //! The crate supports the core language, `cel.bind`, optional types, one- and two-variable comprehensions,
 //! and the libraries of a v1.35 API server: strings, lists, sets, regex, quantity, semver, IP and CIDR, URL,
@@ -41,42 +46,29 @@
 //! nesting limit. The `cel` crate (and `kube-cel`, which adds Kubernetes' libraries to it) has neither a cost
 //! budget nor a type checker, overflows its stack on 200 nested parentheses, and copies the input data.
 //!
-//! # Modules
-//! `lexer`, `parser` and `names` turn source text into an AST; `check` and `constants` check it, and `cost`
-//! estimates its cost; `evaluate`, `operators`, `macros` and `functions` evaluate it;
-//! `value`, `json` and `types` define values and types, and `declarations` Kubernetes' variables.
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `type_system` | types, their names, and their conversion from OpenAPI schemas |
+//! | `scalars` | strings, timestamps, URLs, semantic versions, named formats and authorization checks |
+//! | `error` | compile errors and evaluation errors |
+//! | `values` | runtime values: equality, sizes, and conversion to strings and JSON |
+//! | `program` | the syntax tree, the table of functions, environments and Kubernetes' variables |
+//! | `interpreter` | the evaluator and its cost budget, operators, macros, and the libraries (`functions`) |
+//! | `compiler` | the lexer, the parser, the type checker (`check`) and the cost estimate (`cost`) |
+//!
+//! A new function needs a row in `program::builtin`, a signature in `compiler::check`, and its code in
+//! `interpreter::functions`.
 
-mod ast;
-mod authorizer;
-mod check;
-mod constants;
-mod cost;
-mod declarations;
-mod environment;
+mod compiler;
 mod error;
-mod evaluate;
-mod format;
-mod functions;
-mod json;
-mod lexer;
-mod macros;
-mod named_format;
-mod names;
-mod nesting;
-mod operators;
-mod parser;
-mod references;
-mod schema;
-mod scope;
-mod semver;
-mod size;
-mod structure;
-mod text;
-mod timestamp;
-mod types;
-mod unordered;
-mod url;
-mod value;
+mod interpreter;
+mod program;
+mod scalars;
+mod type_system;
+mod values;
 
 #[cfg(test)]
 mod tests;
@@ -84,14 +76,14 @@ mod tests;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ForeignObject`")]
 pub use self::ForeignObject as Foreign;
-pub use authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
-pub use environment::{Environment, Program};
 pub use error::{CompileError, Failure};
-pub use schema::escape;
-pub use scope::Scope;
-pub use text::Text;
-pub use types::Type;
-pub use value::{ForeignObject, ForeignPosition, Value};
+pub use interpreter::scope::Scope;
+pub use program::environment::{Environment, Program};
+pub use scalars::authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
+pub use scalars::text::Text;
+pub use type_system::escape::escape;
+pub use type_system::types::Type;
+pub use values::value::{ForeignObject, ForeignPosition, Value};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AuthorizerCheck`")]

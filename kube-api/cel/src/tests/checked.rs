@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
-use crate::check::{Strictness, signatures};
-use crate::functions::BuiltinFunction;
+use crate::compiler::check::signatures;
+use crate::program::builtin::BuiltinFunction;
+use crate::program::environment::Strictness;
 use crate::{Environment, Scope, Type, Value};
 
 fn environment() -> Environment {

@@ -1,0 +1,106 @@
+//! CEL functions on quantities and semantic versions.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use kube_api_values::quantity::{Quantity, parse_nanos};
+
+use super::{BuiltinFunction, FunctionCallResult};
+use crate::error::Failure;
+use crate::scalars::semver::SemanticVersion;
+use crate::values::value::Value;
+
+/// The quantity `1` in nano-units, in which quantities are stored.
+const NANOS_PER_UNIT: i128 = 1_000_000_000;
+
+/// Calls a function that parses a string as a quantity or a semantic version.
+pub(super) fn call_on_string<'d>(
+    function: BuiltinFunction,
+    text: &str,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
+    let version = || match rest {
+        [Value::Bool(true)] => Some(SemanticVersion::parse_normalized(text)),
+        [] | [Value::Bool(false)] => Some(SemanticVersion::parse(text)),
+        _ => None,
+    };
+    Ok(match function {
+        BuiltinFunction::Quantity => {
+            let quantity = text.parse::<Quantity>().map_err(|error| Failure::Error(error.to_string()))?;
+            // Only an amount with a binary suffix is capped.
+            let uncapped = parse_nanos(text).filter(|_| !text.ends_with('i'));
+            Some(Value::Quantity(uncapped.unwrap_or(quantity.nanos())))
+        }
+        BuiltinFunction::IsQuantity => Some(Value::Bool(text.parse::<Quantity>().is_ok())),
+        BuiltinFunction::Semver => match version() {
+            Some(version) => Some(Value::Version(Arc::new(version?))),
+            None => None,
+        },
+        BuiltinFunction::IsSemver => version().map(|version| Value::Bool(version.is_ok())),
+        _ => None,
+    })
+}
+
+pub(super) fn call_on_quantity<'d>(
+    function: BuiltinFunction,
+    amount: i128,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
+    let other = match rest {
+        [] => 0,
+        [Value::Quantity(other)] => *other,
+        [Value::Int(other)] if matches!(function, BuiltinFunction::Add | BuiltinFunction::Sub) => {
+            i128::from(*other) * NANOS_PER_UNIT
+        }
+        _ => return Ok(None),
+    };
+    let integer =
+        (amount % NANOS_PER_UNIT == 0).then(|| i64::try_from(amount / NANOS_PER_UNIT).ok()).flatten();
+    Ok(Some(match function {
+        BuiltinFunction::CompareTo => Value::Int(ordering_to_int(amount.cmp(&other))),
+        BuiltinFunction::IsGreaterThan => Value::Bool(amount > other),
+        BuiltinFunction::IsLessThan => Value::Bool(amount < other),
+        BuiltinFunction::Add => Value::Quantity(amount.saturating_add(other)),
+        BuiltinFunction::Sub => Value::Quantity(amount.saturating_sub(other)),
+        BuiltinFunction::Sign | BuiltinFunction::SignOf => Value::Int(ordering_to_int(amount.cmp(&0))),
+        BuiltinFunction::IsInteger => Value::Bool(integer.is_some()),
+        BuiltinFunction::AsInteger => {
+            let none = || Failure::Error("cannot convert value to integer".to_owned());
+            Value::Int(integer.ok_or_else(none)?)
+        }
+        BuiltinFunction::AsApproximateFloat => Value::Double(to_approximate_float(amount)),
+        _ => return Ok(None),
+    }))
+}
+
+pub(super) fn call_on_semver<'d>(
+    function: BuiltinFunction,
+    version: &SemanticVersion,
+    rest: &[Value<'d>],
+) -> Option<Value<'d>> {
+    let number = |index: usize| Value::Int(i64::try_from(version.numbers[index]).unwrap_or(i64::MAX));
+    match (function, rest) {
+        (BuiltinFunction::Major, []) => Some(number(0)),
+        (BuiltinFunction::Minor, []) => Some(number(1)),
+        (BuiltinFunction::Patch, []) => Some(number(2)),
+        (BuiltinFunction::CompareTo, [Value::Version(other)]) => {
+            Some(Value::Int(ordering_to_int(version.cmp(other))))
+        }
+        (BuiltinFunction::IsGreaterThan, [Value::Version(other)]) => Some(Value::Bool(version > &**other)),
+        (BuiltinFunction::IsLessThan, [Value::Version(other)]) => Some(Value::Bool(version < &**other)),
+        _ => None,
+    }
+}
+
+fn ordering_to_int(order: Ordering) -> i64 {
+    match order {
+        Ordering::Less => -1,
+        Ordering::Equal => 0,
+        Ordering::Greater => 1,
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "approximate is what was asked for")]
+fn to_approximate_float(amount: i128) -> f64 {
+    amount as f64 / 1e9
+}

@@ -1,0 +1,173 @@
+//! CEL's string functions. Indices count characters, not bytes.
+
+use std::sync::Arc;
+
+use super::{BuiltinFunction, FunctionCallResult, regex, to_cel_int};
+use crate::error::Failure;
+use crate::interpreter::evaluate::Evaluator;
+use crate::interpreter::format::{format as formatted, quote};
+use crate::scalars::named_format::NamedFormat;
+use crate::values::value::Value;
+
+pub(super) fn call<'d>(
+    function: BuiltinFunction,
+    evaluator: &mut Evaluator<'d, '_>,
+    text: &str,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
+    Ok(Some(match (function, rest) {
+        (BuiltinFunction::Size | BuiltinFunction::SizeOf, []) => Value::Int(to_cel_int(text.chars().count())),
+        (BuiltinFunction::LowerAscii, []) => Value::text(text.to_ascii_lowercase()),
+        (BuiltinFunction::UpperAscii, []) => Value::text(text.to_ascii_uppercase()),
+        (BuiltinFunction::Trim, []) => Value::text(text.trim()),
+        (BuiltinFunction::Quote, []) => Value::text(quote(text)),
+        (BuiltinFunction::Contains, [Value::Text(other)]) => Value::Bool(text.contains(&**other)),
+        (BuiltinFunction::StartsWith, [Value::Text(other)]) => Value::Bool(text.starts_with(&**other)),
+        (BuiltinFunction::EndsWith, [Value::Text(other)]) => Value::Bool(text.ends_with(&**other)),
+        (BuiltinFunction::Split, [Value::Text(at)]) => split(evaluator, text, at, -1)?,
+        (BuiltinFunction::Split, [Value::Text(at), Value::Int(limit)]) => split(evaluator, text, at, *limit)?,
+        (BuiltinFunction::Replace, [Value::Text(from), Value::Text(to)]) => {
+            replace(evaluator, text, from, to, None)?
+        }
+        (BuiltinFunction::Replace, [Value::Text(from), Value::Text(to), Value::Int(times)]) => {
+            replace(evaluator, text, from, to, usize::try_from(*times).ok())?
+        }
+        (BuiltinFunction::Format, [values]) if values.is_list() => {
+            let values = values.elements().unwrap_or_default();
+            // A formatted number may have up to 100 digits.
+            evaluator.charge_alloc(text.len().saturating_add(values.len().saturating_mul(100)))?;
+            Value::text(formatted(text, &values)?)
+        }
+        (BuiltinFunction::EscapeKey, []) => Value::text(text.replace('~', "~0").replace('/', "~1")),
+        (
+            BuiltinFunction::Substring
+            | BuiltinFunction::CharAt
+            | BuiltinFunction::IndexOf
+            | BuiltinFunction::LastIndexOf,
+            _,
+        ) => {
+            return call_with_indices(function, text, rest);
+        }
+        _ => return regex::call(function, evaluator, text, rest),
+    }))
+}
+
+/// Calls a string function that uses character indices: `indexOf`, `lastIndexOf`, `substring` or `charAt`.
+fn call_with_indices<'d>(
+    function: BuiltinFunction,
+    text: &str,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
+    let count = || text.chars().count();
+    let part =
+        |from: usize, to: usize| Value::text(text.chars().skip(from).take(to - from).collect::<String>());
+    Ok(Some(match (function, rest) {
+        (BuiltinFunction::IndexOf, [Value::Text(part)]) => Value::Int(index_of(text, part, 0)?),
+        (BuiltinFunction::IndexOf, [Value::Text(part), Value::Int(from)]) => {
+            Value::Int(index_of(text, part, *from)?)
+        }
+        (BuiltinFunction::LastIndexOf, [Value::Text(part)]) => {
+            let last = if part.is_empty() { to_cel_int(count()) } else { to_cel_int(count()) - 1 };
+            Value::Int(if text.len() < part.len() { -1 } else { last_index_of(text, part, last)? })
+        }
+        (BuiltinFunction::LastIndexOf, [Value::Text(part), Value::Int(to)]) => {
+            Value::Int(last_index_of(text, part, *to)?)
+        }
+        (BuiltinFunction::Substring, [Value::Int(from)]) => part(checked_index(*from, count())?, count()),
+        (BuiltinFunction::Substring, [Value::Int(from), Value::Int(to)]) => {
+            if from > to {
+                let text = format!("invalid substring range. start: {from}, end: {to}");
+                return Err(text.into());
+            }
+            part(checked_index(*from, count())?, checked_index(*to, count())?)
+        }
+        (BuiltinFunction::CharAt, [Value::Int(at)]) => {
+            let at = checked_index(*at, count())?;
+            part(at, at + 1)
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// Implements `validate` on a named format: an optional list of error messages, which is absent if the string
+/// is valid.
+pub(super) fn validate_format<'d>(
+    function: BuiltinFunction,
+    format: NamedFormat,
+    rest: &[Value<'d>],
+) -> Option<Value<'d>> {
+    let (BuiltinFunction::Validate, [Value::Text(text)]) = (function, rest) else { return None };
+    let errors: Vec<_> = format.validate(text).into_iter().map(Value::text).collect();
+    Some(Value::Optional((!errors.is_empty()).then(|| Arc::new(Value::list(errors)))))
+}
+
+fn out_of_range_error(index: i64) -> Failure {
+    Failure::Error(format!("index out of range: {index}"))
+}
+
+fn checked_index(index: i64, max: usize) -> Result<usize, Failure> {
+    usize::try_from(index).ok().filter(|place| *place <= max).ok_or_else(|| out_of_range_error(index))
+}
+
+/// Replaces up to `times` occurrences of `from` with `to`; all occurrences if `times` is `None`.
+fn replace<'d>(
+    evaluator: &mut Evaluator<'d, '_>,
+    text: &str,
+    from: &str,
+    to: &str,
+    times: Option<usize>,
+) -> Result<Value<'d>, Failure> {
+    // The empty string matches at every position.
+    let found = if from.is_empty() { text.len() + 1 } else { text.matches(from).count() };
+    let times = times.map_or(found, |times| times.min(found));
+    evaluator.charge_alloc(text.len().saturating_add(times.saturating_mul(to.len())))?;
+    Ok(Value::text(text.replacen(from, to, times)))
+}
+
+/// Splits a string into at most `limit` parts; a negative limit means no limit.
+fn split<'d>(
+    evaluator: &mut Evaluator<'d, '_>,
+    text: &str,
+    separator: &str,
+    limit: i64,
+) -> Result<Value<'d>, Failure> {
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    evaluator.charge_alloc(text.len() + 10 * text.matches(separator).take(limit).count())?;
+    if !separator.is_empty() {
+        return Ok(Value::list(text.splitn(limit, separator).map(Value::text).collect()));
+    }
+    // An empty separator splits into single characters, with the remainder in the last part.
+    let single = limit.saturating_sub(1).min(text.chars().count());
+    let end = text.char_indices().nth(single).map_or(text.len(), |(end, _)| end);
+    let rest = text.get(end..).filter(|rest| limit > 0 && !rest.is_empty());
+    let chars = text.chars().take(single).map(|char| Value::text(char.to_string()));
+    Ok(Value::list(chars.chain(rest.map(Value::text)).collect()))
+}
+
+fn chars_before(text: &str, at: usize) -> i64 {
+    to_cel_int(text.get(..at).map_or(0, |before| before.chars().count()))
+}
+
+/// Returns the character index of the first occurrence of `part` at or after `from`, or -1.
+fn index_of(text: &str, part: &str, from: i64) -> Result<i64, Failure> {
+    if part.is_empty() {
+        return Ok(from);
+    }
+    let index = usize::try_from(from).map_err(|_| out_of_range_error(from))?;
+    let Some((start, _)) = text.char_indices().nth(index) else { return Ok(-1) };
+    let found = text.get(start..).and_then(|rest| rest.find(part));
+    Ok(found.map_or(-1, |at| chars_before(text, start + at)))
+}
+
+/// Returns the character index of the last occurrence of `part` at or before `to`, or -1.
+fn last_index_of(text: &str, part: &str, to: i64) -> Result<i64, Failure> {
+    if part.is_empty() {
+        return Ok(to);
+    }
+    let index = usize::try_from(to).map_err(|_| out_of_range_error(to))?;
+    let Some((start, _)) = text.char_indices().nth(index) else { return Ok(-1) };
+    let end = start.saturating_add(part.len()).min(text.len());
+    let end = text.floor_char_boundary(end);
+    let found = text.get(..end).and_then(|front| front.rfind(part));
+    Ok(found.map_or(-1, |at| chars_before(text, at)))
+}

@@ -1,0 +1,142 @@
+//! Evaluates CEL's comprehension macros, such as `all`, `map` and `filter`.
+
+use std::sync::Arc;
+
+use crate::error::Failure;
+use crate::interpreter::evaluate::{EvalResult, Evaluator, no_overload};
+use crate::interpreter::functions::sort_by_keys;
+use crate::program::ast::{Comprehension, Expr, MacroKind};
+use crate::values::size::value_size;
+use crate::values::value::Value;
+
+/// The variables of one iteration of a comprehension: an element, or an index or key with its value.
+type IterationVariables<'d> = (Value<'d>, Option<Value<'d>>);
+
+impl<'d> Evaluator<'d, '_> {
+    pub(crate) fn eval_comprehension(&mut self, comprehension: &Comprehension) -> EvalResult<'d> {
+        let Comprehension { kind, range: over, condition, body, has_two_variables: pairs } = comprehension;
+        let over = self.eval(over)?;
+        if matches!(kind, MacroKind::OptMap | MacroKind::OptFlatMap) {
+            return self.map_optional(over, *kind == MacroKind::OptFlatMap, body);
+        }
+        if *pairs || over.is_list() {
+            self.charge_decoding(&over)?;
+        }
+        let mut iterations = collect_iterations(&over, *pairs)?;
+        let collects =
+            !matches!(kind, MacroKind::All | MacroKind::Exists | MacroKind::ExistsOne | MacroKind::Filter);
+        self.charge_alloc(if collects { 10 * iterations.len() } else { iterations.len() })?;
+        if let Some(condition) = condition {
+            iterations = self.filter_iterations(iterations, condition)?;
+        }
+        match kind {
+            MacroKind::All => self.short_circuit(iterations.into_iter(), false, |evaluator, iteration| {
+                evaluator.eval_predicate(iteration, body)
+            }),
+            MacroKind::Exists => self.short_circuit(iterations.into_iter(), true, |evaluator, iteration| {
+                evaluator.eval_predicate(iteration, body)
+            }),
+            MacroKind::ExistsOne => Ok(Value::Bool(self.filter_iterations(iterations, body)?.len() == 1)),
+            MacroKind::Filter => {
+                let matching = self.filter_iterations(iterations, body)?;
+                self.charge_alloc(10 * matching.len())?;
+                Ok(Value::list(matching.into_iter().map(|(element, _)| element).collect()))
+            }
+            MacroKind::Map => Ok(Value::list(self.map_iterations(iterations, body)?)),
+            MacroKind::SortBy => {
+                let elements = iterations.iter().map(|(element, _)| element.clone()).collect();
+                let keys = self.map_iterations(iterations, body)?;
+                sort_by_keys(self, elements, keys)
+            }
+            MacroKind::TransformMap => {
+                let keys: Vec<_> = iterations.iter().map(|(key, _)| key.clone()).collect();
+                let values = self.map_iterations(iterations, body)?;
+                Ok(Value::Map(Arc::new(keys.into_iter().zip(values).collect())))
+            }
+            MacroKind::TransformMapEntry => self.transform_map_entries(iterations, body),
+            MacroKind::OptMap | MacroKind::OptFlatMap => Err(no_overload()),
+        }
+    }
+
+    /// Evaluates `body` with the variables of one iteration.
+    fn eval_iteration(&mut self, (first, second): IterationVariables<'d>, body: &Expr) -> EvalResult<'d> {
+        match second {
+            Some(second) => self.eval_with_locals([first, second], body),
+            None => self.eval_with_locals([first], body),
+        }
+    }
+
+    /// Evaluates one iteration of `all` or `exists`. Upstream charges 3 units or more per iteration, and this
+    /// charges slightly less: expressions that upstream accepts stay within the limit, and those far above
+    /// its limit are rejected here too.
+    fn eval_predicate(&mut self, iteration: IterationVariables<'d>, body: &Expr) -> EvalResult<'d> {
+        self.charge_read(200)?;
+        self.eval_iteration(iteration, body)
+    }
+
+    fn map_iterations(
+        &mut self,
+        iterations: Vec<IterationVariables<'d>>,
+        body: &Expr,
+    ) -> Result<Vec<Value<'d>>, Failure> {
+        iterations.into_iter().map(|iteration| self.eval_iteration(iteration, body)).collect()
+    }
+
+    fn filter_iterations(
+        &mut self,
+        iterations: Vec<IterationVariables<'d>>,
+        condition: &Expr,
+    ) -> Result<Vec<IterationVariables<'d>>, Failure> {
+        let mut matching = Vec::new();
+        for iteration in iterations {
+            match self.eval_iteration(iteration.clone(), condition)? {
+                Value::Bool(true) => matching.push(iteration),
+                Value::Bool(false) => {}
+                _ => return Err(no_overload()),
+            }
+        }
+        Ok(matching)
+    }
+
+    /// Implements `transformMapEntry`: merges the maps that the iterations produce. A duplicate key is an error.
+    fn transform_map_entries(
+        &mut self,
+        iterations: Vec<IterationVariables<'d>>,
+        body: &Expr,
+    ) -> EvalResult<'d> {
+        let mut entries: Vec<(Value<'d>, Value<'d>)> = Vec::new();
+        for iteration in iterations {
+            let more = self.eval_iteration(iteration, body)?;
+            self.charge_decoding(&more)?;
+            for (key, value) in &more.pairs()?.filter(|_| more.is_map()).ok_or_else(no_overload)? {
+                self.charge_alloc(value_size(key).saturating_add(10).saturating_mul(entries.len()))?;
+                if entries.iter().any(|(other, _)| other.equals(key)) {
+                    let key = crate::interpreter::format::format_as_string(key)?;
+                    return Err(format!("insert failed: key {key} already exists").into());
+                }
+                entries.push((key.clone(), value.clone()));
+            }
+        }
+        Ok(Value::Map(Arc::new(entries)))
+    }
+
+    /// Implements `optMap`, or `optFlatMap` if `flat` is set, in which case `body` must itself yield an optional.
+    fn map_optional(&mut self, over: Value<'d>, flat: bool, body: &Expr) -> EvalResult<'d> {
+        let Value::Optional(inner) = over else { return Err(no_overload()) };
+        let Some(inner) = inner else { return Ok(Value::Optional(None)) };
+        match (self.eval_with_locals([(*inner).clone()], body)?, flat) {
+            (found @ Value::Optional(_), true) => Ok(found),
+            (_, true) => Err(no_overload()),
+            (found, false) => Ok(Value::Optional(Some(Arc::new(found)))),
+        }
+    }
+}
+
+fn collect_iterations<'d>(over: &Value<'d>, pairs: bool) -> Result<Vec<IterationVariables<'d>>, Failure> {
+    if pairs {
+        let pairs = over.pairs()?.ok_or_else(no_overload)?;
+        return Ok(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect());
+    }
+    let elements = over.elements().ok_or_else(no_overload)?;
+    Ok(elements.into_iter().map(|element| (element, None)).collect())
+}
