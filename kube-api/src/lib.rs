@@ -19,6 +19,11 @@
 //! # }
 //! ```
 //!
+//! # Start here
+//! - [`ApiServer`] is the service. [`Builder`] creates it over a store, with a [`Config`].
+//! - [`ApiServer::as_user`] gives an in-process client the identity of a [`User`]; [`serve`] serves HTTPS.
+//! - [`Error`] is an error response.
+//!
 //! # What it serves
 //! - The API of Kubernetes 1.35, or of a later version ([`Level`]) selected with [`Builder::level`].
 //! - Kubernetes' stable kinds, custom resources defined by CRDs, and the embedding application's own kinds
@@ -80,14 +85,24 @@
 //! deleted; the next write removes the malformed parts and returns a warning.
 //!
 //! # Map
-//! - [`ApiServer`] is the service, [`Config`] its settings, and [`Error`] its error responses.
-//! - The layers, from top to bottom, each using only those below it: `server` (the handler chain and routes),
-//!   `extension` (CRDs, aggregation, peers) and `bootstrap`, `registry` (one implementation of each verb), `policy`
-//!   ([`auth`], [`admission`], [`audit`], flow control), `catalog` (the currently served kinds,
-//!   [`discovery`], [`openapi`]) and `net` ([`serve`], [`node`], webhook calls).
-//! - The lowest layers are separate crates, re-exported here: `kube-api-storage` (watch cache, [`request`],
-//!   [`encrypt`]), `kube-api-kinds` ([`kinds`], [`table`], [`convert`], server-side apply), `kube-api-schema`
-//!   ([`schema`], [`decode`], [`patch`], [`selector`], [`field`]) and `kube-api-pki` ([`pki`], [`token`]).
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `kube-api-schema` | encodings, patches and errors: [`schema`], [`decode`], [`patch`], [`selector`], [`field`] |
+//! | `kube-api-kinds` | each kind's defaults, validation and columns, and server-side apply: [`kinds`], [`table`], [`convert`] |
+//! | `kube-api-http` | [`Config`], [`User`], and the parsing of a [`request`] |
+//! | `kube-api-storage` | storage keys, the watch cache, response encodings, [`encrypt`] |
+//! | `kube-api-pki` | certificates ([`pki`]) and service account tokens ([`token`]) |
+//! | `net` | the listener ([`serve`]), connections to kubelets ([`node`]), webhook calls, [`egress`] |
+//! | `catalog` | the currently served kinds and their caches, [`discovery`], [`openapi`] |
+//! | `policy` | [`auth`], [`admission`], [`audit`] and flow control |
+//! | `registry` | one implementation of each verb, shared by all kinds |
+//! | `bootstrap` | the objects that a new cluster starts with |
+//! | `extension` | APIs that come and go at runtime: CRDs, aggregation, peers |
+//! | `server` | the [`Builder`], the handler chain and the routes |
+//!
+//! The first five are separate crates, which this one re-exports.
 
 mod bootstrap;
 mod catalog;

@@ -13,6 +13,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # Start here
 //! | module | counterpart in Go |
 //! |---|---|
 //! | [`regexp`] | `regexp` |
@@ -22,6 +23,8 @@
 //! | [`base64`] | `StdEncoding` of `encoding/base64` |
 //! | [`duration`] | `time.Duration` |
 //! | [`url`] | the escaping functions of `net/url` |
+//!
+//! For our own components, `file` replaces files atomically, and `zpages` renders `/statusz` and `/flagz`.
 
 pub mod base64;
 pub mod duration;

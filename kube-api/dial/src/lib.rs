@@ -17,6 +17,7 @@
 //! # Ok::<_, std::io::Error>(())
 //! ```
 //!
+//! # Start here
 //! | item | purpose |
 //! |---|---|
 //! | [`connect`] | a TCP connection to the first address of a host that answers (Happy Eyeballs) |
@@ -25,6 +26,17 @@
 //! | [`Proxy`] | one proxy (`http`, `https`, `socks5`), and tunnels through it |
 //! | [`Stream`] | a direct or proxied connection; also usable with hyper's pooling client |
 //! | [`Verifier`] | verifies servers' and clients' certificates for rustls |
+//!
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `happy_eyeballs`, `host_network` | TCP connections, also from another network namespace |
+//! | `leaf`, `ecdsa`, `trust_store`, `verifier`, `client_verifier` | certificate verification |
+//! | `record_tracker`, `tls`, `stream`, `authority` | established connections, and the rewriting of HTTP/2's `:authority` |
+//! | `no_proxy`, `proxy`, `proxies` | tunnels through a proxy, and the choice of one |
+//! | `dialer`, `grpc` | replaceable dialers, and gRPC channels over them |
 
 mod authority;
 mod client_verifier;

@@ -3,12 +3,15 @@
 //!
 //! A layer of `kube-api`, which re-exports it. It opens no socket and touches no store.
 //!
+//! # Start here
 //! | module | purpose |
 //! |---|---|
 //! | [`config`] | the server's settings |
 //! | [`request`] | parses a request's path, query parameters and `Accept` header |
 //! | [`user`] | the user who sent a request |
 //! | [`body`] | the body of a response |
+//!
+//! Below these, `format` has the response formats and encodes a single document in each.
 
 pub mod body;
 pub mod config;

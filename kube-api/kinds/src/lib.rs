@@ -3,14 +3,33 @@
 //! This crate is a layer of `kube-api`, which re-exports it. It has no storage or HTTP server, so a linter or
 //! an admission webhook can use it on its own.
 //!
-//! - [`kinds`] has the table of built-in kinds, and [`Kind::from_crd`](kinds::Kind::from_crd) for custom resources.
-//! - [`table`] prints objects as `kubectl get` does.
-//! - [`convert`] is the extension point for conversion between API versions, and [`lookup`] gives converters
-//!   read access to objects.
-//! - `crd` validates CRDs and custom resources, `rules` evaluates their CEL rules, and `apply` implements
-//!   server-side apply and field managers.
+//! # Start here
+//! - [`Kinds`](kinds::Kinds) is the table of kinds, and a [`Kind`](kinds::Kind) defaults and validates objects.
+//! - [`Kind::from_crd`](kinds::Kind::from_crd) builds the kinds of a custom resource.
+//! - [`Strategy`](kinds::Strategy) adds a kind's own rules, and [`Converter`](convert::Converter) converts its versions.
+//! - [`table()`](table::table) prints objects as `kubectl get` does.
+//!
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `labels`, `json_path`, `shared_map`, `admission_context` | label and annotation checks, JSONPath, a copy-on-write map, a request's warnings |
+//! | `columns` | the printer columns of each built-in kind |
+//! | `rules` | the CEL validation rules of CRDs |
+//! | `crd` | validation of CRDs; pruning, defaulting and validation by their schemas |
+//! | [`kinds`] | the built-in kinds, with their defaults and strategies (`rules`) and validation (`validate`) |
+//! | [`convert`], [`lookup`] | the traits for version conversion and for reading other objects |
+//! | [`table`] | `Table` and `PartialObjectMetadata` responses |
+//! | `custom_resource` | the kinds and the strategy that a CRD defines |
+//! | `apply` | server-side apply and field managers |
+//!
+//! The exception is that `kinds`, `convert` and `lookup` refer to each other: a kind names its converter, which may
+//! look up other kinds.
 
+mod columns;
 pub mod convert;
+mod json_path;
 pub mod kinds;
 pub mod lookup;
 pub mod table;
@@ -22,6 +41,9 @@ pub mod admission_context;
 pub mod apply;
 #[doc(hidden)]
 pub mod crd;
+#[doc(hidden)]
+pub mod custom_resource;
+mod labels;
 mod rules;
 #[doc(hidden)]
 pub mod shared_map;

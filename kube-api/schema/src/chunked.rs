@@ -4,35 +4,10 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use crate::json_writer::{self, FieldOrder};
+pub use crate::list_item::ChunkedListItem;
 
 /// The size of one response chunk, in bytes. A client that stops reading leaves only a few chunks buffered.
 pub const CHUNK_SIZE: usize = 16 * 1024;
-
-/// An encoded item of a [`ChunkedList`].
-pub trait ChunkedListItem {
-    /// Returns the item's encoded length in bytes.
-    fn length(&self) -> usize;
-
-    /// Appends the whole item to `out`.
-    fn write(&self, out: &mut Vec<u8>);
-
-    /// Appends the start of the item to `head`, and returns the rest without copying it.
-    fn split(self, head: &mut Vec<u8>) -> Bytes;
-}
-
-impl ChunkedListItem for Bytes {
-    fn length(&self) -> usize {
-        self.len()
-    }
-
-    fn write(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self);
-    }
-
-    fn split(self, _: &mut Vec<u8>) -> Bytes {
-        self
-    }
-}
 
 /// An iterator over the byte chunks of a list: a head, the items with separators, and a tail.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 
 use crate::budget::MemoryBudgetExceeded;
-use crate::decode::DecodeError;
+use crate::decode_error::DecodeError;
 use crate::field::FieldError;
 
 /// The result of an API request.

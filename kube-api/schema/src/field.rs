@@ -4,6 +4,14 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::budget::{self, MemoryCost};
+
+/// The minimum bytes charged per error, which keeps the number of errors below 100,000.
+const MIN_ERROR_BYTES: usize = 256;
+/// Limits on the errors in a response: their number, and their text size excluding the first error.
+const MAX_REPORTED_ERRORS: usize = 1000;
+const MAX_REPORTED_BYTES: usize = 1 << 20;
+
 /// The type of a field validation error, like upstream's `field.ErrorType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -80,7 +88,7 @@ pub struct FieldError {
 
 impl FieldError {
     fn new(kind: FieldErrorKind, path: impl Into<String>, value: Option<Value>, detail: String) -> Self {
-        crate::budget::errors::charge_error(Self { kind, path: path.into(), value, detail })
+        charge_error(Self { kind, path: path.into(), value, detail })
     }
 
     /// Creates an error for a missing required value.
@@ -201,6 +209,54 @@ impl fmt::Display for FieldError {
 }
 
 impl std::error::Error for FieldError {}
+
+/// Runs a validation under the memory budget for validation errors. Exceeding the budget always fails the
+/// validation, even if no errors remain, because some may have been missed.
+#[doc(hidden)]
+pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
+    let (mut errors, within_budget) = budget::errors::run_limited(step);
+    if !within_budget {
+        errors.retain(|error| !error.path.is_empty());
+    }
+    let mut bytes = 0;
+    let fits = |error: &&FieldError| {
+        bytes += cost(error).text;
+        bytes <= MAX_REPORTED_BYTES
+    };
+    let reported = 1 + errors.iter().take(MAX_REPORTED_ERRORS).skip(1).take_while(fits).count();
+    if !within_budget || errors.len() > reported {
+        errors.truncate(reported);
+        let detail = "too many errors, the rest is not shown".to_owned();
+        errors.push(FieldError {
+            kind: FieldErrorKind::TooMany,
+            path: "<nil>".to_owned(),
+            value: None,
+            detail,
+        });
+    }
+    errors
+}
+
+/// Charges a validation error to the memory budget and returns the error, or an empty placeholder once the
+/// budget is exhausted.
+#[doc(hidden)]
+pub fn charge_error(error: FieldError) -> FieldError {
+    if budget::errors::spend(|| cost(&error)) {
+        return error;
+    }
+    FieldError { kind: error.kind, path: String::new(), value: None, detail: String::new() }
+}
+
+/// Returns the estimated memory usage of an error, in bytes.
+#[doc(hidden)]
+pub fn error_size(error: &FieldError) -> usize {
+    cost(error).memory
+}
+
+fn cost(error: &FieldError) -> MemoryCost {
+    let value = MemoryCost::of(error.value.as_ref().unwrap_or(&Value::Null));
+    value + MemoryCost::string((error.path.len() + error.detail.len()).max(MIN_ERROR_BYTES))
+}
 
 #[cfg(test)]
 mod tests {

@@ -12,11 +12,10 @@ use serde_json::{Map, Value};
 use crate::error::{Error, Result};
 use crate::json_writer::{FieldOrder, JsonWriter};
 use crate::pointer::{JsonLookupExt, map_key};
-use crate::scanner::{JsonScanner, plain_length};
-use crate::versioned_object::VersionedObject;
+use crate::scanner::JsonScanner;
+use crate::versioned_object::{VersionedObject, metadata_start};
 use crate::{managed_fields, nesting};
 
-const METADATA_PREFIX: &[u8] = b"\"metadata\":{";
 /// The fields that every stored object starts with, in order.
 const LEADING_FIELDS: [&str; 3] = ["kind", "apiVersion", "metadata"];
 /// Metadata fields that are never stored.
@@ -116,29 +115,6 @@ fn sorted_managed_fields(json: &mut JsonScanner<'_>) -> Option<String> {
     let mut entries = Vec::with_capacity(json.rest().len().min(4096));
     managed_fields::copy(json, &managed_fields::BY_NAME, &mut entries)?;
     String::from_utf8(entries).ok()
-}
-
-/// Returns the byte offset of the first field in `metadata`, or 0 if there is no `metadata`.
-fn metadata_start(object: &[u8]) -> usize {
-    let mut after_braces = (1..).zip(object).filter(|(_, byte)| **byte == b'{').map(|(at, _)| at);
-    after_braces.find(|at| object[..*at].ends_with(METADATA_PREFIX)).unwrap_or(0)
-}
-
-/// Returns the byte offset at which `resourceVersion` belongs, or 0 if there is no `metadata`.
-pub(crate) fn version_offset(object: &[u8]) -> usize {
-    let rest = &object[metadata_start(object)..];
-    let rest = after_field(rest, b"\"name\":\"").unwrap_or(rest);
-    let rest = after_field(rest, b"\"generateName\":\"").unwrap_or(rest);
-    let rest = after_field(rest, b"\"namespace\":\"").unwrap_or(rest);
-    let rest = after_field(rest, b"\"uid\":\"").unwrap_or(rest);
-    object.len() - rest.len()
-}
-
-/// Skips a field with a plain string, and the comma after it.
-#[inline]
-fn after_field<'j, const N: usize>(json: &'j [u8], prefix: &[u8; N]) -> Option<&'j [u8]> {
-    let text = json.strip_prefix(prefix)?;
-    text.get(plain_length(text)..)?.strip_prefix(b"\",")
 }
 
 /// Returns the stored JSON with `resourceVersion` spliced in, as clients read it.

@@ -6,9 +6,9 @@ use bytes::{Buf, Bytes};
 use kube_store::Revision;
 
 use crate::chunked::{CHUNK_SIZE, ChunkedListItem};
-use crate::object::version_offset;
-use crate::scanner::JsonScanner;
+use crate::scanner::{JsonScanner, plain_length};
 
+const METADATA_PREFIX: &[u8] = b"\"metadata\":{";
 /// The JSON prefix of the `resourceVersion` field, which is inserted into `metadata`.
 const VERSION_PREFIX: &[u8] = b"\"resourceVersion\":\"";
 /// The maximum length of the inserted field: the prefix, the number, a quote and a comma.
@@ -145,6 +145,29 @@ impl ChunkedListItem for JsonListItem {
         head.extend(self.needs_brace.then_some(b'{'));
         self.rest.split(head)
     }
+}
+
+/// Returns the byte offset of the first field in `metadata`, or 0 if there is no `metadata`.
+pub(crate) fn metadata_start(object: &[u8]) -> usize {
+    let mut after_braces = (1..).zip(object).filter(|(_, byte)| **byte == b'{').map(|(at, _)| at);
+    after_braces.find(|at| object[..*at].ends_with(METADATA_PREFIX)).unwrap_or(0)
+}
+
+/// Returns the byte offset at which `resourceVersion` belongs, or 0 if there is no `metadata`.
+fn version_offset(object: &[u8]) -> usize {
+    let rest = &object[metadata_start(object)..];
+    let rest = after_field(rest, b"\"name\":\"").unwrap_or(rest);
+    let rest = after_field(rest, b"\"generateName\":\"").unwrap_or(rest);
+    let rest = after_field(rest, b"\"namespace\":\"").unwrap_or(rest);
+    let rest = after_field(rest, b"\"uid\":\"").unwrap_or(rest);
+    object.len() - rest.len()
+}
+
+/// Skips a field with a plain string, and the comma after it.
+#[inline]
+fn after_field<'j, const N: usize>(json: &'j [u8], prefix: &[u8; N]) -> Option<&'j [u8]> {
+    let text = json.strip_prefix(prefix)?;
+    text.get(plain_length(text)..)?.strip_prefix(b"\",")
 }
 
 #[cfg(test)]

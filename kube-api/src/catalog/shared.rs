@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_http::config::Config;
-use kube_api_kinds::crd::crd_kinds::CrdKinds;
 use kube_api_kinds::crd::definition::version_priority;
+use kube_api_kinds::custom_resource::crd_kinds::CrdKinds;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_kinds::shared_map::SharedMap;
 use kube_api_storage::cache::{WatchCache, kind_for_cache};

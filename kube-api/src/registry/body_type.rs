@@ -123,7 +123,7 @@ impl<'k> ExpectedBodyKind<'k> {
 
     /// Runs a validation with a cap on the number of errors.
     pub(crate) fn validate(&self, name: &str, step: impl FnOnce() -> Vec<FieldError>) -> Result<()> {
-        self.fail_if_invalid(name, budget::errors::with_error_budget(step))
+        self.fail_if_invalid(name, kube_api_schema::field::with_error_budget(step))
     }
 
     /// Returns an `Invalid` error if `errors` is not empty.

@@ -3,10 +3,22 @@
 //!
 //! This crate is a layer of `kube-api`, which re-exports it. It does no authorization, admission or validation.
 //!
-//! - [`encrypt`] wraps a store according to an `EncryptionConfiguration`.
-//! - `keys` builds storage keys, `cache` is the watch cache, and `encode` encodes responses. `survey` checks
-//!   a store before the first write, `level` records its Kubernetes version, `stock` translates to upstream's
-//!   keys and encodings, `reload` watches configuration files, and `grpc` calls plugins.
+//! # Start here
+//! [`Encryption`](encrypt::Encryption) holds the keys of an `EncryptionConfiguration`. The other modules serve only
+//! `kube-api`.
+//!
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `metrics`, `reload`, `grpc` | metric types, reloading of configuration files, calls to plugins |
+//! | `keys`, `stored`, `store_lookup` | storage keys, and reading single objects |
+//! | `level`, `stock` | the store's Kubernetes version, and translation to upstream's keys and encodings |
+//! | [`encrypt`] | encryption at rest, with local keys or a KMS provider |
+//! | `survey` | the check of a store before the first write |
+//! | `cache` | the watch cache: lists, watches, bookmarks and indexes |
+//! | `encode` | responses, lists and watch events in the client's format |
 
 pub mod encrypt;
 

@@ -16,12 +16,23 @@
 //! # }
 //! ```
 //!
+//! # Start here
 //! | item | purpose |
 //! |---|---|
 //! | [`TracingConfig`] | the collector's address and the sampling rate |
 //! | [`Tracer`] | starts traces, or continues a caller's, and exports their spans |
 //! | [`Span`] | one timed operation; the current one belongs to the task |
 //! | `testing` | a collector for tests |
+//!
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `config`, `context`, `otlp` | the settings, the W3C headers, and the OTLP messages |
+//! | `exporter` | batching, and the connection to the collector |
+//! | `tracer_state` | sampling, IDs and timestamps |
+//! | `span`, `tracer` | spans with their attributes, and the start of traces |
 
 mod config;
 mod context;
@@ -33,6 +44,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod tracer;
+mod tracer_state;
 
 pub use config::{ConfigError, TracingConfig};
 pub use span::Span;

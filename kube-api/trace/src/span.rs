@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::context::SpanContext;
 use crate::otlp::{self, KeyValue, Link, STATUS_ERROR, SpanKind, Status, truncated};
-use crate::tracer::TracerState;
+use crate::tracer_state::TracerState;
 
 tokio::task_local! {
     static CURRENT: Span;

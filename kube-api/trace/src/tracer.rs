@@ -9,10 +9,10 @@ use kube_api_clock::Clock;
 use kube_api_dial::Dialer;
 use parking_lot::Mutex;
 
-use crate::config::ALWAYS;
 use crate::context::SpanContext;
 use crate::exporter::{EXPORT_TIMEOUT, Exporter};
 use crate::otlp::{KeyValue, Resource, SpanKind};
+use crate::tracer_state::TracerState;
 use crate::{ConfigError, Span, TracingConfig};
 
 /// Starts traces and exports their spans. Cheap to clone. The default tracer is disabled.
@@ -52,14 +52,6 @@ pub enum Caller {
     Trusted,
     /// A new trace is started, with a link to the caller's.
     Untrusted,
-}
-
-#[derive(Debug)]
-pub(crate) struct TracerState {
-    sampling_rate: i32,
-    rng: Mutex<fastrand::Rng>,
-    clock: Clock,
-    pub(crate) exporter: Arc<Exporter>,
 }
 
 impl Tracer {
@@ -115,23 +107,5 @@ impl Tracer {
         if let Some(state) = &self.0 {
             let _elapsed = tokio::time::timeout(EXPORT_TIMEOUT, Box::pin(state.exporter.export())).await;
         }
-    }
-}
-
-impl TracerState {
-    /// Returns the context of a trace that has no span yet.
-    fn new_trace(&self) -> SpanContext {
-        let mut rng = self.rng.lock();
-        let trace_id = rng.u128(1..);
-        let is_sampled = rng.i32(0..ALWAYS) < self.sampling_rate;
-        SpanContext { trace_id, is_sampled, ..SpanContext::default() }
-    }
-
-    pub(crate) fn new_span_id(&self) -> u64 {
-        self.rng.lock().u64(1..)
-    }
-
-    pub(crate) fn unix_nanos(&self, at: tokio::time::Instant) -> u64 {
-        u64::try_from(self.clock.at(at).as_nanosecond()).unwrap_or_default()
     }
 }

@@ -13,6 +13,7 @@
 //! assert_eq!(usage["pods"].to_string(), "1");
 //! ```
 //!
+//! # Start here
 //! | module | purpose |
 //! |---|---|
 //! | [`quantity`] | quantities such as `500m` and `1Gi`: parsing, comparison and canonical form |
@@ -21,6 +22,9 @@
 //! | [`taint`] | matching of tolerations |
 //! | [`totals`] | a pod's resources, totalled over its containers |
 //! | [`quota`] | an object's `ResourceQuota` usage, and whether the quota applies to it |
+//!
+//! `quota` builds on `totals`, and that on `quantity`. For our own components, `cron` parses a CronJob's schedule,
+//! `eviction` applies PodDisruptionBudgets, and `quote` quotes strings as Go does.
 
 pub mod names;
 pub mod quantity;

@@ -1,5 +1,5 @@
 #[rustfmt::skip]
-#[path = "../../../../kube-api/kinds/src/crd/json_path.rs"]
+#[path = "../../../../kube-api/kinds/src/json_path.rs"]
 mod parser;
 
 use serde_json::{Value, json};

@@ -6,15 +6,15 @@ use kube_api_schema::object::text;
 use serde_json::{Value, json};
 
 use super::definition::items;
-use super::json_path::JsonPath;
-use crate::table::{Column, Printer};
+use crate::columns::{Column, Printer};
+use crate::json_path::JsonPath;
 
 pub(super) const TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 pub(super) const FORMATS: [&str; 8] =
     ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 
 /// Builds the table printer for a CRD version. Without columns it prints `Age`.
-pub(super) fn printer(version: &Value) -> Printer {
+pub(crate) fn printer(version: &Value) -> Printer {
     let age = [json!({
         "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp",
         "description": "CreationTimestamp is a timestamp representing the server time when this object was created.",

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::names::validate_kind_name;
 use super::pruning::MAX_UNKNOWN_FIELDS;
 use super::structural_schema::StructuralSchema;
-use crate::kinds::metadata;
+use crate::labels;
 
 /// Calls `visit` with every embedded resource and its path.
 fn for_each_embedded(
@@ -75,7 +75,7 @@ pub(super) fn coerce_metadata(schema: &StructuralSchema, object: &mut Value) -> 
 }
 
 /// Validates the `apiVersion`, `kind` and `metadata` of embedded resources.
-pub(super) fn validate(schema: &StructuralSchema, object: &Value) -> Vec<FieldError> {
+pub(crate) fn validate(schema: &StructuralSchema, object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if schema.has_embedded {
         for_each_embedded(schema, &mut object.clone(), "", &mut |embedded, path| {
@@ -105,7 +105,7 @@ fn validate_embedded(object: &Value, path: &str) -> Vec<FieldError> {
         }
     }
     let of = |key: &str| object.get("metadata").and_then(|metadata| metadata.get(key));
-    errors.extend(metadata::validate_labels(of("labels"), &format!("{path}.metadata.labels")));
-    errors.extend(metadata::validate_annotations(of("annotations"), &format!("{path}.metadata.annotations")));
+    errors.extend(labels::validate_labels(of("labels"), &format!("{path}.metadata.labels")));
+    errors.extend(labels::validate_annotations(of("annotations"), &format!("{path}.metadata.annotations")));
     errors
 }

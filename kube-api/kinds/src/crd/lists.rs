@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::structural_schema::{AdditionalProperties, SchemaListType, StructuralSchema};
 
 /// Returns an error for each duplicate item in a `set` or `map` list.
-pub(super) fn validate(schema: &StructuralSchema, object: &Value) -> Vec<FieldError> {
+pub(crate) fn validate(schema: &StructuralSchema, object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     validate_value(schema, object, "", &mut errors);
     errors

@@ -1,4 +1,4 @@
-//! Custom resources: the kinds that CustomResourceDefinitions (CRDs) define.
+//! Validates CustomResourceDefinitions (CRDs), and applies their schemas. `custom_resource` builds their kinds.
 //!
 //! A CRD is an ordinary object with its own validation ([`check`]). A task watches the CRDs, accepts their
 //! names, and serves those that are established: each version becomes an entry in the table of kinds, and
@@ -18,29 +18,24 @@
 //! wait for a condition.
 
 pub mod check;
-mod columns;
+pub(crate) mod columns;
 pub mod conditions;
-pub mod crd_kinds;
 pub mod definition;
-mod embedded;
-mod from_crd;
-mod json_path;
-mod lists;
+pub(crate) mod embedded;
+pub(crate) mod lists;
 pub mod names;
-mod none_converter;
 mod pattern;
 pub mod pruning;
-mod ranges;
-mod rules;
-mod strategy;
+pub(crate) mod ranges;
+pub(crate) mod rules;
 pub mod structural_schema;
-mod values;
+pub(crate) mod values;
 
 #[cfg(test)]
 mod tests;
 
+pub use crate::json_path::JsonPath;
 pub use definition::version_priority;
-pub use json_path::JsonPath;
 
 /// The API group of CRDs.
 pub const GROUP: &str = "apiextensions.k8s.io";

@@ -10,7 +10,7 @@ const FORMAT_RANGES: [(&str, &str, f64, f64); 3] = [
 ];
 
 /// Narrows the `minimum` and `maximum` in a schema and its subschemas to the range of their `format`.
-pub(super) fn apply_format_ranges(schema: &mut Value) {
+pub(crate) fn apply_format_ranges(schema: &mut Value) {
     let Value::Object(map) = schema else { return };
     let is = |key: &str, word: &str| map.get(key).is_some_and(|given| given == word);
     if let Some(&(.., min, max)) =

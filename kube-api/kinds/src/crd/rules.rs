@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::rules::{self, RuleOrigin};
 
 /// The compiled CEL validation rules of one schema.
-pub(super) trait CelValidator: Send + Sync + Debug {
+pub(crate) trait CelValidator: Send + Sync + Debug {
     /// Returns an error for each rule that `new` violates. `old` is the previous object, for transition rules.
     fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
 }
@@ -21,6 +21,6 @@ impl CelValidator for rules::CelValidationRules {
 }
 
 /// Compiles the CEL rules of a stored `openAPIV3Schema`. Returns `None` if there are none.
-pub(super) fn compile_stored(schema: &Value) -> Option<Arc<dyn CelValidator>> {
+pub(crate) fn compile_stored(schema: &Value) -> Option<Arc<dyn CelValidator>> {
     Some(Arc::new(rules::compile(schema, "", RuleOrigin::Stored).0?))
 }

@@ -1,6 +1,7 @@
 //! The parsed form of a CRD's structural schema.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -182,3 +183,6 @@ impl ValueValidations {
         })
     }
 }
+
+/// The schemas of a CRD by `apiVersion`.
+pub type VersionSchemas = BTreeMap<String, Arc<StructuralSchema>>;

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::crd_kinds::build_kinds;
+use crate::custom_resource::crd_kinds::build_kinds;
 use crate::kinds::{Kind, Scope};
 
 fn definition() -> Value {

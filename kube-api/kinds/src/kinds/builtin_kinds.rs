@@ -9,7 +9,7 @@ use kube_api_schema::schema::SchemaRef;
 
 use super::kind::CowStr;
 use super::{Kind, Scope, SelectableField, StorageKey, Subresource, rules};
-use crate::table::Printer;
+use crate::columns::Printer;
 
 /// A kind's properties, one letter each: `C` cluster-scoped, `G` tracks `metadata.generation`, `V` virtual
 /// (create only), `R` virtual (read only), `L` names are RFC 1123 labels, `S` names are RFC 1035 labels, `P`

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::strategy::Strategy;
 use super::{builtin_kinds, convert, metadata, semantic};
-use crate::table::Printer;
+use crate::columns::Printer;
 
 /// A string in a [`Kind`]: static for built-in kinds, owned for custom resources.
 #[doc(hidden)]

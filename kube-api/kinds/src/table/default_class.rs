@@ -4,12 +4,9 @@ use std::cmp::Reverse;
 
 use serde_json::Value;
 
-use super::cell_format::text;
+use crate::columns::cell_format::text;
+use crate::columns::storage_class::{MARK, is_default};
 use crate::kinds::Kind;
-
-const MARK: &str = " (default)";
-const ANNOTATIONS: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
 /// The name of the class that new claims get: the newest default, and of equally new ones the first by name.
 #[derive(Debug)]
@@ -36,12 +33,4 @@ impl EffectiveDefaultClass {
             cell.truncate(cell.len() - MARK.len());
         }
     }
-}
-
-fn is_default(class: &Value) -> bool {
-    ANNOTATIONS.iter().any(|key| class["metadata"]["annotations"][*key] == "true")
-}
-
-pub(super) fn marked_name(class: &Value) -> String {
-    [text(class, "/metadata/name"), if is_default(class) { MARK } else { "" }].concat()
 }

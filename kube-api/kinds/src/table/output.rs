@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
+use super::Printer;
 use crate::kinds::Kind;
 
 /// How much of the object a table row includes besides its cells (the `includeObject` query parameter).
@@ -88,4 +89,12 @@ pub fn partial_object(object: &Value) -> Value {
 pub fn partial_list<'v>(objects: impl IntoIterator<Item = &'v Value>, metadata: Value) -> Value {
     let items: Vec<Value> = objects.into_iter().map(partial_object).collect();
     json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": metadata, "items": items})
+}
+
+impl Printer {
+    /// Returns the printer for the `scale` subresource of a kind.
+    #[doc(hidden)]
+    pub fn for_scale(kind: &Kind) -> Self {
+        Self::for_scale_of(&kind.schema)
+    }
 }

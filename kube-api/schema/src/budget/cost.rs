@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 /// An estimated size: total bytes of memory, and bytes of text in keys and strings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryCost {
-    pub(super) memory: usize,
-    pub(super) text: usize,
+    pub(crate) memory: usize,
+    pub(crate) text: usize,
 }
 
 impl MemoryCost {

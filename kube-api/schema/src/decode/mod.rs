@@ -18,8 +18,11 @@ use serde_json::value::RawValue;
 
 use crate::budget;
 
+pub use crate::decode_error::DecodeError;
 #[doc(hidden)]
-pub use json::{decode_embedded_json, decode_splitting_managed_fields};
+pub use crate::json_reader::decode_embedded_json;
+#[doc(hidden)]
+pub use json::decode_splitting_managed_fields;
 pub use media::MediaType;
 #[doc(hidden)]
 pub use unicode::replace_invalid_unicode;
@@ -31,27 +34,6 @@ pub struct Decoded {
     pub value: Value,
     /// Paths of keys that occurred more than once, in document order: `spec.containers[0].image`.
     pub duplicates: Vec<String>,
-}
-
-/// A request body could not be decoded as its content type. The caller responds with 400 BadRequest.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum DecodeError {
-    /// The JSON is malformed. The message closely follows Go's decoder.
-    #[error("{0}")]
-    Json(String),
-    /// The YAML is malformed or exceeds the budget for nesting and aliases.
-    #[error("error converting YAML to JSON: {0}")]
-    Yaml(String),
-    /// The protobuf is malformed, or its kind has no protobuf message.
-    #[error("{0}")]
-    Protobuf(String),
-    /// The CBOR is malformed, or contains a value that JSON cannot represent.
-    #[error("{0}")]
-    Cbor(String),
-    /// The decoded value would use too much memory. The caller responds with 413.
-    #[error("{}", budget::MemoryBudgetExceeded)]
-    TooLarge,
 }
 
 /// Decodes a request body of the given media type into a JSON value. In JSON, invalid Unicode becomes U+FFFD.

@@ -2,8 +2,8 @@
 
 use kube_api_compat::yaml::{Document, Error};
 
-use super::json::JsonDecodeState;
 use super::{DecodeError, Decoded};
+use crate::json_reader::JsonDecodeState;
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
     let document = Document::from_slice(body).map_err(to_decode_error)?;

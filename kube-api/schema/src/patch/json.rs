@@ -25,7 +25,7 @@ const MAX_MOVED: usize = 50_000_000;
 /// [`MAX_OPERATIONS`], [`PatchError::Unprocessable`] if an operation fails or the copies or the result exceed
 /// 3 MiB, and [`PatchError::TooDeep`] if an operation nests a value deeper than 120 levels.
 pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
-    let operations: Vec<Value> = crate::decode::decode_embedded_json(patch)
+    let operations: Vec<Value> = crate::json_reader::decode_embedded_json(patch)
         .and_then(|patch| match patch {
             Value::Array(operations) => Ok(operations),
             Value::Null => Ok(Vec::new()),

@@ -7,7 +7,7 @@ use super::table::{self, MessageDescriptor};
 use super::transcode::{JsonScanner, transcode};
 use super::wire::{ReverseWriter, WireBuffer, delimited_length};
 use super::write;
-use crate::chunked::ChunkedListItem;
+use crate::list_item::ChunkedListItem;
 use crate::nesting;
 
 /// Encodes objects of one kind as *items*: the message with a tag and a length prefix. The `items` of a list and

@@ -140,7 +140,7 @@ fn decode_length_delimited(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -
         ProtobufFieldType::MicroTime => read_time(bytes, true)?,
         ProtobufFieldType::Json => match first_field_bytes(bytes)? {
             [] => Value::Null,
-            json => crate::decode::decode_embedded_json(json).ok()?,
+            json => crate::json_reader::decode_embedded_json(json).ok()?,
         },
         ProtobufFieldType::Strings => Value::Array(read_strings(bytes, 1)?),
         ProtobufFieldType::Message(inner) => decode_object(inner, bytes, depth)?,

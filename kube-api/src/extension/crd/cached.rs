@@ -4,9 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Weak};
 
 use kube_api_kinds::crd::conditions;
-use kube_api_kinds::crd::crd_kinds::{CrdKinds, build_kinds, kinds_fingerprint};
 use kube_api_kinds::crd::definition::is_condition_true;
 use kube_api_kinds::crd::names::UsedCrdNames;
+use kube_api_kinds::custom_resource::crd_kinds::{CrdKinds, build_kinds, kinds_fingerprint};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, text};
 use kube_api_schema::pointer::JsonLookupExt;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kube_api_http::request::{DeleteOptions, ListOptions, QueryParams, WriteOptions};
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::crd::crd_kinds::CrdKinds;
 use kube_api_kinds::crd::{CLEANUP_FINALIZER, conditions};
+use kube_api_kinds::custom_resource::crd_kinds::CrdKinds;
 use kube_api_kinds::kinds::{DefaultStrategy, Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, meta_list, set_meta};

@@ -12,8 +12,8 @@ use kube_store::{CompressedValue, Revision, ValueCompressor};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
+use super::protobuf_cache::ProtobufCache;
 use super::selectable::SelectableAttributes;
-use crate::encode::ProtobufCache;
 
 /// One revision of one cached object, with its selectable labels and fields.
 #[derive(Debug)]

@@ -4,7 +4,6 @@
 //! item by item as the client reads (`list`), and watch events once for all watchers of the same format
 //! ([`WatchFrameCache`]). Protobuf is written straight from the JSON text, and cached compactly (`protobuf`).
 
-mod delta;
 mod frames;
 mod list;
 mod pretty;
@@ -18,6 +17,5 @@ pub use frames::WatchFrameCache;
 use kube_api_http::format::{self, ResponseFormat};
 pub use list::{ListEnvelope, encode_list};
 pub use pretty::indent_response;
-pub(crate) use protobuf::ProtobufCache;
 pub use protobuf::ProtobufWatchEncoder;
 pub use response::encode_response;

@@ -3,8 +3,8 @@
 //! A long list or a watch's initial events leave each object's encoding on its cache entry, as a
 //! [`Delta`] of about a tenth of its size. Later lists copy from that, and never read the JSON. Secrets get no deltas.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kube_api_http::body::Body;
@@ -15,8 +15,8 @@ use kube_api_schema::protobuf::{
     ProtobufEventEncoder, ProtobufItemEncoder, ProtobufListEncoder, is_stored_secret,
 };
 
-use super::delta::{Delta, DeltaCompressor};
 use super::list::ListEnvelope;
+use crate::cache::delta::{Delta, DeltaCompressor};
 use crate::cache::{CacheEntry, SharedWatchEvent};
 
 /// The number of objects that are measured before yielding to other tasks.
@@ -26,22 +26,6 @@ const YIELD_INTERVAL: usize = 256;
 const MAX_REUSED_BYTES: usize = 4 << 20;
 /// Fewer objects than this get no deltas. The pods of one node, for example, are too unlike to share a base.
 const MIN_COMPRESSED_ITEMS: usize = 128;
-
-/// The known protobuf encodings of a cache entry: in full, and as metadata only.
-#[derive(Debug, Default)]
-pub(crate) struct ProtobufCache {
-    /// The lengths, or 0 until they are known. A list states its length before its items.
-    lengths: [AtomicU32; 2],
-    /// A delta is `None` if the object was unlike its predecessor.
-    deltas: [OnceLock<Option<Arc<Delta>>>; 2],
-}
-
-impl Clone for ProtobufCache {
-    fn clone(&self) -> Self {
-        let lengths = self.lengths.each_ref().map(|length| length.load(Ordering::Relaxed).into());
-        Self { lengths, deltas: self.deltas.clone() }
-    }
-}
 
 /// Encodes the events of one protobuf watch.
 #[derive(Debug)]
@@ -102,11 +86,11 @@ pub(super) async fn encode_list(header: &ListEnvelope, entries: Vec<Arc<CacheEnt
     Body::lazy(chunks, Some(size))
 }
 
-/// Encodes cache entries as items, reading and filling their [`ProtobufCache`].
+/// Encodes cache entries as items, reading and filling their `ProtobufCache`.
 #[derive(Debug)]
 struct CachedItemEncoder {
     encoder: ProtobufItemEncoder,
-    /// The index of the representation in a [`ProtobufCache`].
+    /// The index of the representation in a `ProtobufCache`.
     form: usize,
     compressor: Option<DeltaCompressor>,
 }

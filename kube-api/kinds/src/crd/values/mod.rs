@@ -10,8 +10,9 @@ mod scalar;
 #[cfg(test)]
 mod tests;
 
-use kube_api_schema::budget::errors::{charge_error, size, without_error_budget};
+use kube_api_schema::budget::errors::without_error_budget;
 use kube_api_schema::field::{FieldError, FieldErrorKind};
+use kube_api_schema::field::{charge_error, error_size};
 use serde_json::Value;
 
 use super::lists;
@@ -27,14 +28,14 @@ const MAX_VIOLATIONS: usize = 200;
 const MAX_VIOLATION_BYTES: usize = 1 << 20;
 
 /// Validates a value at the field path `base`, which is empty for a whole object.
-pub(super) fn validate(schema: &StructuralSchema, value: &Value, base: &str) -> Vec<FieldError> {
+pub(crate) fn validate(schema: &StructuralSchema, value: &Value, base: &str) -> Vec<FieldError> {
     validate_with_ratcheting(schema, value, None, base)
 }
 
 /// Validates a value with validation ratcheting: parts that equal their correlated part in `old` are skipped.
 /// Fields are correlated by name and the items of a `map` list by key; the items of other lists are not
 /// correlated.
-pub(super) fn validate_with_ratcheting(
+pub(crate) fn validate_with_ratcheting(
     schema: &StructuralSchema,
     value: &Value,
     old: Option<&Value>,
@@ -71,7 +72,7 @@ impl SchemaValidationResult {
             && self.bytes < MAX_VIOLATION_BYTES
             && self.violations.iter().all(|existing| existing.message != violation.message)
         {
-            self.bytes += size(&violation.error);
+            self.bytes += error_size(&violation.error);
             self.violations.push(violation);
         }
     }

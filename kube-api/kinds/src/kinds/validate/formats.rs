@@ -7,6 +7,8 @@ use ipnet::IpNet;
 use kube_api_schema::names;
 use kube_api_schema::names::regex_error;
 
+use crate::labels::ignoring_case;
+
 /// A format validator: returns the error messages for a string.
 pub(in crate::kinds) type FormatValidator = fn(&str) -> Vec<String>;
 
@@ -104,17 +106,8 @@ pub(super) fn path_segment(text: &str) -> Vec<String> {
     names::path_segment(text, false)
 }
 
-/// Validates a qualified name, ignoring case.
-pub(in crate::kinds) fn case_insensitive_name(text: &str) -> Vec<String> {
-    ignoring_case(text, names::label_key)
-}
-
 pub(super) fn case_insensitive_domain(text: &str) -> Vec<String> {
     ignoring_case(text, names::dns1123_subdomain)
-}
-
-fn ignoring_case(text: &str, format: FormatValidator) -> Vec<String> {
-    if text.contains(char::is_uppercase) { format(&text.to_lowercase()) } else { format(text) }
 }
 
 /// Validates a relative path without `..` components.

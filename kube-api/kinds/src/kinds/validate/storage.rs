@@ -14,13 +14,14 @@ use super::{
     ErrorList, FieldConstraint, FieldPath, FieldRule, each, formats, has, items, label_selector, names,
     persistent_volume, text, volume,
 };
+use crate::labels::case_insensitive_name;
 
 /// Validates the name of a CSI or DRA driver.
 pub(super) const DRIVER_NAME: FieldConstraint =
     Include(&[("", Required("")), ("", MaxBytes(63)), ("", StrictFormat(formats::case_insensitive_domain))]);
 
 pub(super) const STORAGE_CLASS: &[FieldRule] = &[
-    ("provisioner", RequiredFormat(formats::case_insensitive_name)),
+    ("provisioner", RequiredFormat(case_insensitive_name)),
     ("parameters", With(validate_parameters)),
     ("reclaimPolicy", OneOfIfSet(&["Delete", "Retain"])),
     ("volumeBindingMode", OneOf(&["Immediate", "WaitForFirstConsumer"])),
@@ -36,7 +37,7 @@ pub(super) const STORAGE_CLASS: &[FieldRule] = &[
 ];
 
 pub(super) const VOLUME_ATTRIBUTES_CLASS: &[FieldRule] = &[
-    ("driverName", RequiredFormat(formats::case_insensitive_name)),
+    ("driverName", RequiredFormat(case_insensitive_name)),
     ("driverName", ForbidChange("updates to driverName are forbidden.")),
     ("parameters", Required("must contain at least one key/value pair")),
     ("parameters", With(validate_parameters)),

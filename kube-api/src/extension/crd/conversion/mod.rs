@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kube_api_kinds::convert::Converter;
-use kube_api_kinds::crd::crd_kinds::VersionSchemas;
 use kube_api_kinds::crd::definition::items;
 use kube_api_kinds::crd::pruning;
 use kube_api_kinds::crd::structural_schema::StructuralSchema;
+use kube_api_kinds::crd::structural_schema::VersionSchemas;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;

@@ -10,10 +10,10 @@ use kube_api_schema::error::Result;
 use kube_api_schema::object::{map_mut, text};
 use serde_json::Value;
 
-use super::crd_kinds::VersionSchemas;
-use super::definition::{items, storage_version, versions};
-use super::pruning;
 use crate::convert::Converter;
+use crate::crd::definition::{items, storage_version, versions};
+use crate::crd::pruning;
+use crate::crd::structural_schema::VersionSchemas;
 use crate::lookup::Lookup;
 
 #[derive(Debug)]

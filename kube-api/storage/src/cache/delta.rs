@@ -26,7 +26,7 @@ static BASE_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// A value as a sequence of operations, each of which appends literal bytes and then a range of the base.
 #[derive(Debug)]
-pub(super) struct Delta {
+pub(crate) struct Delta {
     base: Arc<Base>,
     operations: Box<[u8]>,
     length: usize,
@@ -37,7 +37,7 @@ struct Base(Box<[u8]>);
 
 /// Compresses a sequence of values, each against an earlier one.
 #[derive(Debug, Default)]
-pub(super) struct DeltaCompressor {
+pub(crate) struct DeltaCompressor {
     base: Option<Arc<Base>>,
     /// Positions in the base by the hash of the eight bytes there. Empty until it is needed.
     index: Vec<u16>,
@@ -47,12 +47,12 @@ pub(super) struct DeltaCompressor {
 
 impl Delta {
     /// Returns the length of the value.
-    pub(super) fn length(&self) -> usize {
+    pub(crate) fn length(&self) -> usize {
         self.length
     }
 
     /// Appends the value to `out`.
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let mut rest = &*self.operations;
         while let Some((header, tail)) = rest.split_first_chunk::<HEADER_BYTES>() {
             let number = |at: usize| usize::from(u16::from_le_bytes([header[at], header[at + 1]]));
@@ -80,7 +80,7 @@ impl Drop for Base {
 
 impl DeltaCompressor {
     /// Compresses a value. Returns `None` if it is unlike the base, and makes it the next base in that case.
-    pub(super) fn compress(&mut self, value: &[u8]) -> Option<Delta> {
+    pub(crate) fn compress(&mut self, value: &[u8]) -> Option<Delta> {
         if !COMPRESSED_SIZES.contains(&value.len()) {
             return None;
         }
@@ -95,7 +95,7 @@ impl DeltaCompressor {
     }
 
     /// Continues with the base of an existing delta, so that a changed object shares the base of its neighbours.
-    pub(super) fn follow(&mut self, delta: &Delta) {
+    pub(crate) fn follow(&mut self, delta: &Delta) {
         if !self.base.as_ref().is_some_and(|base| Arc::ptr_eq(base, &delta.base)) {
             self.set_base(Arc::clone(&delta.base));
         }

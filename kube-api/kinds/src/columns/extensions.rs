@@ -3,8 +3,7 @@
 use serde_json::Value;
 
 use super::cell_format::{joined, list, text};
-use super::cells::{AGE, NAME, string};
-use super::printer::{CellSource, ColumnSpec, MissingCellValue};
+use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME, string};
 
 use CellSource::{Computed, Count, Field};
 use kube_api_schema::pointer::JsonLookupExt;

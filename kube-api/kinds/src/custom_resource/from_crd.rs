@@ -8,8 +8,9 @@ use kube_api_schema::object::text;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 
-use super::names::UsedCrdNames;
-use super::{GROUP, PLURAL, conditions, crd_kinds};
+use super::crd_kinds;
+use crate::crd::names::UsedCrdNames;
+use crate::crd::{GROUP, PLURAL, conditions};
 use crate::kinds::{Kind, Kinds};
 
 impl Kind {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::{human_duration, since};
 
 /// Returns the string at a JSON pointer, or an empty string if there is none.
-pub(super) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
+pub(crate) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -390,8 +390,4 @@ pub(super) fn subjects(object: &Value, kind: &str) -> Value {
         _ => text(s, "/name").to_owned(),
     };
     join(subjects.map(name), ", ").into()
-}
-
-pub(super) fn storage_class_name(object: &Value) -> Value {
-    super::default_class::marked_name(object).into()
 }

@@ -1,6 +1,5 @@
 //! Builds the [`Kind`] for each version of a CRD.
 
-use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -11,16 +10,16 @@ use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, Property, Schema, SchemaRef, Type};
 use serde_json::{Value, json};
 
-use super::definition::{is_condition_true, is_true, items, storage_version, version_priority, versions};
-use super::json_path::JsonPath;
+use super::none_converter;
 use super::strategy::CustomResourceStrategy;
-use super::structural_schema::StructuralSchema;
-use super::{columns, none_converter, ranges, rules};
 use crate::convert::{Converter, CrdVersion, CrdVersions};
+use crate::crd::definition::{
+    is_condition_true, is_true, items, storage_version, version_priority, versions,
+};
+use crate::crd::structural_schema::{StructuralSchema, VersionSchemas};
+use crate::crd::{columns, ranges, rules};
+use crate::json_path::JsonPath;
 use crate::kinds::{CowStr, Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource};
-
-/// The schemas of a CRD by `apiVersion`.
-pub type VersionSchemas = BTreeMap<String, Arc<StructuralSchema>>;
 
 /// A function that creates the converter for a CRD with a conversion webhook.
 pub type ConverterFactory = fn(&Value, &VersionSchemas) -> Option<Arc<dyn Converter>>;

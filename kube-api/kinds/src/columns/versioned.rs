@@ -4,9 +4,9 @@ use kube_api_schema::Level;
 use serde_json::Value;
 
 use super::cell_format::{joined, list, text};
-use super::cells::{self, AGE, CREATED, NAME, string, wide};
-use super::printer::CellSource::{Age, Computed, Field};
-use super::printer::{CellSource, ColumnSpec, MissingCellValue};
+use super::cells;
+use super::spec::CellSource::{Age, Computed, Field};
+use super::spec::{AGE, CREATED, CellSource, ColumnSpec, MissingCellValue, NAME, string, wide};
 
 const EMPTY: MissingCellValue = MissingCellValue::Text("");
 

@@ -7,10 +7,10 @@ use kube_api_schema::object::{meta_list, meta_mut, resource_version_precondition
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
-use super::rules::CelValidator;
-use super::structural_schema::StructuralSchema;
-use super::{embedded, lists, pruning, values};
 use crate::convert::{Converter, CrdVersions};
+use crate::crd::rules::CelValidator;
+use crate::crd::structural_schema::StructuralSchema;
+use crate::crd::{embedded, lists, pruning, values};
 use crate::kinds::{Lifecycle, ScalePaths, Strategy};
 
 /// The maximum number of validation errors reported for an object.

@@ -5,9 +5,8 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::cell_format::{list, text};
-use super::cells::{AGE, NAME};
 use super::human_duration;
-use super::printer::{CellSource, ColumnSpec, MissingCellValue};
+use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME};
 
 const NONE: MissingCellValue = MissingCellValue::Text("<none>");
 

@@ -5,11 +5,12 @@ use std::fmt;
 
 use jiff::Timestamp;
 use kube_api_schema::Level;
+use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
+use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME};
 use super::{cells, pod, since, versioned};
-use crate::crd::JsonPath;
-use crate::kinds::Kind;
+use crate::json_path::JsonPath;
 use kube_api_compat::json::escape_html;
 
 /// A column definition of a `Table`.
@@ -25,29 +26,6 @@ pub struct Column {
     pub description: Cow<'static, str>,
     /// 0 if the column is always shown, 1 if only with `-o wide`.
     pub priority: i32,
-}
-
-/// How a table cell's value is computed from an object.
-#[derive(Clone)]
-pub(super) enum CellSource {
-    /// The value at a JSON pointer, with a fallback if it is missing.
-    Field(&'static str, MissingCellValue),
-    /// The length of the array or map at a JSON pointer.
-    Count(&'static str),
-    /// The time since the timestamp at a JSON pointer.
-    Age(&'static str),
-    /// A value computed by a function of the object and the current time.
-    Computed(fn(&Value, Timestamp) -> Value),
-    /// The value at the JSONPath of a CRD's printer column, with the column's type.
-    JsonPath(JsonPath, &'static str),
-}
-
-/// The fallback for a table cell whose field is missing.
-#[derive(Clone, Copy)]
-pub(super) enum MissingCellValue {
-    Text(&'static str),
-    Zero,
-    False,
 }
 
 impl CellSource {
@@ -79,11 +57,11 @@ pub struct Printer {
     columns: Vec<Column>,
     cells: Vec<CellSource>,
     /// Whether objects are converted to the storage version before their cells are computed.
-    pub(super) uses_storage_version: bool,
+    pub(crate) uses_storage_version: bool,
     /// Whether a list marks only one of several default classes.
-    pub(super) marks_effective_default: bool,
+    pub(crate) marks_effective_default: bool,
     /// Computes the `conditions` of an object's table row.
-    pub(super) conditions: fn(&Value) -> Option<Value>,
+    pub(crate) conditions: fn(&Value) -> Option<Value>,
 }
 
 impl fmt::Debug for Printer {
@@ -95,12 +73,9 @@ impl fmt::Debug for Printer {
 impl Default for Printer {
     /// Returns the printer for kinds without their own columns: name and age.
     fn default() -> Self {
-        Self::from_specs(&[cells::NAME, cells::AGE])
+        Self::from_specs(&[NAME, AGE])
     }
 }
-
-/// A column's name, type, priority and cell source.
-pub(super) type ColumnSpec = (&'static str, &'static str, i32, CellSource);
 
 impl Printer {
     /// Returns the printer of a built-in kind.
@@ -117,17 +92,16 @@ impl Printer {
         Self { uses_storage_version: true, marks_effective_default, conditions, ..printer }
     }
 
-    /// Returns the printer for the `scale` subresource of a kind.
-    #[doc(hidden)]
-    pub fn for_scale(kind: &Kind) -> Self {
+    /// Returns the printer for the `scale` subresource of the kind with this schema.
+    pub(crate) fn for_scale_of(schema: &SchemaRef) -> Self {
         let count = |name, pointer| (name, "integer", 0, CellSource::Field(pointer, MissingCellValue::Zero));
         let desired = count("Desired", "/spec/replicas");
         let available = count("Available", "/status/replicas");
-        let mut printer = Self::from_specs(&[cells::NAME, desired, available, cells::AGE]);
+        let mut printer = Self::from_specs(&[NAME, desired, available, AGE]);
 
         // Upstream defines the columns twice, with these differences.
         match printer.columns.as_mut_slice() {
-            [name, ..] if kind.schema.is_builtin() => name.format = "",
+            [name, ..] if schema.is_builtin() => name.format = "",
             [.., age] => age.ty = "date",
             [] => {}
         }
@@ -154,7 +128,7 @@ impl Printer {
     /// Builds the printer for a CRD: the name column, followed by its `additionalPrinterColumns`.
     #[doc(hidden)]
     pub fn from_crd_columns(columns: impl IntoIterator<Item = (Column, JsonPath)>) -> Self {
-        let mut printer = Self::from_specs(&[cells::NAME]);
+        let mut printer = Self::from_specs(&[NAME]);
         for (column, path) in columns {
             printer.cells.push(CellSource::JsonPath(path, column.ty));
             printer.columns.push(column);

@@ -6,32 +6,13 @@ use serde_json::Value;
 use super::cell_format::{self, text};
 use super::human_duration;
 use super::pod;
-use super::printer::{CellSource, ColumnSpec, MissingCellValue};
+use super::spec::{
+    AGE, CREATED, CellSource, ColumnSpec, EMPTY, MissingCellValue, NAME, NONE, UNKNOWN, UNSET, integer,
+    string, wide,
+};
 
-use CellSource::{Age, Computed, Count, Field};
+use CellSource::{Computed, Count, Field};
 use kube_api_schema::pointer::JsonLookupExt;
-
-pub(super) const NAME: ColumnSpec =
-    ("Name", "string", 0, Field("/metadata/name", MissingCellValue::Text("")));
-pub(super) const AGE: ColumnSpec = ("Age", "string", 0, Age("/metadata/creationTimestamp"));
-
-pub(super) const CREATED: ColumnSpec = ("Created At", "date", 0, Field("/metadata/creationTimestamp", EMPTY));
-const EMPTY: MissingCellValue = MissingCellValue::Text("");
-const NONE: MissingCellValue = MissingCellValue::Text("<none>");
-const UNKNOWN: MissingCellValue = MissingCellValue::Text("<unknown>");
-const UNSET: MissingCellValue = MissingCellValue::Text("<unset>");
-
-pub(super) const fn string(name: &'static str, cell: CellSource) -> ColumnSpec {
-    (name, "string", 0, cell)
-}
-
-const fn integer(name: &'static str, pointer: &'static str) -> ColumnSpec {
-    (name, "integer", 0, Field(pointer, MissingCellValue::Zero))
-}
-
-pub(super) const fn wide(name: &'static str, cell: CellSource) -> ColumnSpec {
-    (name, "string", 1, cell)
-}
 
 const CONTAINERS: ColumnSpec =
     wide("Containers", Computed(|o, _| cell_format::container_field(o, "/spec/template", "name")));
@@ -344,7 +325,7 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
             vec![NAME, CREATED]
         }
         "StorageClass" => vec![
-            string("Name", Computed(|o, _| cell_format::storage_class_name(o))),
+            string("Name", Computed(|o, _| super::storage_class::name(o))),
             string("Provisioner", Field("/provisioner", EMPTY)),
             string("ReclaimPolicy", Field("/reclaimPolicy", MissingCellValue::Text("Delete"))),
             string("VolumeBindingMode", Field("/volumeBindingMode", MissingCellValue::Text("Immediate"))),

@@ -1,0 +1,203 @@
+//! Starts the API server that a [`Builder`] describes: checks the store, then starts each layer in order.
+
+use std::sync::Arc;
+
+use futures::future::OptionFuture;
+use kube_api_kinds::kinds::Kinds;
+use kube_api_schema::error::{Error, Result};
+use kube_api_storage::encrypt::{EncryptedStore, Encryption};
+use kube_api_storage::level::ClusterVersionRecord;
+use kube_api_storage::reload::{self, ConfigReloadMetrics, WatchedConfigFile};
+use kube_api_storage::stock::{self, StoreTranslation, UpstreamKeyTranslation, UpstreamValueTranslation};
+use kube_api_storage::survey::StartupStoreScan;
+use kube_store::Store;
+
+use super::Builder;
+use crate::bootstrap::{self, BootstrapOptions, ClusterRoleAggregator, timed_phase};
+use crate::catalog::aggregated::{AggregatedApi, InProcessService};
+use crate::extension::aggregate;
+use crate::extension::peer::PeerProxy;
+use crate::policy::audit::Auditor;
+use crate::policy::auth::{self, Authenticator, AuthorizationMode};
+use crate::registry::Registry;
+use crate::server::heavy::CpuHeavyRequestPool;
+use crate::server::inflight::InFlightLimiter;
+use crate::server::metrics::{ApiServerMetrics, InstrumentedStore};
+use crate::server::shutdown::ShutdownState;
+use crate::server::{ApiServer, ApiServerState, zpages};
+
+impl Builder {
+    /// Returns the reload statistics of the watched configuration files.
+    fn reloads(&self) -> [Option<Arc<ConfigReloadMetrics>>; 3] {
+        [
+            self.authentication.file.as_ref().map(|file| file.reloads()),
+            self.authorization_config_file.as_ref().map(WatchedConfigFile::reloads),
+            self.encryption.as_ref().map(Encryption::reloads),
+        ]
+    }
+
+    /// Checks that all stored data is readable and determines the Kubernetes version to serve. Wraps the
+    /// store of a cluster created by upstream Kubernetes to translate its keys. Returns the kinds, and
+    /// whether the store is such a cluster's.
+    async fn preflight(&mut self) -> Result<(Arc<Kinds>, bool)> {
+        self.advance_seed().await?;
+        let keys = UpstreamKeyTranslation::detect(
+            &*self.store,
+            self.stock_prefix.as_deref().unwrap_or(stock::PREFIX),
+        )
+        .await?;
+        match (&keys, &self.stock_prefix) {
+            (Some(keys), _) => self.store = keys.clone().over(Arc::clone(&self.store)),
+            (None, Some(prefix)) => {
+                return Err(Error::Unavailable(format!("the store has no stock cluster below {prefix}")));
+            }
+            (None, None) => {}
+        }
+        self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys.clone()));
+        let record = ClusterVersionRecord::read(&*self.store).await?;
+        let level = record.choose(self.level_settings.level, self.level_settings.initial);
+        self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
+        for gate in self.config.feature_gates.ignored() {
+            tracing::warn!("the feature gate {gate} has no effect: the feature is locked to true in {level}");
+        }
+        let kinds = self.level_settings.kinds(level)?;
+        let encryption = self.encryption.as_ref();
+        let kinds = kinds.with_gates(self.config.feature_gates.behavior());
+        let survey = StartupStoreScan {
+            kinds: &kinds,
+            encryption,
+            requires_keys: self.requires_keys,
+            stock: keys.as_ref(),
+        };
+        survey.check(&*self.store).await?;
+        record.raise(&*self.store, level).await?;
+        (self.level_settings.observer)(level);
+        Ok((kinds, keys.is_some()))
+    }
+
+    /// Mixes the store's revision into the seed, so that a restarted server does not repeat the UIDs and
+    /// names of its previous run. An empty store, at revision 0 or 1, leaves the seed unchanged.
+    async fn advance_seed(&mut self) -> Result<()> {
+        if let Some(seed) = &mut self.config.seed {
+            let writes = self.store.head().await?.max(1).abs_diff(1);
+            *seed ^= writes.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        }
+        Ok(())
+    }
+
+    fn has_rbac(&self) -> bool {
+        auth::has_mode(&self.authorization_steps, AuthorizationMode::Rbac)
+    }
+
+    fn bootstrap_options(&self) -> BootstrapOptions {
+        BootstrapOptions {
+            create_rbac_defaults: self.has_rbac(),
+            create_flow_control_defaults: self.apf_enabled,
+            endpoints: self.endpoints,
+        }
+    }
+
+    fn validate_config(&self) -> Result<()> {
+        self.config.validate()?;
+        self.admission.config.validate()?;
+        Ok(())
+    }
+
+    pub(super) async fn start(mut self) -> Result<ApiServer> {
+        self.validate_config()?;
+        let (kinds, is_stock) = self.preflight().await?;
+        let clock = self.config.clock;
+        let reloads = self.reloads();
+        let has_rbac = self.has_rbac();
+        let bootstrap_options = self.bootstrap_options();
+        let (plain, calls) = InstrumentedStore::wrap(self.store);
+        let encrypted = self.encryption.map(|keys| Arc::new(EncryptedStore::new(Arc::clone(&plain), keys)));
+        let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
+        let level = self.config.feature_gates.level();
+        let store = if is_stock { UpstreamValueTranslation::new(level).over(store) } else { store };
+        let admission_plugins =
+            self.admission.static_plugins(&self.config, &self.authentication.service_accounts);
+        let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
+        registry.encrypted = encrypted;
+        registry.pool.has_bitmap = is_stock;
+        let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, bootstrap_options)).await?;
+        let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
+        let chain = &mut registry.admission;
+        let reader = &registry.reader;
+        let config_file = self.authorization_config_file;
+        let authorizer = auth::start(chain, reader, &self.authorization_steps, self.authorizer, config_file);
+        let authorizer = timed_phase("authorization", authorizer).await?;
+        timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;
+        let aggregator = has_rbac.then(|| ClusterRoleAggregator::new(&registry));
+        let registry = registry.into_shared();
+        timed_phase("definitions", crate::extension::crd::start(&registry)).await?;
+        register_in_process_apis(&registry, self.apis).await;
+        advertiser.iter().for_each(|advertiser| advertiser.spawn_reconcile_loop(&registry));
+        tokio::spawn(self.trust.publish(Arc::downgrade(&registry)));
+        let peers =
+            self.peer_proxy.map(|config| PeerProxy::start(&registry, config, self.proxy_client.clone()));
+        let peers = OptionFuture::from(peers).await.transpose()?;
+        let aggregation = aggregate::start(&registry, self.nodes.clone(), self.proxy_client);
+        timed_phase("aggregation", aggregation).await?;
+        let mut metrics = ApiServerMetrics::new(&registry, calls);
+        reload::register(metrics.registry(), reloads.into_iter().flatten());
+        let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
+        let state = ApiServerState {
+            audit: self.audit.map(auditing),
+            tracer: self.identity.tracer(&registry)?,
+            identity_lease: self.identity.start_lease(&registry),
+            zpages: zpages::describe(&registry.config, self.flags),
+            in_flight: InFlightLimiter::new(&registry.config),
+            registry,
+            authenticator,
+            authorizer,
+            node_connector: self.nodes,
+            node_tunnels: Default::default(),
+            heavy_pool: CpuHeavyRequestPool::new(),
+            metrics,
+            flow,
+            shutdown: ShutdownState::default(),
+            advertiser,
+            local_components: self.local_components,
+            peers,
+        };
+        Ok(spawn_reconcilers(ApiServer(Arc::new(with_optional_metrics(state))), aggregator))
+    }
+}
+
+async fn register_in_process_apis(registry: &Registry, apis: Vec<(String, String, InProcessService)>) {
+    for (group, version, service) in apis {
+        let api = AggregatedApi::in_process(group, version, service).await;
+        registry.shared_catalog.register_in_process_api(api);
+    }
+}
+
+/// Registers the metrics of the features that a server may lack.
+fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
+    let metrics = state.metrics.registry();
+    reload::register(metrics, state.registry.admission.manifest_reloads.iter().cloned());
+    crate::net::egress::register_metrics(metrics);
+    match &state.flow {
+        Some(flow) => flow.register_metrics(metrics),
+        None => state.in_flight.register(metrics),
+    }
+    if let Some(signer) = state.authenticator.tokens.as_ref().and_then(|tokens| tokens.external.as_ref()) {
+        signer.register_metrics(metrics);
+    }
+    if let Some(peers) = &state.peers {
+        peers.register_metrics(metrics);
+    }
+    state
+}
+
+/// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles.
+fn spawn_reconcilers(server: ApiServer, aggregator: Option<ClusterRoleAggregator>) -> ApiServer {
+    let inner = &server.0;
+    if let Some(flow) = &inner.flow {
+        tokio::spawn(bootstrap::flow::FlowControlConfigController::new(flow).run(Arc::downgrade(inner)));
+    }
+    if let Some(aggregator) = aggregator {
+        tokio::spawn(aggregator.run(Arc::downgrade(inner)));
+    }
+    server
+}
