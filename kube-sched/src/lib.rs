@@ -11,6 +11,11 @@
 //! [`Settings`] parses a `KubeSchedulerConfiguration`. Leader election, serving HTTP and reading files are left to the
 //! caller. The crate never talks to kubelets or to the store.
 //!
+//! # Start here
+//! - [`Simulation`] answers what-if questions, with [`PodInfo`] and [`NodeInfo`] as its pods and nodes.
+//! - [`Scheduler`] schedules a live cluster, with a [`Config`].
+//! - [`framework::Plugin`] extends both.
+//!
 //! # Why is this pod pending?
 //! A complete program, after `cargo add kube-sched` and `cargo add k8s-openapi --features v1_37`:
 //! ```
@@ -54,27 +59,34 @@
 //! | `driver` (default) | Nothing; it remains for compatibility. For a build without an HTTP client, use `kube-sched-core`. |
 //! | `testing` | The `testing` module |
 //!
-//! # Modules
-//! - [`simulation`]: what-if scheduling on a live cluster, a dump or manifests
-//! - [`framework`]: extension points, the plugin registry and profiles
-//! - [`plugins`]: the in-tree plugins
-//! - [`snapshot`]: cluster state as a structure of arrays, forked in O(1)
-//! - [`mod@schedule`]: the scheduling cycle
-//! - [`queue`]: the scheduling queue
-//! - [`resources`]: quantities and resource requests as integers
-//! - [`selector`]: node selectors, label selectors and tolerations
-//! - [`terms`]: pod affinity terms and topology spread constraints
-//! - `testing` (feature `testing`): test fixtures, and the workloads of upstream's scheduler_perf
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | [`resources`], [`selector`], [`terms`] | requests as integers; selectors and tolerations; affinity terms and spread constraints |
+//! | [`snapshot`] | cluster state as a structure of arrays, forked in O(1) |
+//! | [`framework`] | extension points, the plugin registry and profiles |
+//! | [`queue`], [`mod@schedule`] | the scheduling queue and the scheduling cycle |
+//! | [`plugins`] | the in-tree plugins |
+//! | [`simulation`] | what-if scheduling on a live cluster, a dump or manifests |
+//! | `extender`, `metrics`, `waiting` | HTTP extenders, Prometheus metrics, and the pods that wait at Permit |
+//! | `config` | the settings, and the parsing and validation of a `KubeSchedulerConfiguration` |
+//! | `driver` | all I/O with the API server: watches, bindings, evictions and events |
+//!
+//! The public modules are those of `kube-sched-core`. Its `testing` module has test fixtures, and the workloads of
+//! upstream's scheduler_perf.
 
 mod config;
 mod driver;
 mod extender;
 mod metrics;
+mod waiting;
 
 use kube_sched_core::{field_error, has_metadata, request, shared, slice_tracker, workload};
 
 pub use config::{ClientConnection, Config, LeaderElection, Settings};
-pub use driver::{Scheduler, WaitingPod, WaitingPods};
+pub use driver::Scheduler;
 pub use extender::{Extender, ExtenderConfig, ExtenderTls};
 pub use kube_ctrl_informer::Clock;
 #[cfg(feature = "testing")]
@@ -85,6 +97,7 @@ pub use kube_sched_core::{
     simulation, snapshot, takes_part, terms,
 };
 pub use metrics::Metrics;
+pub use waiting::{WaitingPod, WaitingPods};
 
 // Dependencies whose types appear in the API.
 pub use kube_sched_core::{async_trait, fastrand, jiff, k8s_openapi, kube, serde_json};

@@ -17,11 +17,25 @@
 //! | `client` | The PreBind and Bind extension points, and listing a live cluster, with kube-rs |
 //! | `testing` | The `testing` module |
 //!
-//! # Modules
-//! - [`simulation`]: what-if scheduling
-//! - [`mod@schedule`], [`snapshot`], [`queue`]: the cycle, the state that it reads, and the pods that wait for it
-//! - [`framework`], [`plugins`]: extension points and the in-tree plugins
-//! - [`resources`], [`selector`], [`terms`]: requests, selectors and affinity terms
+//! # Start here
+//! - [`Simulation`] places pods, and adds and drains nodes, in a cluster that is a value.
+//! - [`schedule()`] returns a [`Decision`] for one [`PodInfo`] and a [`Snapshot`].
+//! - [`framework::Plugin`] is the trait of plugins, and a [`framework::Profile`] enables them.
+//!
+//! # Map
+//! The layers, lowest first. Each uses only earlier ones.
+//!
+//! | layer | what belongs there |
+//! |---|---|
+//! | `error`, `field_error`, `request`, `has_metadata` | errors, untyped API requests, access to metadata |
+//! | `defaults`, [`resources`], `admission` | what an API server adds to a new object; quantities and requests as integers |
+//! | [`selector`], [`terms`], `host_port`, `phase` | selectors and tolerations, affinity and spread terms, host ports, pod phases |
+//! | `shared`, `node`, `pod`, `workload` | parsed nodes and pods, the data that they share, and pod groups |
+//! | [`snapshot`], `slice_tracker` | the cluster state that a cycle reads, with its indexes, volumes and devices |
+//! | [`framework`] | extension points, the plugin registry and profiles |
+//! | [`queue`], [`mod@schedule`] | the order and backoff of pending pods; the cycle that filters and scores nodes |
+//! | [`plugins`] | the in-tree plugins, preemption among them, and the default profile |
+//! | [`simulation`] | what-if scheduling: loading, placing, draining and consolidating |
 
 #![cfg_attr(
     not(feature = "client"),
@@ -33,8 +47,10 @@
 )]
 
 mod admission;
+mod defaults;
 mod error;
 pub mod framework;
+mod host_port;
 mod node;
 mod phase;
 pub mod plugins;
@@ -68,9 +84,10 @@ pub use admission::PodAdmission;
 pub use error::Error;
 #[doc(inline)]
 pub use field_error::FieldError;
+pub use host_port::HostPort;
 pub use node::NodeInfo;
 pub use phase::Phase;
-pub use pod::{HostPort, PodInfo};
+pub use pod::PodInfo;
 pub use schedule::{Decision, EquivalenceCache, Outcome, schedule};
 #[doc(inline)]
 pub use shared::PodTemplate;

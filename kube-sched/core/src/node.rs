@@ -1,15 +1,14 @@
 //! The scheduler's parsed representation of a Node.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, Taint};
 
 use crate::Error;
-use crate::admission::require_name;
+use crate::defaults::require_name;
 use crate::resources::Resources;
-use crate::shared::NameInterner;
+use crate::shared::{NameInterner, normalized_image};
 
 /// A parsed Node. It holds only the fields that affect scheduling, so it compares equal before and after a
 /// kubelet heartbeat.
@@ -68,12 +67,6 @@ impl NodeInfo {
                 .collect(),
         })
     }
-}
-
-/// Appends `:latest` to an image name that has no tag.
-#[must_use]
-pub(crate) fn normalized_image(name: &str) -> Cow<'_, str> {
-    if name.rfind(':') <= name.rfind('/') { format!("{name}:latest").into() } else { name.into() }
 }
 
 #[cfg(test)]

@@ -15,6 +15,10 @@ use crate::resources::{Amounts, Resources, nonzero_requests_of_defaulted, reques
 use crate::shared::{PodTemplate, TemplateInterner, remove_token_volume};
 use crate::terms::PodTerms;
 
+/// The annotation that carries `spec.workloadRef` when the Pod type lacks that field. It is not a valid
+/// annotation key, so no stored pod has it.
+pub(crate) const WORKLOAD_REF_ANNOTATION: &str = "spec workloadRef";
+
 /// A parsed Pod: the values that scheduling reads, computed once when the object arrives.
 ///
 /// `PodInfo` holds only the fields that differ from pod to pod. The spec and remaining metadata, which are
@@ -54,28 +58,6 @@ pub struct PodInfo {
     pub annotations: Option<Arc<BTreeMap<String, String>>>,
     /// The pod's spec and remaining metadata, stored once for all pods in which they are identical.
     pub template: Arc<PodTemplate>,
-}
-
-/// A container's `hostPort`, with its protocol and host IP.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct HostPort {
-    /// The protocol: `TCP`, `UDP` or `SCTP`.
-    pub protocol: Arc<str>,
-    /// The host IP; `0.0.0.0` means all addresses.
-    pub ip: Arc<str>,
-    /// The port number.
-    pub port: i32,
-}
-
-impl HostPort {
-    /// Whether the two host ports conflict on one node.
-    #[must_use]
-    pub fn conflicts(&self, other: &Self) -> bool {
-        const ANY: &str = "0.0.0.0";
-        self.port == other.port
-            && self.protocol == other.protocol
-            && (self.ip == other.ip || &*self.ip == ANY || &*other.ip == ANY)
-    }
 }
 
 impl fmt::Debug for PodInfo {
@@ -156,7 +138,7 @@ impl PodInfo {
             Some(self.created).filter(|time| *time != Timestamp::UNIX_EPOCH).map(Time);
         metadata.deletion_timestamp = self.deleted.map(Time);
         metadata.annotations = self.annotations.as_deref().cloned();
-        metadata.annotations.iter_mut().for_each(|all| _ = all.remove(crate::workload::ANNOTATION));
+        metadata.annotations.iter_mut().for_each(|all| _ = all.remove(WORKLOAD_REF_ANNOTATION));
         let mut spec = self.template.spec.clone();
         if let Some(node) = &self.node_name {
             spec.get_or_insert_default().node_name = Some(node.to_string());

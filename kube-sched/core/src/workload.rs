@@ -4,10 +4,6 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::pod::PodInfo;
 
-/// The annotation that carries `spec.workloadRef` when the Pod type lacks that field. It is not a valid
-/// annotation key, so no stored pod has it.
-pub(crate) const ANNOTATION: &str = "spec workloadRef";
-
 k8s_openapi::k8s_if_1_35! {
     pub(crate) use k8s_openapi::api::core::v1::WorkloadReference;
     pub use k8s_openapi::api::scheduling::v1alpha1::{PodGroupPolicy, Workload};
@@ -20,6 +16,8 @@ k8s_openapi::k8s_if_1_35! {
 }
 
 k8s_openapi::k8s_if_ge_1_36! {
+    use crate::pod::WORKLOAD_REF_ANNOTATION;
+
     /// A pod's `spec.workloadRef`.
     #[derive(Debug, Clone, PartialEq, serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -62,14 +60,14 @@ k8s_openapi::k8s_if_ge_1_36! {
     }
 
     pub(crate) fn reference(pod: &PodInfo) -> Option<WorkloadReference> {
-        serde_json::from_str(pod.annotations.as_ref()?.get(ANNOTATION)?).ok()
+        serde_json::from_str(pod.annotations.as_ref()?.get(WORKLOAD_REF_ANNOTATION)?).ok()
     }
 
     /// Copies `spec.workloadRef` from the pod's JSON into an annotation, because decoding drops the field.
     pub fn preserve_workload_ref(pod: &mut Pod, text: &str) {
         let whole = text.contains("\"workloadRef\"").then(|| serde_json::from_str::<serde_json::Value>(text).ok());
         if let Some(reference) = whole.flatten().as_ref().and_then(|whole| whole.pointer("/spec/workloadRef")) {
-            pod.metadata.annotations.get_or_insert_default().insert(ANNOTATION.to_owned(), reference.to_string());
+            pod.metadata.annotations.get_or_insert_default().insert(WORKLOAD_REF_ANNOTATION.to_owned(), reference.to_string());
         }
     }
 }

@@ -18,11 +18,11 @@ pub use settings::{ClientConnection, LeaderElection, Settings};
 
 use crate::Clock;
 use crate::Error;
-use crate::driver::WaitingPods;
 use crate::extender::Extender;
 use crate::framework::Profile;
 use crate::metrics::Metrics;
 use crate::queue::QueueConfig;
+use crate::waiting::WaitingPods;
 
 /// Configuration of a [`Scheduler`](crate::Scheduler).
 #[derive(Debug, Clone)]

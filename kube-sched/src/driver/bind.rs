@@ -9,13 +9,13 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::run::UNSCHEDULABLE;
-use super::waiting::PermitWaiter;
 use crate::Error;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
 use crate::metrics::{ApiCallType, ERROR, Metrics, SUCCESS};
 use crate::plugins::DefaultBinder;
 use crate::request::UntypedApi;
+use crate::waiting::PermitWaiter;
 
 /// A failed binding: the error, and the reason and message for the `PodScheduled` condition.
 #[derive(Debug)]

@@ -13,7 +13,6 @@ use super::metric_handles::{EventLatencies, ProfileEvaluationCounters};
 use super::outbox::NominatedNodeUpdate;
 use super::run::UNSCHEDULABLE;
 use super::timer::{CycleTimer, MetricsSampler};
-use super::waiting::{PermitWaiter, WaitingPods};
 use super::watches::ObjectChange;
 use crate::Config;
 use crate::NodeInfo;
@@ -25,6 +24,7 @@ use crate::schedule::{
     Decision, Engine, EquivalenceCache, Outcome, PermitTimeouts, ProfileWithCache, ReserveEvent,
 };
 use crate::snapshot::{DevicePlan, GangKey, GateView, PodVolumeBindings, Snapshot};
+use crate::waiting::{PermitWaiter, WaitingPods};
 
 /// The action that the driver takes after a scheduling cycle.
 #[derive(Debug)]

@@ -12,8 +12,6 @@ mod report;
 mod run;
 mod server_version;
 mod timer;
-mod waiting;
 mod watches;
 
 pub use run::Scheduler;
-pub use waiting::{WaitingPod, WaitingPods};

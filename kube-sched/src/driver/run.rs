@@ -18,7 +18,6 @@ use super::event_handlers;
 use super::extender_cycle::{ExtenderCycle, NodeJsonByName, extender_failure};
 use super::outbox::{ApiWrite, NominatedNodeUpdate, Outbox};
 use super::report::{DebuggableClient, Reporter, SchedulingEvent};
-use super::waiting::WaitingPods;
 use super::watches::{ObjectChange, ResourceWatches, WATCHED_RESOURCES, WatchedChange, WatchedKind};
 use crate::Clock;
 use crate::PodInfo;
@@ -27,6 +26,7 @@ use crate::framework::{Binding, Profile};
 use crate::metrics::{ApiCallType, Metrics, SchedulingAttemptResult};
 use crate::queue::QueuedPod;
 use crate::slice_tracker::ResourceSliceTracker;
+use crate::waiting::WaitingPods;
 use crate::{Config, Error};
 
 /// The maximum number of watch events applied, or pods scheduled, before the loop switches between those two jobs.

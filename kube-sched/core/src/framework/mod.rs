@@ -28,6 +28,7 @@ mod memo;
 mod observer;
 mod plugin;
 mod profile;
+pub(crate) mod queued_pod;
 mod queueing;
 mod registry;
 mod score;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Plugin, PluginArgs, QueueSort, Registry};
-use crate::{Error, plugins};
+use crate::Error;
 
 /// A plugin in a profile.
 #[derive(Debug, Clone)]
@@ -101,16 +101,5 @@ impl Profile {
     /// Returns the profile's QueueSort plugin.
     pub(crate) fn as_queue_sort(&self) -> Option<&dyn QueueSort> {
         self.plugins.iter().find_map(|enabled| enabled.plugin.as_queue_sort())
-    }
-}
-
-impl Default for Profile {
-    /// The `default-scheduler` with the built-in plugins and upstream's weights.
-    fn default() -> Self {
-        Self {
-            scheduler_name: "default-scheduler".to_owned(),
-            plugins: plugins::defaults(),
-            percentage_of_nodes_to_score: None,
-        }
     }
 }

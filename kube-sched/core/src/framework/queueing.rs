@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
+use super::queued_pod::QueuedPod;
 use super::{ClusterEvent, EventKind, Status};
 use crate::pod::PodInfo;
-use crate::queue::QueuedPod;
 use crate::snapshot::GateView;
 
 /// The QueueSort extension point: orders the active queue.

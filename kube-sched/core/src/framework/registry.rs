@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Plugin;
-use crate::{Error, plugins};
+use crate::Error;
 
 /// Arguments of a plugin, as in `pluginConfig[].args`; `Null` when there are none.
 pub type PluginArgs = serde_json::Value;
@@ -75,14 +75,6 @@ impl Registry {
     pub fn build(&self, name: &str, args: &PluginArgs) -> Result<Arc<dyn Plugin>, Error> {
         let factory = self.factories.get(name).ok_or_else(|| Error::UnknownPlugin(name.to_owned()))?;
         factory(args)
-    }
-}
-
-impl Default for Registry {
-    fn default() -> Self {
-        let mut registry = Self::empty();
-        plugins::register(&mut registry);
-        registry
     }
 }
 

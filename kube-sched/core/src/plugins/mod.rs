@@ -2,6 +2,8 @@
 
 mod args;
 mod balanced;
+#[cfg(not(feature = "client"))]
+mod bind_markers;
 mod binder;
 mod declared_features;
 mod dynamic_resources;
@@ -28,7 +30,7 @@ mod tests;
 use std::sync::Arc;
 
 use crate::Error;
-use crate::framework::{EnabledPlugin, Plugin, PluginArgs, Registry};
+use crate::framework::{EnabledPlugin, Plugin, PluginArgs, Profile, Registry};
 
 pub use balanced::NodeResourcesBalancedAllocation;
 pub use binder::DefaultBinder;
@@ -121,4 +123,23 @@ pub fn defaults() -> Vec<EnabledPlugin> {
         .iter()
         .map(|(_, weight, make)| EnabledPlugin { plugin: make(), weight: *weight })
         .collect()
+}
+
+impl Default for Registry {
+    fn default() -> Self {
+        let mut registry = Self::empty();
+        register(&mut registry);
+        registry
+    }
+}
+
+impl Default for Profile {
+    /// The `default-scheduler` with the built-in plugins and upstream's weights.
+    fn default() -> Self {
+        Self {
+            scheduler_name: "default-scheduler".to_owned(),
+            plugins: defaults(),
+            percentage_of_nodes_to_score: None,
+        }
+    }
 }

@@ -4,7 +4,8 @@ use crate::framework::{
     ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies,
     Status,
 };
-use crate::pod::{HostPort, PodInfo};
+use crate::host_port::HostPort;
+use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
 /// Rejects nodes on which a requested `hostPort` is in use.

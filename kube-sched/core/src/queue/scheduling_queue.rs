@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use super::active_entry::ActiveQueueEntry;
 use super::arrivals::IncomingPodCounts;
 use super::hints::{HintMetrics, QueueingHintTimer};
-use super::queued_pod::ActiveQueueEntry;
 use super::rejections::{Rejection, UnschedulablePodCounts};
 use super::{QueueArrival, QueueConfig, QueuedPod};
 use crate::framework::{ClusterEvent, EventKind, Hint, POD_ADDED, Profile};

@@ -10,7 +10,7 @@ use kube_api_values::totals::{PodResourceTotal, ResourceRequirement, is_shared};
 
 use super::Resources;
 use crate::Error;
-use crate::admission::{default_pod_spec, is_stored};
+use crate::defaults::{default_pod_spec, is_stored};
 
 /// The CPU that scoring assumes for a container without a CPU request, in millicores.
 const DEFAULT_MILLI_CPU: i64 = 100;

@@ -10,6 +10,7 @@ mod template;
 pub use template::PodTemplate;
 
 pub use names::NameInterner;
+pub(crate) use names::normalized_image;
 pub use template::TemplateInterner;
 pub(crate) use template::remove_token_volume;
 

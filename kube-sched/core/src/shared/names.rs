@@ -1,5 +1,6 @@
 //! A string interner for names that many objects share.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -27,6 +28,12 @@ impl NameInterner {
         self.interned.insert(Arc::clone(&name));
         name
     }
+}
+
+/// Appends `:latest` to an image name that has no tag.
+#[must_use]
+pub(crate) fn normalized_image(name: &str) -> Cow<'_, str> {
+    if name.rfind(':') <= name.rfind('/') { format!("{name}:latest").into() } else { name.into() }
 }
 
 #[cfg(test)]

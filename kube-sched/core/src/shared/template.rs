@@ -12,9 +12,9 @@ use std::sync::{Arc, Weak};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::names::normalized_image;
 use super::sweep::InternerGcThreshold;
-use crate::node::normalized_image;
-use crate::pod::HostPort;
+use crate::host_port::HostPort;
 use crate::terms::PodTerms;
 
 type Annotations = BTreeMap<String, String>;

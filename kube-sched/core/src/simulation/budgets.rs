@@ -13,7 +13,7 @@ use super::Simulation;
 use super::objects::key_of;
 use super::state::Undo;
 use super::workloads::controller;
-use crate::admission::is_stored;
+use crate::defaults::is_stored;
 use crate::selector::labels_match;
 use crate::snapshot::DisruptionBudget;
 use crate::{Error, PodInfo};

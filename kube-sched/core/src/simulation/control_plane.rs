@@ -12,7 +12,8 @@ use crate::PodInfo;
 
 /// The workload controllers and the admission of a simulated cluster.
 ///
-/// The same calls must give the same results. The `cluster` that a method gets has no control plane.
+/// An implementation must be deterministic: the same sequence of calls gives the same results. The control plane is
+/// detached from the `cluster` that its methods receive, so changing that cluster does not call it again.
 pub trait ControlPlane: Debug + Send + Sync {
     /// Returns an independent copy. Each fork and each trial takes one, so it should be cheap.
     fn fork(&self) -> Box<dyn ControlPlane>;

@@ -11,7 +11,7 @@ use super::WorkloadTemplate;
 use super::kinds::{KINDS, Kind};
 use super::warnings::Warnings;
 use crate::Error;
-use crate::admission::require_name;
+use crate::defaults::require_name;
 
 const DEFAULT_NAMESPACE: &str = "default";
 

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{
 
 use super::Simulation;
 use crate::PodInfo;
-use crate::admission::is_stored;
+use crate::defaults::is_stored;
 use crate::plugins::volumes::matching::{NO_PROVISIONER, find_immediate_volume, is_delayed_binding};
 use crate::plugins::volumes::{claims, pvc_references, volumes_of};
 use crate::snapshot::{BIND_COMPLETED, Claim, SELECTED_NODE};

@@ -21,6 +21,7 @@ mod pods;
 mod selector_index;
 mod storage;
 mod tallies;
+pub(crate) mod topology_labels;
 mod view;
 
 #[cfg(test)]
@@ -33,10 +34,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 
+use self::topology_labels::copy_topology_labels;
 use crate::Error;
-use crate::admission::{copy_topology_labels, ensure_admitted, is_stored};
+use crate::admission::ensure_admitted;
+use crate::defaults::is_stored;
+use crate::host_port::HostPort;
 use crate::node::NodeInfo;
-use crate::pod::{HostPort, PodInfo};
+use crate::pod::PodInfo;
 use crate::resources::Amounts;
 use crate::shared::Interners;
 use budgets::PdbsByNamespace;

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{NodeSelector, ObjectReference, PersistentVolume
 use k8s_openapi::api::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass};
 
 use super::Snapshot;
-use crate::admission::{default_name, default_namespaced_name, is_stored};
+use crate::defaults::{default_name, default_namespaced_name, is_stored};
 use crate::resources::value;
 use crate::selector::term_matches;
 

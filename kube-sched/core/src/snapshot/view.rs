@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::{NodeId, Snapshot, TaintSet};
+use crate::host_port::HostPort;
 use crate::node::NodeInfo;
-use crate::pod::{HostPort, PodInfo};
+use crate::pod::PodInfo;
 use crate::resources::{Amounts, amount_of};
 
 /// The interned ID of a label key in a snapshot.

@@ -13,7 +13,7 @@ use super::{
     DeviceId, DeviceNodeAccess, DevicePlan, DeviceShares, Pool, PoolId, Slice, allocation, claim_key,
     device_id,
 };
-use crate::admission::{default_name, default_namespaced_name};
+use crate::defaults::{default_name, default_namespaced_name};
 use crate::snapshot::map::CowMap;
 
 /// The number of claims that hold each device of a pool, by device name. More than one if the device is

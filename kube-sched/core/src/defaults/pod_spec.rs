@@ -8,7 +8,7 @@ use kube_api_values::totals::{Amounts, PodResourceTotal, is_shared};
 
 use super::metadata::is_unset;
 
-pub(super) type ResourceList = BTreeMap<String, Quantity>;
+pub(crate) type ResourceList = BTreeMap<String, Quantity>;
 
 pub(crate) fn default_pod_spec(spec: &mut PodSpec) {
     spec.scheduler_name.take_if(|name| name.is_empty());
@@ -32,12 +32,12 @@ pub(crate) fn default_pod_spec(spec: &mut PodSpec) {
     default_pod_level_resources(spec);
 }
 
-pub(super) fn containers_mut(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
+pub(crate) fn containers_mut(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
     spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten())
 }
 
 /// Adds those `defaults` that `list` lacks.
-pub(super) fn add_missing<'a>(
+pub(crate) fn add_missing<'a>(
     list: &mut Option<ResourceList>,
     defaults: impl IntoIterator<Item = (&'a String, &'a Quantity)>,
 ) {

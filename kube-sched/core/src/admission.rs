@@ -1,4 +1,7 @@
 //! The mutating admission plugins that affect where a pod is scheduled.
+//!
+//! The API server's own code is not reused: it works on JSON and would bring the store and the schemas with it.
+//! `tests/it/undefaulted.rs` compares the two. The driver skips all of this for pods, which it gets from a server.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +9,18 @@ use k8s_openapi::api::core::v1::{LimitRange, LimitRangeSpec, Pod, PodSpec, Toler
 use k8s_openapi::api::node::v1::RuntimeClass;
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 
-use super::defaults::{ResourceList, add_missing, containers_mut, default_pod_spec};
-use super::metadata::{default_namespaced_name, is_stored, is_unset, require_name};
+use crate::Error;
+use crate::defaults::{
+    ResourceList, add_missing, containers_mut, default_namespaced_name, default_pod_spec, is_stored,
+    is_unset, require_name,
+};
 use crate::resources::Resources;
-use crate::{Error, Snapshot};
 
 /// The PriorityClasses that every cluster has.
 const SYSTEM_PRIORITIES: [(&str, i32); 2] =
     [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 /// The `NoExecute` taints that every pod tolerates for a while.
 const TOLERATED_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-const TOPOLOGY_LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
 
 /// Applies a cluster's PriorityClasses, RuntimeClasses and LimitRanges to a pod that no API server has stored.
 ///
@@ -136,15 +140,6 @@ pub(crate) fn ensure_admitted(mut pod: Pod) -> Result<Pod, Error> {
         return Ok(pod);
     }
     PodAdmission::default().admit(pod)
-}
-
-/// Copies the zone and region labels of its node to a new pod that is already bound.
-pub(crate) fn copy_topology_labels(pod: &mut Pod, snapshot: &Snapshot) {
-    let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-    let Some(node) = name.and_then(|name| snapshot.node(name)?.info()) else { return };
-    for (key, value) in TOPOLOGY_LABELS.iter().filter_map(|key| node.labels.get_key_value(*key)) {
-        pod.metadata.labels.get_or_insert_default().insert(key.clone(), value.clone());
-    }
 }
 
 fn apply_defaults(pod: &mut Pod) -> Result<(), Error> {

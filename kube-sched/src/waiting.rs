@@ -33,9 +33,9 @@ pub struct WaitingPod {
 
 /// A Permit plugin's rejection of a waiting pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PermitRejection {
-    pub(super) plugin: &'static str,
-    pub(super) reason: String,
+pub(crate) struct PermitRejection {
+    pub(crate) plugin: &'static str,
+    pub(crate) reason: String,
 }
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ struct WaitingPodEntry {
 
 /// The handle through which a binding cycle waits for the Permit result.
 #[derive(Debug)]
-pub(super) struct PermitWaiter {
+pub(crate) struct PermitWaiter {
     pods: WaitingPods,
     key: Arc<str>,
     uid: Arc<str>,
@@ -72,7 +72,7 @@ impl WaitingPods {
         list
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.pods.lock().len()
     }
 
@@ -102,7 +102,7 @@ impl WaitingPods {
     }
 
     /// Makes a pod wait for these Permit plugins, each with its own timeout.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         pod: Arc<PodInfo>,
         node: Arc<str>,
@@ -129,7 +129,7 @@ impl WaitingPods {
 
 impl PermitWaiter {
     /// Waits until all plugins allow the pod, one rejects it, or one times out.
-    pub(super) async fn wait(mut self) -> Result<(), PermitRejection> {
+    pub(crate) async fn wait(mut self) -> Result<(), PermitRejection> {
         let name = self.key.rsplit('/').next().unwrap_or_default().to_owned();
         let failed = |plugin, cause: &str| PermitRejection {
             plugin,

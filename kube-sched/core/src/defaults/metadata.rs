@@ -11,7 +11,7 @@ pub(crate) fn is_stored(metadata: &ObjectMeta) -> bool {
     !is_unset(&metadata.resource_version)
 }
 
-pub(super) fn is_unset(field: &Option<String>) -> bool {
+pub(crate) fn is_unset(field: &Option<String>) -> bool {
     field.as_deref().is_none_or(str::is_empty)
 }
 

@@ -1,30 +1,10 @@
-//! The entries of the scheduling queue.
+//! The entries of the active queue.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
 use crate::framework::Profile;
-use crate::pod::PodInfo;
-
-/// A pod in the scheduling queue, with its attempt history.
-#[doc(alias = "QueuedPodInfo")]
-#[derive(Debug, Clone)]
-pub struct QueuedPod {
-    /// The pending pod.
-    pub pod: Arc<PodInfo>,
-    /// The number of scheduling attempts so far.
-    pub attempts: u32,
-    /// The time when the pod first entered the queue, or when its last gate was removed.
-    pub added_at: Instant,
-    /// The time when the pod most recently entered the queue.
-    pub queued_at: Instant,
-    /// The time when the pod's backoff expires.
-    pub backoff_until: Instant,
-    /// The plugins that rejected the pod in its last attempt; empty after an error.
-    pub rejected_by: Vec<&'static str>,
-}
+use crate::framework::queued_pod::QueuedPod;
 
 /// A pod in the active queue's max-heap. The greatest element is scheduled first.
 #[derive(Debug)]
