@@ -29,7 +29,8 @@ pub enum Mutation {
     IgnoreFailedSync,
     /// A disk applies a partially written batch after a power failure.
     TornBatch,
-    /// A leader's read lease outlasts its followers' election timeout. Needs [`Settings::lease_reads`](crate::testing::simulation::Settings::lease_reads).
+    /// A leader's read lease outlasts its followers' election timeout. Needs
+    /// [`Settings::lease_reads`](crate::testing::simulation::Settings::lease_reads).
     LongLease,
     /// The marker that invalidates the store's records during a snapshot install is not persisted.
     ForgetMark,
@@ -61,7 +62,7 @@ impl Mutation {
         Self::LeaveAtOnce,
     ];
 
-    /// Returns whether the bug shows only with [`Settings::interrupt_snapshots`](crate::testing::simulation::Settings::interrupt_snapshots).
+    /// Returns whether the bug shows only with `Settings::interrupt_snapshots`.
     pub(crate) fn needs_interrupted_snapshots(self) -> bool {
         matches!(self, Self::ForgetMark | Self::EarlySwap)
     }

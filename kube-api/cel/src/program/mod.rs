@@ -1,4 +1,4 @@
-//! What the compiler produces and the interpreter runs.
+//! Programs and their environments: the output of the compiler, and the input of the interpreter.
 //!
 //! - `builtin`: the table of functions
 //! - `ast`: the syntax tree
