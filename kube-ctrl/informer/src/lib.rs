@@ -1,10 +1,15 @@
 //! Building blocks for Kubernetes clients: a list-and-watch loop, an informer cache, event recording and leader
 //! election.
 //!
-//! A [`Source`] selects the objects. [`Source::events`] lists them in pages, watches them, and resumes or relists when
-//! the server closes the watch, fails, or reports an expired resourceVersion. [`Informer`] caches the objects with
-//! indexes, and [`WatchedMap`] caches a value derived from each. [`events`] records Kubernetes Events and [`leader`]
-//! implements leader election; nothing else writes to the cluster.
+//! It has no work queue and runs no controllers; `kube-ctrl` adds those. Only [`events`] and [`leader`] write to the
+//! cluster.
+//!
+//! # Start here
+//! - [`Source`] selects the objects. [`Source::events`] lists them in pages, watches them, and yields each [`Event`]. It
+//!   resumes or relists when the server closes the watch, fails, or reports an expired resourceVersion.
+//! - [`Informer`] caches the objects by [`Key`], with indexes and change handlers.
+//! - [`WatchedMap`] caches only a value derived from each object, for recomputing something on any change.
+//! - [`events`] records Kubernetes Events, and [`leader::run`] runs a task while it holds a Lease.
 //!
 //! ```
 //! use futures::StreamExt;
@@ -54,17 +59,17 @@
 //! - A connection that is idle for 300 s is dropped.
 //! - Time comes from tokio's clock, and randomness from a seed.
 //!
-//! | module | purpose |
-//! |---|---|
-//! | `source`, `wire` | requests and responses |
-//! | `reflector`, `backoff` | the list-and-watch loop and its backoff |
-//! | `text` | an object's identity from raw JSON ([`ObjectIdentity`]), and a projection of the fields to decode ([`JsonProjection`]) |
-//! | `event`, `unreadable`, `warnings` | watch events, undecodable objects and warnings |
-//! | `informer`, `key` | the informer cache and object keys |
-//! | `field` | [`Field`], for fields that are optional in only some API versions |
-//! | `watched_map` | a watched map of derived values, for recomputing on any change |
-//! | [`events`] | event recording |
-//! | [`leader`] | Lease-based leader election |
+//! # Modules
+//! Lowest first. A module uses only those before it.
+//!
+//! | layer | modules | what belongs there |
+//! |---|---|---|
+//! | values | `key`, `field`, `server_version`, `outage` | object keys, fields that are optional in only some API versions ([`Field`]), the server's version, and which errors mean that it is down |
+//! | decoding | `unreadable`, `decode`, `text` | JSON to objects, objects that fail to decode, and reading raw JSON without decoding it ([`ObjectIdentity`], [`JsonProjection`]) |
+//! | requests | `wire`, `source` | parsing list and watch responses; selectors, page size and timeouts |
+//! | list and watch | `backoff`, `warnings`, `reflector`, `event` | when to retry, resume or relist, what is logged, and the stream of events |
+//! | caches | `informer`, `watched_map` | indexes, change handlers and read-your-writes consistency |
+//! | writers | [`events`], [`leader`] | recording, aggregating and rate-limiting Events; leader election |
 
 pub mod events;
 pub mod leader;
@@ -72,6 +77,7 @@ pub mod leader;
 pub mod outage;
 
 mod backoff;
+mod decode;
 mod event;
 mod field;
 mod informer;
@@ -90,7 +96,8 @@ mod wire;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `JsonProjection`")]
 pub use self::JsonProjection as Sieve;
-pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
+pub use decode::{ReadError, decode, decode_metadata};
+pub use event::{Event, Versioned};
 pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;

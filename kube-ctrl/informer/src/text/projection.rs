@@ -3,8 +3,7 @@
 use serde::de::DeserializeOwned;
 
 use super::JsonScanner;
-use crate::ReadError;
-use crate::event::decode_text;
+use crate::decode::{ReadError, decode_text};
 
 /// A projection that selects which parts of a JSON value to keep. On an array it applies to each item.
 ///
@@ -35,7 +34,7 @@ impl JsonProjection {
         Some(output)
     }
 
-    /// Applies the projection and decodes the result as [`decode`](crate::decode) does.
+    /// Applies the projection and decodes the result as [`decode`](crate::decode()) does.
     ///
     /// # Errors
     /// Fails if the projected JSON does not match the type.
