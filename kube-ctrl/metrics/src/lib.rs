@@ -5,6 +5,9 @@
 //! upstream's metrics-server, and works with any cluster and any kubelet that serves `/metrics/resource`. It keeps no
 //! history, and collects only CPU and memory.
 //!
+//! # Start here
+//! Create a [`MetricsServer`] from a [`Config`], spawn [`MetricsServer::run`], and send requests to a clone.
+//!
 //! ```
 //! use http::Request;
 //! use kube_ctrl_metrics::{Config, MetricsServer};
@@ -46,13 +49,16 @@
 //! - The API server evaluates selectors: pods and nodes are listed with the selectors of the request.
 //! - At most [`Config::parallel`] nodes are scraped concurrently, and response size is limited.
 //!
-//! | module | purpose |
-//! |---|---|
-//! | `text` | parses a kubelet's response into samples |
-//! | `store` | the last two samples of each series, and the usage between them |
-//! | `route`, `accept`, `objects`, `discovery`, `openapi` | request handling and JSON responses |
-//! | `source` | the API client |
-//! | `server`, `collect` | the service and the scrape loop |
+//! # Modules
+//! Lowest first. A module uses only those before it.
+//!
+//! | layer | modules | what belongs there |
+//! |---|---|---|
+//! | settings | `config` | the scrape interval and limits |
+//! | samples | `text`, `store` | parsing a kubelet's response; the last two samples of each series, and the usage between them |
+//! | requests | `route`, `accept`, `source` | request paths and content negotiation; requests to the API server |
+//! | responses | `objects`, `discovery`, `openapi` | the JSON of node and pod metrics, of API discovery and of the OpenAPI document |
+//! | service | `server`, `collect` | [`MetricsServer`], which answers requests from the samples, and its scrape loop |
 
 mod accept;
 mod collect;
