@@ -1,8 +1,9 @@
 //! Adopts and releases an owner's dependents by label selector, like upstream's `ControllerRefManager`.
 
-use crate::label_index::{self, BY_SELECTOR, Labels};
+use crate::label_index::{self, BY_SELECTOR, Labels, selector_matches};
 use crate::runner::{
     Action, Change, Informer, Informers, Key, Kind, Patch, Target, controller_of, controller_reference,
+    is_live,
 };
 use crate::{Error, Result};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
@@ -90,22 +91,6 @@ pub(crate) fn owner_matcher<O: WorkloadWithSelector>(
     move |labels| selector.as_ref().is_some_and(|selector| selector_matches(selector, labels))
 }
 
-/// Whether labels match a selector. An invalid selector matches nothing. The selector is evaluated directly
-/// rather than compiled, since most are used only once.
-pub(crate) fn selector_matches(selector: &LabelSelector, labels: Option<&BTreeMap<String, String>>) -> bool {
-    let label = |name: &String| labels?.get(name);
-    selector.match_labels.iter().flatten().all(|(name, value)| label(name) == Some(value))
-        && selector.match_expressions.iter().flatten().all(|term| {
-            match (term.operator.as_str(), &term.values, label(&term.key)) {
-                ("In", Some(values), label) => label.is_some_and(|label| values.contains(label)),
-                ("NotIn", Some(values), label) => label.is_none_or(|label| !values.contains(label)),
-                ("Exists", _, label) => label.is_some(),
-                ("DoesNotExist", _, label) => label.is_none(),
-                _ => false,
-            }
-        })
-}
-
 /// Returns the owners to reconcile for a changed object: its controller, or every owner that could adopt it.
 pub(crate) fn affected_owners<O: WorkloadWithSelector, K: Kind>(
     owners: &Informer<O>,
@@ -129,18 +114,6 @@ pub(crate) fn affected_owners<O: WorkloadWithSelector, K: Kind>(
     }
     keys.dedup();
     keys
-}
-
-/// Checks with a live read that the owner exists and is not being deleted. The informer cache may not yet
-/// show its deletion.
-pub(crate) async fn is_live<K: Kind>(informers: &Informers, owner: &K) -> Result<bool> {
-    let meta = owner.meta();
-    let api = K::api(informers.client(), meta.namespace.as_deref().unwrap_or_default());
-    let fresh = api.get_metadata_opt(meta.name.as_deref().unwrap_or_default()).await?;
-    let is_same = |fresh: &kube::api::PartialObjectMeta<K>| {
-        fresh.metadata.uid == meta.uid && fresh.metadata.deletion_timestamp.is_none()
-    };
-    Ok(fresh.as_ref().is_some_and(is_same))
 }
 
 /// An owner's candidate dependents, split into those it owns, adopts and releases.
@@ -174,6 +147,11 @@ impl<K: Kind> ClaimedObjects<K> {
             return Err(Error::Pending(format!("{} {} was deleted", O::kind(&()), Key::of(owner))));
         }
         Ok(claim)
+    }
+
+    /// Wraps objects that are all owned already.
+    pub(crate) fn all_owned(owned: Vec<Arc<K>>) -> Self {
+        Self { owned, adopt: Vec::new(), release: Vec::new() }
     }
 
     fn classify<O: WorkloadWithSelector>(owner: &O, candidates: Vec<Arc<K>>) -> Self {

@@ -5,6 +5,7 @@
 //! run they agree and make no duplicate writes.
 
 use crate::Result;
+use crate::label_index::selector_matches;
 use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
@@ -54,7 +55,7 @@ fn is_affected_by(role: &ClusterRole, other: &ClusterRole) -> bool {
     let mut selectors =
         role.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
     role.metadata.name == other.metadata.name
-        || selectors.any(|selector| crate::claim::selector_matches(selector, other.metadata.labels.as_ref()))
+        || selectors.any(|selector| selector_matches(selector, other.metadata.labels.as_ref()))
 }
 
 /// Returns the aggregated rules of a ClusterRole, or `None` if it has no `aggregationRule`.

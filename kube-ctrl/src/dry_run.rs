@@ -8,12 +8,13 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{PodCondition, ReplicationController};
+use k8s_openapi::api::core::v1::{
+    Container, ContainerState, ContainerStateTerminated, ContainerStatus, PodCondition, ReplicationController,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube_ctrl_json::from_value;
 use serde_json::{Result, Value};
 
-use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
 use crate::workload::{Dependent, dependent};
@@ -22,7 +23,9 @@ use crate::{job, replicaset, statefulset};
 /// The time of every change of a pod.
 const LONG_AGO: Time = Time(Timestamp::UNIX_EPOCH);
 /// The time of every reconcile.
-pub(crate) const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
+const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
+/// The exit code of a process that SIGTERM ends.
+const TERMINATED: i32 = 143;
 
 /// A workload that controls pods directly.
 #[derive(Debug, Clone)]
@@ -109,16 +112,17 @@ impl Workload {
 
         let mut step = Step::default();
         let (plan, account) = match &self.0 {
-            Owner::ReplicaSet(set) => (replicaset::dry_run(set, active()), "replicaset-controller"),
+            Owner::ReplicaSet(set) => (replicaset::dry_run(set, active(), NOW), "replicaset-controller"),
             Owner::ReplicationController(set) => {
-                (replicaset::dry_run(set, active()), "replication-controller")
+                (replicaset::dry_run(set, active(), NOW), "replication-controller")
             }
             Owner::StatefulSet(set, revisions) => {
                 let pods = present().map(|member| Arc::new(member.to_pod())).collect();
-                (statefulset::dry_run(set, pods, revisions.clone(), minor), "statefulset-controller")
+                (statefulset::dry_run(set, pods, revisions.clone(), minor, NOW), "statefulset-controller")
             }
             Owner::Job(job) => {
-                let (plan, failure) = job::dry_run::plan(job, members);
+                let pods = members.iter().map(|member| Arc::new(member.to_job_pod(job))).collect();
+                let (plan, failure) = job::dry_run::plan(job, pods, NOW);
                 step.failure = failure;
                 (plan, "job-controller")
             }
@@ -153,7 +157,7 @@ impl Step {
 }
 
 impl Member<'_> {
-    pub(crate) fn to_pod(self) -> Pod {
+    fn to_pod(self) -> Pod {
         let (phase, condition) = match self.state {
             MemberState::Pending => ("Pending", None),
             MemberState::Unready | MemberState::Terminating => ("Running", None),
@@ -175,6 +179,29 @@ impl Member<'_> {
         status.conditions = condition.map(|name| [true_condition(name)].into());
         pod
     }
+
+    fn to_job_pod(self, job: &Job) -> Pod {
+        let mut pod = self.to_pod();
+        // A terminating pod without the finalizer has been counted.
+        if self.state != MemberState::Terminating {
+            pod.metadata.finalizers = Some(vec![job::TRACKING_FINALIZER.to_owned()]);
+        }
+
+        if self.state == MemberState::Disrupted {
+            let containers =
+                job.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
+            pod.status.get_or_insert_default().container_statuses =
+                Some(containers.map(terminated).collect());
+        }
+        pod
+    }
+}
+
+fn terminated(container: &Container) -> ContainerStatus {
+    let terminated =
+        ContainerStateTerminated { exit_code: TERMINATED, ..ContainerStateTerminated::default() };
+    let state = ContainerState { terminated: Some(terminated), ..ContainerState::default() };
+    ContainerStatus { name: container.name.clone(), state: Some(state), ..ContainerStatus::default() }
 }
 
 fn true_condition(name: &str) -> PodCondition {
@@ -184,9 +211,4 @@ fn true_condition(name: &str) -> PodCondition {
         last_transition_time: Some(LONG_AGO),
         ..PodCondition::default()
     }
-}
-
-/// Returns a claim on objects that are all owned already.
-pub(crate) fn owned<K>(owned: Vec<Arc<K>>) -> ClaimedObjects<K> {
-    ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() }
 }

@@ -1,9 +1,11 @@
 //! Informer indexes that match objects and label selectors without visiting a whole namespace.
 //!
-//! Lookups return candidates. Only `matchLabels` are indexed, so the caller still evaluates each selector.
+//! Lookups return candidates. Only `matchLabels` are indexed, so the caller still evaluates each selector
+//! with [`selector_matches`].
 
-use crate::runner::{Cached, Informer};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
+use kube_ctrl_informer::{Cached, Informer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -70,6 +72,22 @@ pub(crate) fn selecting<K: Cached>(owners: &Informer<K>, target: &ObjectMeta) ->
     found.sort_by(|a, b| a.meta().name.cmp(&b.meta().name));
     found.dedup_by(|a, b| Arc::ptr_eq(a, b));
     found
+}
+
+/// Whether labels match a selector. An invalid selector matches nothing. The selector is evaluated directly
+/// rather than compiled, since most are used only once.
+pub(crate) fn selector_matches(selector: &LabelSelector, labels: Option<&Labels>) -> bool {
+    let label = |name: &String| labels?.get(name);
+    selector.match_labels.iter().flatten().all(|(name, value)| label(name) == Some(value))
+        && selector.match_expressions.iter().flatten().all(|term| {
+            match (term.operator.as_str(), &term.values, label(&term.key)) {
+                ("In", Some(values), label) => label.is_some_and(|label| values.contains(label)),
+                ("NotIn", Some(values), label) => label.is_none_or(|label| !values.contains(label)),
+                ("Exists", _, label) => label.is_some(),
+                ("DoesNotExist", _, label) => label.is_none(),
+                _ => false,
+            }
+        })
 }
 
 #[cfg(test)]

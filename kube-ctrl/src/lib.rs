@@ -127,7 +127,6 @@ pub mod dry_run;
 mod backends;
 mod claim;
 mod config;
-mod controllers;
 mod devicetainteviction;
 mod discovery;
 mod discovery_cache;
@@ -135,20 +134,23 @@ mod error;
 mod int_or_percent;
 mod label_index;
 mod manager;
+mod metadata;
+mod nodes;
+mod pod_template;
 mod pods;
 mod recent_kinds;
 mod revisions;
 mod scales;
+mod services;
 mod storage;
-mod upstream;
 mod zeros;
 
 #[expect(deprecated, reason = "programs that name it keep working")]
 pub use config::CONTROLLERS;
-pub use config::{Config, controllers};
+pub use config::Config;
 pub use error::{Error, Result};
 pub use kube_ctrl_informer::Clock;
-pub use manager::ControllerManager;
+pub use manager::{ControllerManager, controllers};
 pub use metrics::Metrics;
 
 // Dependencies whose types appear in the API.

@@ -6,9 +6,12 @@
 mod defaults;
 
 use crate::Error;
-use crate::claim::ClaimedObjects;
-use crate::deployment::{is_same_template, template_hash};
-use crate::runner::{Action, Delete, Kind, Patch, Target, controller_reference, preserve_in_template};
+use crate::claim::{self, ClaimedObjects};
+use crate::pod_template::{self, is_same_template};
+use crate::runner::{
+    Action, Change, Delete, Informer, Key, Kind, Patch, Target, controller_of, controller_reference,
+    preserve_in_template,
+};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -38,7 +41,7 @@ pub(crate) fn name<O: Kind>(
     template: &PodTemplateSpec,
     collisions: Option<i32>,
 ) -> (String, String) {
-    let hash = template_hash(template, collisions.filter(|count| *count > 0));
+    let hash = pod_template::hash(template, collisions.filter(|count| *count > 0));
     let owner = owner.meta().name.as_deref().unwrap_or_default();
     (format!("{}-{hash}", owner.get(..MAX_NAME_PREFIX_LEN).unwrap_or(owner)), hash)
 }
@@ -210,4 +213,15 @@ pub(crate) fn bump_collision_count<O: Kind>(
     conflicting.filter(|conflicting| !ours(conflicting))?;
     let body = json!({"status": {"collisionCount": collisions.unwrap_or(0) + 1}});
     Some(Patch { target: Target::of(owner), subresource: Some("status"), body }.amend())
+}
+
+/// Returns the owners to enqueue for a changed ControllerRevision. A new revision with a controller
+/// ownerReference is ignored, since the controller created it.
+pub(crate) fn owners_of_revision<O: claim::WorkloadWithSelector>(
+    owners: &Informer<O>,
+    change: &Change<ControllerRevision>,
+) -> Vec<Key> {
+    let new = change.old.is_none()
+        && change.new.as_ref().is_some_and(|revision| controller_of(revision.as_ref()).is_some());
+    if new { Vec::new() } else { claim::affected_owners(owners, change) }
 }

@@ -1,12 +1,12 @@
-//! Annotations and helpers for PVCs, PVs and StorageClasses that several controllers share.
+//! Reads PVCs, PVs and StorageClasses, and the PVCs of a pod's volumes.
 
+use crate::metadata::annotation;
 use crate::pods::{self, Pod};
-use crate::runner::Key;
 use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube_api_values::quantity::Quantity as Amount;
+use kube_ctrl_informer::Key;
 use std::collections::BTreeMap;
 
 /// The PVC annotation that marks binding as complete.
@@ -28,11 +28,6 @@ const DEFAULT_CLASS_ANNOTATIONS: [&str; 2] =
     ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 /// The name of the index of pods by the PVCs they reference.
 pub(crate) const BY_CLAIM: &str = "named claims";
-
-/// Returns the value of an annotation.
-pub(crate) fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str> {
-    meta.annotations.as_ref()?.get(name).map(String::as_str)
-}
 
 /// Returns the StorageClass that a PVC requests: empty for no class, or `None` if unspecified.
 pub(crate) fn requested_class(claim: &PersistentVolumeClaim) -> Option<&str> {

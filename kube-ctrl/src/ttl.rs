@@ -2,8 +2,8 @@
 //! with the cluster's size.
 
 use crate::Result;
+use crate::metadata::annotation;
 use crate::runner::{Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
-use crate::storage::annotation;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;

@@ -1,8 +1,9 @@
 //! Records an event on each expanded PVC, saying that an external controller must resize the volume.
 
 use crate::Result;
+use crate::metadata::annotation;
 use crate::runner::{EventToRecord, Informer, Informers, Key, Plan, Reconcile, Severity, Wiring, reference};
-use crate::storage::{PRE_RESIZE_CAPACITY, annotation, requested_size, size};
+use crate::storage::{PRE_RESIZE_CAPACITY, requested_size, size};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use std::sync::Arc;

@@ -12,11 +12,13 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use crate::config::DEFAULT_FORCE_DETACH_TIMEOUT;
+use crate::metadata::annotation;
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
-use crate::storage::{self, BY_CLAIM, annotation};
+use crate::storage::{self, BY_CLAIM};
 use crate::{Clock, Config, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
@@ -28,8 +30,6 @@ use std::time::Duration;
 
 /// The node annotation by which the kubelet delegates attach and detach to this controller.
 const CONTROLLER_MANAGED_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// The default time after which a mounted volume is force-detached from a node that is not ready.
-pub(crate) const DEFAULT_FORCE_DETACH_TIMEOUT: Duration = Duration::from_mins(6);
 /// The node annotation that keeps the volumes of terminated pods attached.
 const KEEP_TERMINATED_ANNOTATION: &str = "volumes.kubernetes.io/keep-terminated-pod-volumes";
 /// The name of the index of `VolumeAttachment`s by node.

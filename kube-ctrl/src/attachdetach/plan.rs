@@ -1,7 +1,7 @@
 //! Decides which volumes to attach to a node and which to detach.
 
 use super::{ActualAttachment, AttachDetachReconcileInput, DesiredAttachment};
-use crate::nodelifecycle;
+use crate::nodes;
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target};
 use jiff::Timestamp;
@@ -149,11 +149,11 @@ fn detach_time(
     let used = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
     let name = attached_name(view, actual)?;
     let is_mounted = used.into_iter().any(|used| *used == name);
-    let is_out_of_service = nodelifecycle::taints(node).iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT);
+    let is_out_of_service = nodes::taints(node).iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT);
     match is_mounted {
         false => Some((now, None)),
         true if is_out_of_service => Some((now, Some("out-of-service"))),
-        true if nodelifecycle::is_ready(node) => None,
+        true if nodes::is_ready(node) => None,
         true => after_timeout,
     }
 }

@@ -3,7 +3,7 @@
 use super::node::find_instance;
 use super::{CloudProvider, Instance};
 use crate::Result;
-use crate::nodelifecycle::{is_ready, taints};
+use crate::nodes::{is_ready, taints};
 use crate::runner::{
     Action, Delete, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Severity,
     SuccessFailureEvents, Target, Wiring, reference,

@@ -35,12 +35,12 @@ mod service;
 #[cfg(test)]
 mod tests;
 
+pub use crate::services::ON_NODES_CONDITION;
 pub use lifecycle::CloudNodeLifecycleController;
 pub use local::LocalBalancers;
 pub use memory::MemoryCloud;
 pub use node::CloudNodeController;
-pub(crate) use on_nodes::is_on_nodes;
-pub use on_nodes::{HOST_PORTS_ANNOTATION, ON_NODES_CONDITION};
+pub use on_nodes::HOST_PORTS_ANNOTATION;
 pub use provider::{CloudError, CloudProvider, Instance, Instances, LoadBalancers, Route, Routes};
 pub use route::RouteController;
 pub use service::{ServiceController, foreign_address_manager};

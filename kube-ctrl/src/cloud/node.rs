@@ -1,7 +1,7 @@
 //! Initializes nodes from their cloud instance, and keeps their addresses up to date.
 
 use super::{CloudProvider, Instance};
-use crate::nodelifecycle::{REGION_LABEL, ZONE_LABEL, taints};
+use crate::nodes::{REGION_LABEL, ZONE_LABEL, taints};
 use crate::runner::{
     Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Severity, Target, Wiring,
     reference,

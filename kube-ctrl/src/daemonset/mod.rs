@@ -17,7 +17,6 @@ pub(crate) use pod::new_pod;
 use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
 use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
-use crate::statefulset::owners_of_revision;
 use crate::{Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
@@ -124,7 +123,7 @@ impl Reconcile for DaemonSetController {
         let sets = self.sets.clone();
         wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
         let sets = self.sets.clone();
-        wiring.watch::<ControllerRevision>(move |change| owners_of_revision(&sets, change));
+        wiring.watch::<ControllerRevision>(move |change| revisions::owners_of_revision(&sets, change));
         let sets = self.sets.clone();
         wiring.watch::<Node>(move |change| affected_daemon_sets(&sets, change));
     }

@@ -1,7 +1,7 @@
 //! Decides whether a DaemonSet's pod should run on a node.
 
 use super::pod::tolerations;
-use crate::tainteviction::tolerates;
+use crate::nodes::tolerates;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint, Toleration,

@@ -23,7 +23,6 @@ use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 pub(crate) use plan::first_replica_set;
-pub(crate) use template::{hash as template_hash, is_same_template};
 
 /// The `deployment-controller`, which rolls out Deployments by scaling their ReplicaSets.
 #[derive(Debug)]

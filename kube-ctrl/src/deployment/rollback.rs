@@ -2,7 +2,8 @@
 //! older than `kubectl rollout undo` set.
 
 use super::history::{ANNOTATIONS_TO_SKIP, ROLLBACK_TO, revision};
-use super::template::{HASH_LABEL, has_template};
+use super::template::has_template;
+use crate::pod_template::HASH_LABEL;
 use crate::runner::{Action, EventToRecord};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use kube_ctrl_informer::Field;

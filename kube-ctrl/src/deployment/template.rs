@@ -1,30 +1,13 @@
-//! Hashes and compares pod templates, to match a ReplicaSet to its Deployment's template.
+//! Names and labels a Deployment's ReplicaSets after the hash of their pod template.
 
-use crate::zeros::without_zeros;
+use crate::pod_template::{HASH_LABEL, hash, is_same_template};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_ctrl_informer::Field;
 
-/// The label that distinguishes the pods of a Deployment's ReplicaSets.
-pub(super) const HASH_LABEL: &str = "pod-template-hash";
-/// The alphabet of pod template hashes. It has no vowels or vowel-like digits, so that a hash cannot spell a word.
-const SAFE_ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 /// The maximum length of a generated ReplicaSet name.
 const MAX_NAME_LEN: usize = 253;
-
-/// Hashes a pod template and the collision count into at most ten characters of `SAFE_ALPHABET`.
-pub(crate) fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> String {
-    // Maps are ordered and zero values are omitted, so equal templates serialize to the same bytes.
-    let bytes = serde_json::to_vec(&without_zeros(template)).unwrap_or_default();
-    let seed = collisions.map(i32::to_le_bytes);
-    let all = bytes.iter().chain(seed.iter().flatten());
-    let sum = all.fold(0x811c_9dc5_u32, |sum, byte| (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
-    sum.to_string()
-        .bytes()
-        .map(|digit| char::from(SAFE_ALPHABET[usize::from(digit) % SAFE_ALPHABET.len()]))
-        .collect()
-}
 
 fn spec_hash(deployment: &Deployment, spec: &DeploymentSpec) -> String {
     hash(&spec.template, deployment.status.as_ref().and_then(|status| status.collision_count))
@@ -57,34 +40,6 @@ pub(super) fn selector_with_hash(selector: &LabelSelector, hash: &str) -> LabelS
     let mut selector = selector.clone();
     selector.match_labels.get_or_insert_default().insert(HASH_LABEL.into(), hash.into());
     selector
-}
-
-/// Whether two pod templates are equal, ignoring the `pod-template-hash` label and zero values that some
-/// serializers omit.
-pub(crate) fn is_same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
-    // Fast paths: most differing templates differ in their images, and most equal templates are identical.
-    // Only the rest need normalizing.
-    if !images(one).eq(images(other)) {
-        return false;
-    }
-    let one = without_hash_label(one);
-    let other = without_hash_label(other);
-    one == other || without_zeros(&one) == without_zeros(&other)
-}
-
-fn images(template: &PodTemplateSpec) -> impl Iterator<Item = (&str, &str)> {
-    let containers = template.spec.iter().flat_map(|spec| &spec.containers);
-    containers.map(|container| (container.name.as_str(), container.image.as_deref().unwrap_or_default()))
-}
-
-/// Returns a copy of a template without the `pod-template-hash` label and `creationTimestamp`.
-fn without_hash_label(template: &PodTemplateSpec) -> PodTemplateSpec {
-    let mut template = template.clone();
-    if let Some(meta) = &mut template.metadata {
-        meta.labels.iter_mut().for_each(|labels| _ = labels.remove(HASH_LABEL));
-        meta.creation_timestamp = None;
-    }
-    template
 }
 
 /// Whether a ReplicaSet's pod template equals the given template.

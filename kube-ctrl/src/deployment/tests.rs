@@ -3,6 +3,7 @@ use super::strategy::RolloutBounds;
 use super::{DeploymentReconcileInput, history, replica_sets::PlannedReplicaSets, rollout, scale, template};
 use crate::Error;
 use crate::claim::ClaimedObjects;
+use crate::pod_template;
 use crate::runner::{Action, Object};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
@@ -83,10 +84,10 @@ fn max_surge_rounds_up_and_max_unavailable_rounds_down() {
 #[test]
 fn template_hash_is_stable_and_changes_with_collision_count() {
     let template = spec(1, json!(1), json!(1)).template;
-    let hash = template::hash(&template, None);
-    assert_eq!(hash, template::hash(&template.clone(), None));
-    assert_ne!(hash, template::hash(&template, Some(1)));
-    assert_ne!(template::hash(&template, Some(2)), template::hash(&template, Some(1)));
+    let hash = pod_template::hash(&template, None);
+    assert_eq!(hash, pod_template::hash(&template.clone(), None));
+    assert_ne!(hash, pod_template::hash(&template, Some(1)));
+    assert_ne!(pod_template::hash(&template, Some(2)), pod_template::hash(&template, Some(1)));
     assert!(!hash.is_empty() && hash.bytes().all(|byte| b"bcdfghjklmnpqrstvwxz2456789".contains(&byte)));
 }
 

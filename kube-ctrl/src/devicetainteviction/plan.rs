@@ -2,7 +2,7 @@
 
 use crate::pods::{self, Pod};
 use crate::recent_kinds::DeviceTaintRule;
-use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target};
+use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target, patch_pod_status};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::resource::v1::{
     DeviceRequestAllocationResult as Allocated, DeviceTaint, DeviceToleration, ResourceClaim, ResourceSlice,
@@ -98,7 +98,7 @@ pub(super) fn evict(DeviceTaintEviction { due, pods }: &DeviceTaintEviction, now
         let event = EventToRecord::normal(pod.as_ref(), "DeviceTaintManagerEviction", "Marking for deletion");
         Action::InOrder(vec![
             event.into(),
-            pods::patch_status(pod, Some(condition), None),
+            patch_pod_status(pod, Some(condition), None),
             Delete::of(Target::of(pod.as_ref())).into(),
         ])
     };

@@ -9,6 +9,7 @@ mod stale;
 mod tests;
 
 use crate::Result;
+use crate::label_index::selector_matches;
 use crate::label_index::{self, BY_SELECTOR, Labels};
 use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -65,7 +66,7 @@ fn match_labels(budget: &PodDisruptionBudget) -> Option<&Labels> {
 /// Whether a PDB selects a pod. An absent selector matches no pod, and an empty selector matches all.
 fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
     let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-    selector.is_some_and(|selector| crate::claim::selector_matches(selector, pod.metadata.labels.as_ref()))
+    selector.is_some_and(|selector| selector_matches(selector, pod.metadata.labels.as_ref()))
 }
 
 fn budgets_of(budgets: &Informer<PodDisruptionBudget>, pod: &Pod) -> Vec<Key> {

@@ -1,7 +1,7 @@
 //! Resets the stale `DisruptionTarget` condition of pods that were never deleted.
 
 use crate::pods::{self, Pod};
-use crate::runner::Plan;
+use crate::runner::{Plan, patch_pod_status};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodCondition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -33,5 +33,5 @@ pub(super) fn plan(pod: &Pod, now: Timestamp) -> Plan {
         last_transition_time: Some(Time(now)),
         ..PodCondition::default()
     };
-    Plan::of(vec![pods::patch_status(pod, Some(condition), None)])
+    Plan::of(vec![patch_pod_status(pod, Some(condition), None)])
 }

@@ -4,7 +4,7 @@
 //! to allocate endpoints to zones in proportion to their CPU.
 
 use super::EndpointSliceReconcileInput;
-use crate::nodelifecycle::{ZONE_LABEL, is_ready};
+use crate::nodes::{ZONE_LABEL, is_ready};
 use crate::runner::{EventToRecord, Severity, reference};
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForNode, ForZone};

@@ -6,8 +6,9 @@ mod plan;
 mod tests;
 pub(crate) mod trigger_time;
 
+use crate::config::DEFAULT_MAX_ENDPOINTS_PER_SLICE;
 use crate::metrics::MetricSample;
-use crate::nodelifecycle::ZONE_LABEL;
+use crate::nodes::ZONE_LABEL;
 use crate::pods::{self, BY_NODE, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::{Config, Result, backends};
@@ -23,9 +24,6 @@ use std::time::Duration;
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// The label that names the controller managing an EndpointSlice.
 pub(crate) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
-
-/// The default maximum number of endpoints per EndpointSlice.
-pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
 /// The number of endpoints from which the pause between writes stops growing, since traffic follows the slices.
 const MAX_PACED_ENDPOINTS: usize = 250;

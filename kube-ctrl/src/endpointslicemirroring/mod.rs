@@ -4,6 +4,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use crate::config::DEFAULT_MAX_ENDPOINTS_PER_SUBSET;
 use crate::endpointslice::service_of;
 use crate::metrics::MetricSample;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
@@ -13,8 +14,6 @@ use k8s_openapi::api::core::v1::{Endpoints, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::sync::Arc;
 
-/// The default maximum number of addresses mirrored per Endpoints subset.
-pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
 const BY_SERVICE: &str = "mirrored service";
 const SKIP_MIRROR_LABEL: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// The annotation of an Endpoints object that is a leader election lock, which is not mirrored.

@@ -4,9 +4,9 @@
 mod tests;
 
 use crate::Result;
-use crate::claim::is_live;
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
+use crate::runner::is_live;
 use crate::runner::{
     Action, EventToRecord, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Severity,
     SuccessFailureEvents, Wiring, controller_of, controller_reference, reference,

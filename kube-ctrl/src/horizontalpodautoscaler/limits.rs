@@ -1,11 +1,8 @@
 //! Applies an HPA's stabilization windows, scaling policies and replica bounds to the recommended replicas.
 
-use super::AutoscalingConfig;
+use crate::config::{AutoscalingConfig, MAX_SCALING_WINDOW};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerSpec};
-
-/// The maximum length of a stabilization window or scaling policy period.
-pub(super) const MAX_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
 /// An HPA's recent replica recommendations and scale events.
 #[derive(Clone, Debug, Default)]
@@ -38,11 +35,11 @@ impl ScalingHistory {
             .for_each(|(at, _)| *at = at.saturating_add(jump).unwrap_or(*at));
     }
 
-    /// Removes history entries older than `MAX_WINDOW`, and records the current replicas as a recommendation
+    /// Removes history entries older than `MAX_SCALING_WINDOW`, and records the current replicas as a recommendation
     /// if there is none.
     pub(super) fn prune_and_seed(&mut self, now: Timestamp, replicas: i32) {
         self.observed_at = now;
-        let recent = |at: &Timestamp| now.duration_since(*at) <= MAX_WINDOW;
+        let recent = |at: &Timestamp| now.duration_since(*at) <= MAX_SCALING_WINDOW;
         self.recommendations.retain(|(at, _)| recent(at));
         self.scale_events.retain(|(at, _)| recent(at));
         if self.recommendations.is_empty() {

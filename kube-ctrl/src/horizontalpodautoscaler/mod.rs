@@ -7,7 +7,6 @@
 //! With `minReplicas: 0` a target can be scaled to zero and back up, and the `ScaledToZero` condition is true
 //! while it is at zero. A target that was scaled to zero manually stays at zero.
 
-mod config;
 mod fetch_error;
 mod limits;
 mod metrics;
@@ -20,7 +19,7 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 
-pub use config::AutoscalingConfig;
+pub use crate::config::AutoscalingConfig;
 
 use crate::label_index;
 use crate::metrics::MetricSample;

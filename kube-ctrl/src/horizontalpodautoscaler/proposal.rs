@@ -13,6 +13,8 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use std::sync::Arc;
 
+const INVALID_SOURCE_TYPE: &str = "InvalidMetricSourceType";
+
 /// The replica count proposed by one metric, with that metric's status.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ReplicaProposal {
@@ -39,6 +41,11 @@ pub(super) struct MetricFailure {
 pub(super) type ReplicaProposalResult = Result<ReplicaProposal, MetricFailure>;
 
 impl MetricFailure {
+    /// Whether the HPA's spec names a type of metric that does not exist.
+    pub(super) fn is_invalid_source_type(&self) -> bool {
+        self.reason == INVALID_SOURCE_TYPE
+    }
+
     pub(super) fn new(reason: &'static str, message: String, cause: String) -> Self {
         Self { reason, message, event_reason: reason, cause, summary_prefix: None }
     }
@@ -122,7 +129,7 @@ fn failure_reason(metric: &MetricSpec) -> &'static str {
         "Resource" => "FailedGetResourceMetric",
         "ContainerResource" => "FailedGetContainerResourceMetric",
         "External" => "FailedGetExternalMetric",
-        _ => "InvalidMetricSourceType",
+        _ => INVALID_SOURCE_TYPE,
     }
 }
 

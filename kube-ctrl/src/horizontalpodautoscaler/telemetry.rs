@@ -73,7 +73,7 @@ fn computation_metrics(view: &AutoscalerReconcileInput) -> Vec<MetricSample> {
     let tallies = computed.flat_map(|((metric, proposal), elapsed)| {
         let (action, error) = match proposal {
             Ok(proposal) => (action_label(current, proposal.replicas), "none"),
-            Err(failure) if failure.reason == "InvalidMetricSourceType" => ("none", "spec"),
+            Err(failure) if failure.is_invalid_source_type() => ("none", "spec"),
             Err(_) => ("none", "internal"),
         };
         count_and_duration(

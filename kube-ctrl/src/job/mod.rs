@@ -37,7 +37,7 @@ pub(crate) use new_pod::first_pod;
 pub(crate) use outcome::{finished_condition, is_finished};
 
 /// The finalizer that keeps a pod until the Job's status has counted it.
-const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
+pub(crate) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 /// The name of the index of pods with the tracking finalizer, by the name of their Job.
 const BY_JOB: &str = "tracked by job";
 /// The period over which updates of running pods are batched into one reconcile.

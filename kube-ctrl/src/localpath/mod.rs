@@ -30,8 +30,9 @@ mod tests;
 pub use self::VolumeDirectories as Folders;
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
 
+use crate::metadata::annotation;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
-use crate::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, annotation, claim_of};
+use crate::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, claim_of};
 use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};

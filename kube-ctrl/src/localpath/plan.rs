@@ -1,10 +1,9 @@
 //! Plans the PV and PVC writes of the local-path provisioner.
 
 use super::{DRIVER, LocalPathReconcileInput, PROVISIONER, ProvisionRequest};
+use crate::metadata::annotation;
 use crate::runner::{Action, Delete, EventToRecord, Kind, Patch, Plan, Severity, Target, reference};
-use crate::storage::{
-    PROVISIONED_BY, SELECTED_NODE, annotation, claim_of, requested_class, requested_size, size,
-};
+use crate::storage::{PROVISIONED_BY, SELECTED_NODE, claim_of, requested_class, requested_size, size};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use serde_json::json;

@@ -47,11 +47,10 @@ mod samples;
 #[cfg(test)]
 mod tests;
 
-use crate::runner::{Informers, Queue};
 pub(crate) use gauges::GaugeSource;
 use gauges::GaugeSources;
 pub(crate) use informers::{InformerMetrics, InformerMetricsSource};
-use object_counts::ObjectCountGauges;
+pub(crate) use object_counts::ObjectCountGauges;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder};
@@ -60,7 +59,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use queues::WorkQueueMetricFamilies;
-pub(crate) use queues::WorkQueueMetrics;
+pub(crate) use queues::{InFlightDurations, WorkQueueMetrics};
 use samples::ControllerMetrics;
 pub use samples::MetricSample;
 use std::fmt;
@@ -105,8 +104,8 @@ impl Metrics {
     }
 
     /// Registers a work queue, whose in-progress work is measured at scrape time.
-    pub(crate) fn register_queue(&self, name: &'static str, queue: &Arc<Queue>) {
-        self.0.queues.register_queue(name, queue);
+    pub(crate) fn register_queue(&self, name: &'static str, in_flight: InFlightDurations) {
+        self.0.queues.register_queue(name, in_flight);
     }
 
     /// Records a metric sample reported by a controller.
@@ -125,10 +124,10 @@ impl Metrics {
         self.0.gauge_sources.add(source);
     }
 
-    /// Enables the object count gauges and the informer metrics for these informer caches.
-    pub(crate) fn count_objects(&self, informers: &Informers) {
-        *self.0.object_counts.lock() = Some(ObjectCountGauges::new(informers));
-        *self.0.informers.lock() = informers.metrics();
+    /// Enables the object count gauges and the informer metrics.
+    pub(crate) fn register_informers(&self, counts: ObjectCountGauges, informers: InformerMetrics) {
+        *self.0.object_counts.lock() = Some(counts);
+        *self.0.informers.lock() = informers;
     }
 }
 

@@ -1,11 +1,11 @@
 //! Gauges of object counts, computed from the informer caches at scrape time.
 
 use super::{encode_value, gauge_encoder};
-use crate::nodelifecycle;
-use crate::runner::{Informer, Informers};
+use crate::nodes;
 use crate::storage::requested_class;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use kube_ctrl_informer::Informer;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::gauge::ConstGauge;
 use std::collections::BTreeMap;
@@ -13,11 +13,11 @@ use std::fmt;
 
 /// The informer caches whose objects are counted at scrape time.
 #[derive(Debug)]
-pub(super) struct ObjectCountGauges {
-    nodes: Option<Informer<Node>>,
-    volumes: Option<Informer<PersistentVolume>>,
-    claims: Option<Informer<PersistentVolumeClaim>>,
-    hpas: Option<Informer<HorizontalPodAutoscaler>>,
+pub(crate) struct ObjectCountGauges {
+    pub(crate) nodes: Option<Informer<Node>>,
+    pub(crate) volumes: Option<Informer<PersistentVolume>>,
+    pub(crate) claims: Option<Informer<PersistentVolumeClaim>>,
+    pub(crate) hpas: Option<Informer<HorizontalPodAutoscaler>>,
 }
 
 /// Object counts by metric label: the number of ready nodes or bound volumes, and the number of all others.
@@ -33,17 +33,6 @@ fn count_by_label<L: Ord>(found: impl Iterator<Item = (L, bool)>) -> CountsByLab
 }
 
 impl ObjectCountGauges {
-    /// Creates the gauges from the informer caches that controllers have already requested, without starting
-    /// new informers.
-    pub(super) fn new(informers: &Informers) -> Self {
-        Self {
-            nodes: informers.find(),
-            volumes: informers.find(),
-            claims: informers.find(),
-            hpas: informers.find(),
-        }
-    }
-
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         self.nodes.iter().try_for_each(|nodes| encode_nodes(nodes, encoder))?;
         self.volumes.iter().try_for_each(|volumes| encode_volumes(volumes, encoder))?;
@@ -78,9 +67,7 @@ fn encode_desired_replicas(
 
 fn encode_nodes(nodes: &Informer<Node>, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let nodes = nodes.list();
-    let zones = count_by_label(
-        nodes.iter().map(|node| (nodelifecycle::zone_key(node), nodelifecycle::is_ready(node))),
-    );
+    let zones = count_by_label(nodes.iter().map(|node| (nodes::zone_key(node), nodes::is_ready(node))));
     let mut size =
         gauge_encoder(encoder, "node_collector_zone_size", "Number of registered Nodes per zones")?;
     for (zone, (ready, others)) in &zones {

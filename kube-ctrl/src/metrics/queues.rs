@@ -1,7 +1,6 @@
 //! The `workqueue_*` metrics.
 
 use super::{encode_value, gauge_encoder};
-use crate::runner::Queue;
 use kube_store_prometheus::SharedHistogram as Histogram;
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -12,13 +11,21 @@ use prometheus_client::metrics::histogram::exponential_buckets;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const UNFINISHED_WORK_METRIC: &str = "workqueue_unfinished_work_seconds";
 const LONGEST_RUNNING_METRIC: &str = "workqueue_longest_running_processor_seconds";
 
 type QueueNameLabel = [(&'static str, &'static str); 1];
+
+/// Returns how long each of a queue's reconciles in progress has taken so far.
+pub(crate) struct InFlightDurations(pub(crate) Box<dyn Fn() -> Vec<Duration> + Send + Sync>);
+
+impl fmt::Debug for InFlightDurations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InFlightDurations").finish_non_exhaustive()
+    }
+}
 
 /// The metrics of one work queue.
 #[derive(Clone, Debug)]
@@ -49,7 +56,7 @@ pub(super) struct WorkQueueMetricFamilies {
     depth: Family<QueueNameLabel, Gauge>,
     queue_duration: Family<QueueNameLabel, Histogram>,
     work_duration: Family<QueueNameLabel, Histogram>,
-    queues: Mutex<Vec<(&'static str, Weak<Queue>)>>,
+    queues: Mutex<Vec<(&'static str, InFlightDurations)>>,
 }
 
 impl Default for WorkQueueMetricFamilies {
@@ -93,15 +100,15 @@ impl WorkQueueMetricFamilies {
         }
     }
 
-    pub(super) fn register_queue(&self, name: &'static str, queue: &Arc<Queue>) {
-        self.queues.lock().push((name, Arc::downgrade(queue)));
+    pub(super) fn register_queue(&self, name: &'static str, in_flight: InFlightDurations) {
+        self.queues.lock().push((name, in_flight));
     }
 
     /// Returns the total and the longest duration of the reconciles in progress, in seconds, by queue name.
     fn in_progress_seconds(&self) -> BTreeMap<&'static str, (f64, f64)> {
         let mut found = BTreeMap::<_, (f64, f64)>::new();
-        for (name, queue) in &*self.queues.lock() {
-            let times = queue.upgrade().map(|queue| queue.in_flight_durations()).unwrap_or_default();
+        for (name, in_flight) in &*self.queues.lock() {
+            let times = in_flight.0();
             let (all, longest) = found.entry(*name).or_default();
             *all += times.iter().sum::<Duration>().as_secs_f64();
             *longest = times.iter().map(Duration::as_secs_f64).fold(*longest, f64::max);

@@ -11,7 +11,7 @@ async fn workqueue_metrics_use_upstream_names() {
     let mut registry = Registry::default();
     metrics.register(&mut registry);
     let queue = Arc::new(Queue::with_metrics(9, metrics.queue_metrics("deployment")));
-    metrics.register_queue("deployment", &queue);
+    queue.register_metrics("deployment", &metrics);
     ["a", "b", "b"].iter().for_each(|name| queue.add(Key::new("ns", *name)));
     tokio::time::sleep(Duration::from_secs(2)).await;
     let first = queue.next().await.unwrap();
@@ -98,7 +98,7 @@ async fn informer_metrics_report_revision_and_handler_latency() {
     let mut registry = Registry::default();
     let mut text = String::new();
     metrics.register(&mut registry);
-    metrics.count_objects(&informers);
+    informers.register_metrics(&metrics);
     encode(&mut text, &registry).unwrap();
     let labels = r#"{name="kube-controller-manager",group="",version="v1",resource="nodes"}"#;
     assert!(text.contains(&format!("informer_store_resource_version{labels} 7")), "{text}");

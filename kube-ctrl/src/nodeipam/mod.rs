@@ -1,11 +1,10 @@
 //! Allocates a pod CIDR to every node, or one per IP family.
 
-mod pool;
 #[cfg(test)]
 mod tests;
 mod usage;
 
-pub use pool::Pool;
+pub use crate::config::Pool;
 
 use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{

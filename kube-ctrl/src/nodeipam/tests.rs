@@ -11,7 +11,7 @@ fn check(cidr: &str, others: &[&str], expected: &[&str]) {
     let config = Config { cluster_cidr: cidr.into(), service_cidrs, ..Config::default() };
     let ipam = NodeIpamController::with_pools(
         &Informers::unresponsive(),
-        Pool::from_config(&config).unwrap(),
+        config.pod_cidr_pools().unwrap(),
         &config,
         Metrics::default(),
     );

@@ -3,16 +3,12 @@
 //! If every node is unhealthy, the control plane is probably partitioned from the nodes, so nothing is
 //! evicted. If most of a zone is unhealthy, evictions stop in a small zone and slow down in a large zone.
 
-use super::{health, taints};
+use super::taints;
+use crate::nodes::{self, region_and_zone, zone_key};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use std::collections::HashMap;
 use std::time::Duration;
-
-/// The node label for the zone.
-pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
-/// The node label for the region.
-pub(crate) const REGION_LABEL: &str = "topology.kubernetes.io/region";
 
 /// Rate limits for evicting pods from the unhealthy nodes of a zone.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -65,26 +61,12 @@ fn counts_for_zone_health(node: &Node) -> bool {
         .is_none_or(|labels| !labels.contains_key("node.kubernetes.io/exclude-disruption"))
 }
 
-/// Returns upstream's zone key, which joins a node's region and zone. Empty if the node has neither.
-pub(crate) fn zone_key(node: &Node) -> String {
-    let [region, zone] = region_and_zone(node);
-    if region.is_empty() && zone.is_empty() { String::new() } else { format!("{region}:\0:{zone}") }
-}
-
-/// Returns a node's region and zone. Zones with the same name in different regions are distinct.
-fn region_and_zone(node: &Node) -> [&str; 2] {
-    let label = |name| node.metadata.labels.as_ref()?.get(name).map(String::as_str);
-    let region = label("failure-domain.beta.kubernetes.io/region").or_else(|| label(REGION_LABEL));
-    let zone = label("failure-domain.beta.kubernetes.io/zone").or_else(|| label(ZONE_LABEL));
-    [region, zone].map(Option::unwrap_or_default)
-}
-
 /// The name of the index of nodes by health, and by zone and health. Nodes excluded from disruption checks
 /// are not indexed.
 pub(super) const BY_HEALTH: &str = "health";
 
 pub(super) fn health_index_keys(node: &Node) -> Vec<String> {
-    let health = if health::is_ready(node) { "ready" } else { "failing" };
+    let health = if nodes::is_ready(node) { "ready" } else { "failing" };
     if counts_for_zone_health(node) {
         vec![health.to_owned(), zone_health_key(node, health)]
     } else {

@@ -1,5 +1,6 @@
 //! Tracks node heartbeats: Lease renewals and status updates.
 
+use crate::nodes::{condition, condition_status, is_ready};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
@@ -33,21 +34,6 @@ impl ObservedHeartbeat {
             ..self.clone()
         }
     }
-}
-
-/// Returns the node condition of the given type.
-pub(super) fn condition<'a>(node: &'a Node, type_: &str) -> Option<&'a NodeCondition> {
-    node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == type_)
-}
-
-/// Returns the status of a node condition, or `None` if the node has never reported it.
-pub(super) fn condition_status<'a>(node: &'a Node, type_: &str) -> Option<&'a str> {
-    condition(node, type_).map(|condition| condition.status.as_str())
-}
-
-/// Whether the node's `Ready` condition is `True`.
-pub(crate) fn is_ready(node: &Node) -> bool {
-    condition_status(node, "Ready") == Some("True")
 }
 
 /// Whether the node's `Ready` condition is `Unknown`.

@@ -8,11 +8,9 @@ mod taints;
 mod tests;
 
 pub use eviction_limiter::EvictionRates;
-pub(crate) use eviction_limiter::{REGION_LABEL, ZONE_LABEL, zone_key};
-pub(crate) use health::is_ready;
-pub(crate) use taints::taints;
 
 use crate::metrics::MetricSample;
+use crate::nodes;
 use crate::pods::Pod;
 use crate::pods::{self, BY_NODE};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
@@ -199,7 +197,7 @@ impl Reconcile for NodeLifecycleController {
         if is_new && age.is_some_and(|age| age.as_secs() < JOIN_SECONDS) {
             tracing::info!(node = key.name, "node joined");
         }
-        let is_overdue = health::is_ready(&node)
+        let is_overdue = nodes::is_ready(&node)
             && health::is_heartbeat_expired(&node, &heartbeat, self.grace, self.clock.now());
         if is_overdue {
             match self.refresh_lease(&key.name).await {
@@ -211,7 +209,7 @@ impl Reconcile for NodeLifecycleController {
         }
         let count = |index_key: &str| self.nodes.count_by_index(eviction_limiter::BY_HEALTH, index_key);
         let eviction = self.eviction_limiter.lock().allow(&node, count, self.clock.steady());
-        let pods = if health::is_ready(&node) { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
+        let pods = if nodes::is_ready(&node) { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
         let registration = if is_new { Registration::Added } else { Registration::Unchanged };
         Ok(Some(NodeLifecycleReconcileInput {
             node,

@@ -3,8 +3,9 @@
 use super::eviction_limiter::EvictionDecision;
 use super::taints::{self, NoExecuteTaintUpdate};
 use super::{NodeLifecycleReconcileInput, Registration, health};
+use crate::nodes;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, EventToRecord, Patch, Plan, Severity, Target, reference};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Severity, Target, patch_pod_status, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -30,7 +31,7 @@ pub(super) fn plan(view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
     if health::is_heartbeat_expired(node, &view.heartbeat, view.grace, now)
         && let Some(updated) = health::with_unknown_conditions(node, now)
     {
-        let was_ready = health::is_ready(node);
+        let was_ready = nodes::is_ready(node);
         actions.push(Action::UpdateStatus(updated.into()));
         if was_ready {
             actions.push(node_event(node, "NodeNotReady", |name| {
@@ -93,5 +94,5 @@ fn mark_pod_not_ready(pod: &Arc<Pod>, now: Timestamp) -> [Action; 2] {
         reason: "NodeNotReady",
         message: "Node is not ready".into(),
     };
-    [pods::patch_status(pod, ready, None), event.into()]
+    [patch_pod_status(pod, ready, None), event.into()]
 }

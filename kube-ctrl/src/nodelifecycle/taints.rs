@@ -1,6 +1,6 @@
 //! Derives a node's taints from its conditions.
 
-use super::health;
+use crate::nodes::{self, taints};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -21,7 +21,7 @@ const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// Returns the key of the `NoExecute` taint that a node's `Ready` condition requires, if any.
 pub(super) fn no_execute_taint_key(node: &Node) -> Option<&'static str> {
-    match health::condition_status(node, "Ready") {
+    match nodes::condition_status(node, "Ready") {
         Some("False") => Some(NOT_READY),
         Some("Unknown") => Some(UNREACHABLE),
         _ => None,
@@ -33,10 +33,6 @@ pub(super) fn no_execute_taint_key(node: &Node) -> Option<&'static str> {
 pub(super) fn has_required_no_execute_taint(node: &Node) -> bool {
     no_execute_taint_key(node).is_none()
         || taints(node).iter().any(|taint| taint.effect == "NoExecute" && is_managed(taint))
-}
-
-pub(crate) fn taints(node: &Node) -> &[Taint] {
-    node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
 }
 
 /// How to update a node's `not-ready` and `unreachable` `NoExecute` taints.
@@ -56,7 +52,7 @@ pub(super) enum NoExecuteTaintUpdate {
 pub(super) fn desired_taints(node: &Node, mode: NoExecuteTaintUpdate, now: Timestamp) -> Option<Vec<Taint>> {
     let unschedulable = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
     let bad =
-        CONDITION_TAINTS.iter().filter(|(type_, bad, _)| health::condition_status(node, type_) == Some(bad));
+        CONDITION_TAINTS.iter().filter(|(type_, bad, _)| nodes::condition_status(node, type_) == Some(bad));
     let mut keys: Vec<&str> = bad.map(|(.., key)| *key).collect();
     keys.extend(unschedulable.then_some(UNSCHEDULABLE));
     let mut desired: Vec<(&str, &str)> = keys.into_iter().map(|key| (key, "NoSchedule")).collect();

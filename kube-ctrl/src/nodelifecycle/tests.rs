@@ -1,6 +1,7 @@
 use super::eviction_limiter::{EvictionDecision, EvictionLimiter, EvictionRates};
 use super::health::{self, observe_heartbeat};
 use super::taints::{NoExecuteTaintUpdate, desired_taints};
+use crate::nodes;
 use crate::runner::{Informers, Key, Reconcile};
 use crate::{Clock, Config};
 use jiff::Timestamp;
@@ -110,7 +111,7 @@ fn node_without_status_gets_startup_grace_period() {
     assert!(health::is_heartbeat_expired(&node, &first, GRACE, at("00:01:01")));
     let silenced = health::with_unknown_conditions(&node, at("00:01:01")).unwrap();
     assert_eq!(
-        health::condition(&silenced, "Ready").unwrap().reason.as_deref(),
+        nodes::condition(&silenced, "Ready").unwrap().reason.as_deref(),
         Some("NodeStatusNeverUpdated")
     );
     assert_eq!(health::with_unknown_conditions(&silenced, at("00:02:00")), None);
@@ -202,7 +203,7 @@ fn node_eviction_ignores_excluded_nodes_and_skips_rate_limit_if_tainted() {
 fn node_zone_prefers_beta_labels() {
     let labels = json!({"failure-domain.beta.kubernetes.io/zone": "z", "topology.kubernetes.io/region": "r"});
     let node = serde_json::from_value(json!({"metadata": {"labels": labels}})).unwrap();
-    assert_eq!(super::zone_key(&node), "r:\0:z");
+    assert_eq!(nodes::zone_key(&node), "r:\0:z");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,8 +4,9 @@
 //! next reconcile continues from there.
 
 use super::find::{is_bound_to_claim, phase};
+use crate::metadata::annotation;
 use crate::runner::{Action, Kind, Patch, Target, reference};
-use crate::storage::{BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, annotation, claim_of};
+use crate::storage::{BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, claim_of};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube_api_values::quantity::Quantity;
 use serde_json::{Value, json};

@@ -3,8 +3,9 @@
 use super::bind::{bind, set_status};
 use super::find::{find_best_match, is_bound_to_claim, mismatch};
 use super::{ClaimView, is_bound};
+use crate::metadata::annotation;
 use crate::runner::{Action, EventToRecord, Plan, Severity, reference};
-use crate::storage::{PROVISIONER, SELECTED_NODE, annotation, claim_of, requested_class};
+use crate::storage::{PROVISIONER, SELECTED_NODE, claim_of, requested_class};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 use serde_json::{Value, json};

@@ -14,13 +14,14 @@ mod recycle;
 mod tests;
 mod volume;
 
-pub(crate) use recycle::RECYCLER_IMAGE;
-pub use recycle::{RecycleView, Recycler, RecyclerTemplates};
+pub use crate::config::RecyclerTemplates;
+pub use recycle::{RecycleView, Recycler};
 
 use crate::Result;
+use crate::metadata::annotation;
 use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
-use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, annotation, claim_of, requested_class};
+use crate::storage::{self, BIND_COMPLETED, BY_CLAIM, claim_of, requested_class};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;

@@ -3,8 +3,9 @@
 use super::bind::{set_status, unbind};
 use super::find::{has_same_volume_mode, phase};
 use super::{ClaimRefState, VolumeView};
+use crate::metadata::annotation;
 use crate::runner::{Action, EventToRecord, Kind, Plan, Severity, reference};
-use crate::storage::{PROVISIONED_BY, annotation};
+use crate::storage::PROVISIONED_BY;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use super::PodGcReconcileInput;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, Plan, Target};
+use crate::runner::{Action, Delete, Plan, Target, patch_pod_status};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PodCondition};
 use std::sync::Arc;
@@ -93,5 +93,5 @@ fn force_delete(pod: &Arc<Pod>, condition: Option<PodCondition>) -> Action {
     if pods::is_terminal(pod) {
         return delete;
     }
-    Action::InOrder(vec![pods::patch_status(pod, condition, Some("Failed")), delete])
+    Action::InOrder(vec![patch_pod_status(pod, condition, Some("Failed")), delete])
 }

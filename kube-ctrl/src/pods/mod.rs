@@ -1,14 +1,12 @@
-//! Pod helpers shared by the controllers.
+//! Reads a pod's phase, conditions and node.
 
 mod trimmed;
 
 pub(crate) use trimmed::{Container, Pod};
 
-use crate::runner::{Action, Patch, Target};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodCondition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use serde_json::json;
 use std::sync::Arc;
 
 /// Returns a pod's phase, or an empty string if it is unset.
@@ -76,29 +74,6 @@ pub(crate) const BY_NODE: &str = "node";
 /// Returns a pod's keys in the `BY_NODE` index: its node name, if it is bound.
 pub(crate) fn node_index_keys(pod: &Pod) -> Vec<String> {
     Some(node_name(pod).to_owned()).filter(|node| !node.is_empty()).into_iter().collect()
-}
-
-/// Patches a pod's status with a condition and a phase, each optional, under a resourceVersion precondition.
-/// `lastTransitionTime` is kept if the condition's status is unchanged.
-pub(crate) fn patch_status(pod: &Pod, new_condition: Option<PodCondition>, phase: Option<&str>) -> Action {
-    let mut status = json!({});
-    if let Some(new_condition) = &new_condition {
-        let same =
-            condition(pod, &new_condition.type_).filter(|existing| existing.status == new_condition.status);
-        status["conditions"] = json!([{"type": new_condition.type_, "status": new_condition.status, "reason": new_condition.reason,
-            "message": new_condition.message, "lastTransitionTime": same.unwrap_or(new_condition).last_transition_time}]);
-        if new_condition.type_ == "DisruptionTarget" {
-            status["conditions"][0]["observedGeneration"] = pod.metadata.generation.into();
-        }
-    }
-    if let Some(phase) = phase {
-        status["phase"] = phase.into();
-        status["observedGeneration"] = pod.metadata.generation.into();
-    }
-    let meta = &pod.metadata;
-    let body =
-        json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": status});
-    Action::StrategicPatch(Box::new(Patch { target: Target::of(pod), subresource: Some("status"), body }))
 }
 
 /// Builds a `DisruptionTarget` condition, which marks a pod as being deleted by a disruption rather than by

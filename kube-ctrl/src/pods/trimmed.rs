@@ -1,12 +1,10 @@
 //! A trimmed Pod type for the shared cache, with only the fields that the built-in controllers read, under
 //! their API names. The full type takes five kilobytes even when nearly all fields are absent.
 
-use crate::runner::Kind;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::{Metadata, NamespaceResourceScope, Resource};
-use kube::{Api, Client};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -97,11 +95,5 @@ impl Metadata for Pod {
 
     fn metadata_mut(&mut self) -> &mut ObjectMeta {
         &mut self.metadata
-    }
-}
-
-impl Kind for Pod {
-    fn api(client: Client, namespace: &str) -> Api<Self> {
-        Api::namespaced(client, namespace)
     }
 }

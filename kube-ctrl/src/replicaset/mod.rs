@@ -11,7 +11,6 @@ mod tests;
 
 use crate::Result;
 use crate::claim::ClaimedObjects;
-use crate::dry_run::{NOW, owned};
 use crate::pods::Pod;
 use crate::runner::{Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
@@ -46,8 +45,8 @@ pub struct ReplicaSetReconcileInput<S = ReplicaSet> {
 pub type View<S = ReplicaSet> = ReplicaSetReconcileInput<S>;
 
 /// Plans the creations of a set that has `active` pods, without informers. It has no names to delete a surplus by.
-pub(crate) fn dry_run<S: replicating::ReplicaSetLike>(set: &Arc<S>, active: usize) -> Plan {
-    let claim = owned(vec![Arc::default(); active]);
+pub(crate) fn dry_run<S: replicating::ReplicaSetLike>(set: &Arc<S>, active: usize, now: Timestamp) -> Plan {
+    let claim = ClaimedObjects::all_owned(vec![Arc::default(); active]);
     plan(
         &ReplicaSetReconcileInput {
             set: Arc::clone(set),
@@ -55,7 +54,7 @@ pub(crate) fn dry_run<S: replicating::ReplicaSetLike>(set: &Arc<S>, active: usiz
             unreadable: 0,
             pods_per_node: HashMap::new(),
         },
-        NOW,
+        now,
     )
 }
 

@@ -5,7 +5,7 @@ use super::{Informer, Kind, MetadataCache, Target, lean};
 use crate::Result;
 use crate::discovery::DiscoveryResult;
 use crate::discovery_cache::DiscoveryCache;
-use crate::metrics::{InformerMetrics, InformerMetricsSource};
+use crate::metrics::{InformerMetrics, InformerMetricsSource, Metrics, ObjectCountGauges};
 use crate::pods::Pod;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
@@ -243,7 +243,7 @@ impl Informers {
     }
 
     /// Returns the metrics of the informers that exist now, one per kind.
-    pub(crate) fn metrics(&self) -> InformerMetrics {
+    fn metrics(&self) -> InformerMetrics {
         let state = self.shared.lock();
         let mut all =
             Vec::from_iter(state.erased.values().filter_map(|informers| informers.first().cloned()));
@@ -252,6 +252,17 @@ impl Informers {
             (informer.kind(), Box::new(informer) as Box<dyn InformerMetricsSource>)
         };
         InformerMetrics(all.into_iter().map(source).collect())
+    }
+
+    /// Exposes the metrics and object counts of the informers that have been requested, without starting others.
+    pub(crate) fn register_metrics(&self, metrics: &Metrics) {
+        let counts = ObjectCountGauges {
+            nodes: self.find(),
+            volumes: self.find(),
+            claims: self.find(),
+            hpas: self.find(),
+        };
+        metrics.register_informers(counts, self.metrics());
     }
 
     /// Returns the informer for a kind if it has already been requested.

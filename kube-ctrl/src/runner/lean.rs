@@ -6,12 +6,19 @@ use super::{Kind, unknown_fields};
 use crate::pods::Pod;
 use k8s_openapi::api::core::v1::Toleration;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
+use kube::{Api, Client};
 use kube_ctrl_informer::JsonProjection::{self, Mentioning, Nothing, Within};
 use kube_ctrl_informer::{ReadError, decode, decode_metadata};
 use memchr::memmem;
 use std::any::{Any, TypeId};
 use std::borrow::Cow;
 use std::sync::LazyLock;
+
+impl Kind for Pod {
+    fn api(client: Client, namespace: &str) -> Api<Self> {
+        Api::namespaced(client, namespace)
+    }
+}
 
 /// Builds a JSON field filter that drops the fields listed before the semicolon, and applies nested filters
 /// to the fields listed after it.

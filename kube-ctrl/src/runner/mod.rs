@@ -19,10 +19,12 @@ mod erased;
 mod executor;
 mod informers;
 mod lean;
+mod live_read;
 pub(crate) mod metadata;
 mod metadata_cache;
 mod object;
 mod occupancy;
+mod pod_status;
 mod queue;
 mod reconcile;
 mod recorder;
@@ -50,7 +52,9 @@ pub use summary::{ActionCounts, ReconcileSummary};
 pub use worker::Worker;
 
 pub(crate) use erased::{DynController, DynControllerAdapter};
+pub(crate) use live_read::is_live;
 pub(crate) use object::scoped;
+pub(crate) use pod_status::patch_pod_status;
 pub(crate) use unknown_fields::preserve_in_template;
 pub(crate) use worker::DynWorker;
 

@@ -3,11 +3,11 @@
 use super::Key;
 use super::occupancy::QueueOccupancy;
 use crate::Clock;
-use crate::metrics::WorkQueueMetrics;
+use crate::metrics::{InFlightDurations, Metrics, WorkQueueMetrics};
 use kube::api::ApiResource;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -81,6 +81,13 @@ impl Queue {
             metrics,
             primary: OnceLock::new(),
         }
+    }
+
+    /// Exposes the work in progress, without keeping the queue alive.
+    pub(crate) fn register_metrics(self: &Arc<Self>, name: &'static str, metrics: &Metrics) {
+        let queue = Arc::downgrade(self);
+        let read = move || queue.upgrade().map(|queue| queue.in_flight_durations()).unwrap_or_default();
+        metrics.register_queue(name, InFlightDurations(Box::new(read)));
     }
 
     /// Adds a key for immediate processing.

@@ -170,7 +170,7 @@ fn step<'a>(value: &'a mut Value, step: &JsonPathSegment) -> Option<&'a mut Valu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::deployment::is_same_template;
+    use crate::pod_template::is_same_template;
     use crate::replicaset::pod_from_template;
     use crate::runner::{Object, lean};
 

@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(crate) const NAME: &str = "selinux-warning-controller";
 const BY_CLAIM: &str = "claims of running pods";
 const BY_HANDLE: &str = "CSI volume handle";
 

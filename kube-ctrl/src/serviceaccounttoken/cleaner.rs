@@ -1,6 +1,7 @@
 //! Invalidates and deletes legacy service account tokens that have been unused for a year.
 
 use super::{ACCOUNT_NAME_ANNOTATION, TOKEN_INDEX, TOKEN_SECRET_TYPE, account_of, secrets_of};
+use crate::config::DEFAULT_CLEAN_UP_PERIOD;
 use crate::pods::Pod;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
 use crate::{Config, Result};
@@ -17,9 +18,6 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 const TRACKING_CONFIG_MAP: (&str, &str) =
     ("kube-system", "kube-apiserver-legacy-service-account-token-tracking");
 const DAY: Duration = Duration::from_hours(24);
-/// The default time for which a legacy token must be unused before it is invalidated, and again before it is
-/// deleted.
-pub(crate) const DEFAULT_CLEAN_UP_PERIOD: Duration = Duration::from_hours(24 * 365);
 
 /// The controller `legacy-serviceaccount-token-cleaner-controller`.
 ///

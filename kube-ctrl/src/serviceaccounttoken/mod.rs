@@ -7,11 +7,10 @@ mod cleaner;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use cleaner::DEFAULT_CLEAN_UP_PERIOD;
 pub use cleaner::LegacyTokenCleaner;
 
+use crate::metadata::annotation;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
-use crate::storage::annotation;
 use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;

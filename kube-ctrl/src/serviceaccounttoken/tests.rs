@@ -1,5 +1,6 @@
 use super::cleaner::{UnreferencedToken, next_action};
 use super::*;
+use crate::config::DEFAULT_CLEAN_UP_PERIOD;
 use crate::runner::Object;
 
 fn secret(data: Value, labels: Value) -> Arc<Secret> {

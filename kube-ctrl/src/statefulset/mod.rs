@@ -19,10 +19,9 @@ pub(crate) use claims::new_claim;
 pub(crate) use member::{new_pod, ordinal_range};
 
 use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
-use crate::dry_run::{NOW, owned};
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
-use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring, controller_of};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Result, revisions};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetSpec};
@@ -99,27 +98,17 @@ pub(crate) fn dry_run(
     pods: Vec<Arc<Pod>>,
     revisions: Vec<Arc<ControllerRevision>>,
     minor: u32,
+    now: Timestamp,
 ) -> Plan {
     let view = StatefulSetReconcileInput {
         set: Arc::clone(set),
-        pods: owned(pods),
-        revisions: owned(revisions),
+        pods: ClaimedObjects::all_owned(pods),
+        revisions: ClaimedObjects::all_owned(revisions),
         conflicting_revision: None,
         claims: HashMap::new(),
         ignores_lower_ordinals: set.spec.given().is_some_and(is_parallel) && minor < 37,
     };
-    plan::plan(&view, NOW)
-}
-
-/// Returns the owners to enqueue for a changed ControllerRevision. A new revision with a controller
-/// ownerReference is ignored, since the controller created it.
-pub(crate) fn owners_of_revision<O: claim::WorkloadWithSelector>(
-    owners: &Informer<O>,
-    change: &Change<ControllerRevision>,
-) -> Vec<Key> {
-    let new = change.old.is_none()
-        && change.new.as_ref().is_some_and(|revision| controller_of(revision.as_ref()).is_some());
-    if new { Vec::new() } else { claim::affected_owners(owners, change) }
+    plan::plan(&view, now)
 }
 
 impl Reconcile for StatefulSetController {
@@ -138,7 +127,7 @@ impl Reconcile for StatefulSetController {
         let sets = self.sets.clone();
         wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
         let sets = self.sets.clone();
-        wiring.watch::<ControllerRevision>(move |change| owners_of_revision(&sets, change));
+        wiring.watch::<ControllerRevision>(move |change| revisions::owners_of_revision(&sets, change));
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<StatefulSetReconcileInput>> {

@@ -15,8 +15,6 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(crate) use plan::tolerates;
-
 /// The controller `taint-eviction-controller`.
 #[derive(Debug)]
 pub struct TaintEvictionController {

@@ -1,10 +1,11 @@
 //! Decides when a pod must be evicted from a tainted node.
 
 use super::TaintEvictionReconcileInput;
+use crate::nodes::tolerates;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, EventToRecord, Key, Plan, Target};
+use crate::runner::{Action, Delete, EventToRecord, Key, Plan, Target, patch_pod_status};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Taint, Toleration};
+use k8s_openapi::api::core::v1::Taint;
 
 /// The reason in the `DisruptionTarget` condition of an evicted pod.
 const EVICTION_REASON: &str = "DeletionByTaintManager";
@@ -36,19 +37,12 @@ pub(super) fn min_toleration_time(pod: &Pod, taints: &[Taint]) -> Option<SignedD
     taints.iter().filter_map(seconds).min().map(|seconds| SignedDuration::from_secs(seconds.max(0)))
 }
 
-/// Whether a toleration matches a taint.
-pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
-    let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
-    kube_api_values::taint::tolerates(toleration.operator.as_deref(), own, taint)
-}
-
 fn evict(pod: &Pod, now: Timestamp) -> [Action; 3] {
     let message = "Taint manager: deleting due to NoExecute taint";
     let condition = pods::disruption_target_condition(EVICTION_REASON, message, now);
     [
         event(pod, "Marking for deletion"),
-        pods::patch_status(pod, Some(condition), None),
+        patch_pod_status(pod, Some(condition), None),
         Delete::of(Target::of(pod)).into(),
     ]
 }

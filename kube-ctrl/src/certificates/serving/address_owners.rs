@@ -1,7 +1,7 @@
 //! Determines which Node or Service owns a DNS name or IP address.
 
-use crate::cloud::is_on_nodes;
 use crate::runner::{Cached, Informer};
+use crate::services::is_on_nodes;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, Service};
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -25,19 +25,11 @@ pub(super) use plan::{plan_placement, plan_release, remove_condition};
 /// The Node annotation that lists the ports that the host itself uses, such as `22/TCP,53/UDP`. Only nodes that have
 /// it serve load balancers at their own addresses.
 pub const HOST_PORTS_ANNOTATION: &str = "cluster.local/host-ports";
-/// The Service condition that says whether nodes serve the load balancer at their own addresses, and why some do not.
-pub const ON_NODES_CONDITION: &str = "cluster.local/LoadBalancerOnNodes";
 
 const LOAD_BALANCERS: &str = "load balancers";
 const BY_NODE_PORT: &str = "node port";
 const BY_HOST_PORT: &str = "host port";
 const BY_SERVICE: &str = "load balancer Service";
-
-/// Whether the addresses in a Service's status are those of nodes.
-pub(crate) fn is_on_nodes(service: &Service) -> bool {
-    let mut conditions = service.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == ON_NODES_CONDITION)
-}
 
 /// The caches that placement reads.
 #[derive(Debug)]

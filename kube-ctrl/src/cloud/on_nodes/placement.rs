@@ -1,9 +1,10 @@
 //! Chooses the nodes that serve a load balancer. Does no I/O.
 
-use super::{HOST_PORTS_ANNOTATION, is_on_nodes};
+use super::HOST_PORTS_ANNOTATION;
 use crate::cloud::local::sharing::requested_ip;
 use crate::cloud::service::is_backend_node;
 use crate::runner::Key;
+use crate::services::is_on_nodes;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service, ServicePort};
 use kube::ResourceExt;
 use std::collections::{BTreeMap, BTreeSet};

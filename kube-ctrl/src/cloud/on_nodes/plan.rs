@@ -1,9 +1,10 @@
 //! Plans the status and Events of a load balancer on nodes.
 
-use super::ON_NODES_CONDITION;
 use super::placement::{Placement, current_ingress};
 use crate::cloud::service::event;
 use crate::runner::{Action, Patch, Plan, Severity, Target};
+use crate::services::ON_NODES_CONDITION;
+use crate::services::is_on_nodes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -44,7 +45,7 @@ pub(in crate::cloud) fn plan_release(service: &Service) -> Plan {
 
 /// Marks the addresses as no longer those of nodes, and keeps them.
 pub(in crate::cloud) fn remove_condition(service: &Service) -> Option<Action> {
-    super::is_on_nodes(service).then(|| set_status(service, current_ingress(service), None))
+    is_on_nodes(service).then(|| set_status(service, current_ingress(service), None))
 }
 
 fn set_status(service: &Service, ingress: &[LoadBalancerIngress], condition: Option<&Condition>) -> Action {

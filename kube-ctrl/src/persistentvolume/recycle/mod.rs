@@ -6,7 +6,6 @@ mod template;
 mod tests;
 
 pub(super) use plan::recyclable_source;
-pub use template::RecyclerTemplates;
 
 use super::find::phase;
 use super::volume::reclaim_policy;
@@ -20,8 +19,6 @@ use kube::api::Api;
 use std::sync::Arc;
 use template::DefaultedRecyclerTemplates;
 
-/// The default recycler image, which is the same as upstream's.
-pub(crate) const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.4";
 /// The name prefix of recycler pods.
 const RECYCLER_POD_PREFIX: &str = "recycler-for-";
 

@@ -2,10 +2,11 @@
 
 use super::template::DefaultedRecyclerTemplates;
 use super::{RECYCLER_POD_PREFIX, RecycleView};
+use crate::metadata::annotation;
 use crate::persistentvolume::bind::{set_status, unbind};
 use crate::persistentvolume::find::phase;
 use crate::runner::{Action, Delete, EventToRecord, Key, Plan, Target};
-use crate::storage::{annotation, claim_of};
+use crate::storage::claim_of;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Volume};
 use kube::api::ObjectMeta;
 use serde_json::json;

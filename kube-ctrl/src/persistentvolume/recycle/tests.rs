@@ -1,4 +1,5 @@
 use super::*;
+use crate::config::RecyclerTemplates;
 use crate::runner::{Action, Object};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;

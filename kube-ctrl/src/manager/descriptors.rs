@@ -1,6 +1,7 @@
 //! The table of built-in controllers, with the name and constructor of each.
 
-use crate::manager::ControllerContext;
+use super::context::ControllerContext;
+use crate::config::controller_names::{DISABLED_BY_DEFAULT, SELINUX_WARNING};
 use crate::{
     Result, attachdetach, bootstraptoken, certificates, clusterroleaggregation, cronjob, daemonset,
     deployment, devicetainteviction, disruption, endpoints, endpointslice, endpointslicemirroring,
@@ -11,16 +12,22 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// The controllers that `*` does not enable.
-pub(crate) const DISABLED_BY_DEFAULT: [&str; 1] = [selinuxwarning::NAME];
+/// Returns the names of the controllers that run by default, as accepted by upstream's `--controllers` flag.
+pub fn controllers() -> Vec<&'static str> {
+    CONTROLLER_DESCRIPTORS
+        .iter()
+        .map(|row| row.name)
+        .filter(|name| !DISABLED_BY_DEFAULT.contains(name))
+        .collect()
+}
 
 /// Describes one controller, or a group of controllers that are enabled together.
-pub(crate) struct ControllerDescriptor {
+pub(super) struct ControllerDescriptor {
     /// The name in upstream's `--controllers` flag, which may differ from the source component in the
     /// controller's Events.
-    pub(crate) name: &'static str,
+    pub(super) name: &'static str,
     /// Constructs the controller and registers it with the manager.
-    pub(crate) start: fn(&mut ControllerContext) -> Result<()>,
+    pub(super) start: fn(&mut ControllerContext) -> Result<()>,
 }
 
 const fn descriptor(
@@ -31,7 +38,7 @@ const fn descriptor(
 }
 
 /// The descriptors of all built-in controllers.
-pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
+pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     descriptor("namespace-controller", |s| s.add(namespace::NamespaceController::new)),
     descriptor("serviceaccount-controller", |s| s.add(serviceaccount::ServiceAccountController::new)),
     descriptor("root-ca-certificate-publisher-controller", |s| {
@@ -56,7 +63,7 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     }),
     descriptor("endpoints-controller", |s| s.add(endpoints::EndpointsReconciler::new)),
     descriptor("node-ipam-controller", |s| {
-        let pools = nodeipam::Pool::from_config(&s.config)?;
+        let pools = s.config.pod_cidr_pools()?;
         let metrics = s.metrics.clone();
         s.add_with(|informers, config| {
             nodeipam::NodeIpamController::with_pools(informers, pools, config, metrics)
@@ -94,7 +101,7 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         s.add(volumeexpansion::VolumeExpansionController::new)
     }),
     descriptor("ephemeral-volume-controller", |s| s.add(ephemeralvolume::EphemeralVolumeController::new)),
-    descriptor(selinuxwarning::NAME, |s| {
+    descriptor(SELINUX_WARNING, |s| {
         let controller = selinuxwarning::SeLinuxWarningController::new(&s.informers.share(s.client(), true));
         s.add(|_| controller)
     }),
@@ -155,3 +162,16 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         s.add(|_| collector)
     }),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::controller_names;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn configuration_accepts_exactly_the_controllers_in_the_table() {
+        let in_table = BTreeSet::from_iter(CONTROLLER_DESCRIPTORS.iter().map(|row| row.name));
+        assert_eq!(in_table, controller_names::all().collect());
+    }
+}

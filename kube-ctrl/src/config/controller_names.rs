@@ -1,4 +1,9 @@
-//! Upstream's aliases, service account names and work queue names for each controller.
+//! Upstream's name, alias, service account name and work queue names for each built-in controller.
+
+/// The name of the SELinux warning controller.
+pub(crate) const SELINUX_WARNING: &str = "selinux-warning-controller";
+/// The controllers that `*` does not enable.
+pub(crate) const DISABLED_BY_DEFAULT: [&str; 1] = [SELINUX_WARNING];
 
 /// Upstream's service account and work queue names for one controller.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,7 +82,7 @@ const UPSTREAM_NAMES: &[(&str, &str, &str, &str)] = &[
     ("resourceclaim-controller", "resource-claim-controller", "resource-claim-controller", "resource_claim"),
     ("resourcequota-controller", "resourcequota", SAME, "resourcequota_primary"),
     ("root-ca-certificate-publisher-controller", ROOT_CA, ROOT_CA, "root_ca_cert_publisher"),
-    ("selinux-warning-controller", "", SAME, "selinux_warning"),
+    (SELINUX_WARNING, "", SAME, "selinux_warning"),
     ("service-cidr-controller", "", "service-cidrs-controller", "ipaddresses"),
     ("serviceaccount-controller", "serviceaccount", "service-account-controller", "serviceaccount"),
     ("serviceaccount-token-controller", "serviceaccount-token", "", "serviceaccount_tokens_service"),
@@ -101,6 +106,11 @@ const LEGACY: &str = "legacy-service-account-token-cleaner";
 const NODES: &str = "node-controller";
 const ROOT_CA: &str = "root-ca-cert-publisher";
 
+/// Returns the names of all built-in controllers.
+pub(crate) fn all() -> impl Iterator<Item = &'static str> {
+    UPSTREAM_NAMES.iter().map(|(name, ..)| *name)
+}
+
 /// Looks up a controller's service account and work queue names.
 pub(crate) fn names(controller: &str) -> UpstreamControllerNames {
     let Some((name, _, account, queues)) = UPSTREAM_NAMES.iter().find(|(name, ..)| *name == controller)
@@ -111,7 +121,7 @@ pub(crate) fn names(controller: &str) -> UpstreamControllerNames {
 }
 
 /// Resolves a legacy `--controllers` alias to the controller's canonical name.
-pub(crate) fn resolve_alias(alias: &str) -> Option<&'static str> {
+pub(super) fn resolve_alias(alias: &str) -> Option<&'static str> {
     let found = UPSTREAM_NAMES.iter().find(|(_, legacy, ..)| *legacy == alias && !alias.is_empty());
     found.map(|(name, ..)| *name)
 }
@@ -122,8 +132,8 @@ mod tests {
 
     #[test]
     fn every_controller_has_upstream_service_account_and_queue_names() {
-        for row in crate::controllers::CONTROLLER_DESCRIPTORS {
-            assert!(!names(row.name).queues.is_empty(), "{}", row.name);
+        for name in all() {
+            assert!(!names(name).queues.is_empty(), "{name}");
         }
         assert_eq!(names("deployment-controller").account, "deployment-controller");
         assert_eq!(resolve_alias("bootstrapsigner"), Some("bootstrap-signer-controller"));

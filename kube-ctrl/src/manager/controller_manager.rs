@@ -1,17 +1,16 @@
 //! The controller manager, which runs the configured controllers.
 
+use super::context::{ClientFactory, ControllerContext};
+use super::descriptors::CONTROLLER_DESCRIPTORS;
 use crate::certificates::{Authority, BUILTIN_SIGNERS};
+use crate::config::controller_names;
 use crate::nodelifecycle::EvictionRates;
-use crate::runner::{
-    DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
-};
-use crate::{Config, Error, Metrics, Result, recent_kinds, upstream};
-use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use crate::runner::{Informers, Reconcile};
+use crate::{Config, Error, Metrics, Result};
+use futures::future::BoxFuture;
 use kube::Client;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -65,45 +64,11 @@ pub struct ControllerManager {
 
 /// Registers a custom controller, one that is not in the built-in table.
 type RegisterControllerFn = Box<dyn FnOnce(&mut ControllerContext) -> Result<()> + Send + Sync>;
-/// Creates the client for a service account name.
-type ClientFactory = Arc<dyn Fn(&str) -> Client + Send + Sync>;
 
 impl fmt::Debug for ControllerManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ControllerManager").field("config", &self.config).finish_non_exhaustive()
     }
-}
-
-type StartWorkersFn = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
-
-/// The shared context in which controllers are constructed and started.
-pub(crate) struct ControllerContext {
-    pub(crate) config: Config,
-    pub(crate) signers: BTreeMap<String, Authority>,
-    pub(crate) eviction_rates: EvictionRates,
-    pub(crate) informers: Arc<Informers>,
-    pub(crate) tasks: TaskTracker,
-    pub(crate) shutdown: CancellationToken,
-    client_factory: Option<ClientFactory>,
-    /// The service account of the next controller added, or empty to use the manager's own client.
-    account: String,
-    /// Whether the next controller added is a custom controller.
-    is_custom: bool,
-    /// The metric names of the next work queues. The last name is reused for any further queues; if there is
-    /// none, the controller's name is used.
-    queue_names: Vec<&'static str>,
-    pub(crate) metrics: Metrics,
-    queues: Vec<Arc<Queue>>,
-    panics: watch::Sender<String>,
-    /// Registered controllers whose workers wait for their informer caches to sync.
-    pending: Vec<PendingController>,
-}
-
-struct PendingController {
-    name: &'static str,
-    /// The informers that the controller uses.
-    informers: Arc<Informers>,
-    start: StartWorkersFn,
 }
 
 /// Removes the informers' handlers when the manager ends or is dropped. Handlers read other informers, and these
@@ -252,11 +217,9 @@ impl ControllerManager {
             pending: Vec::new(),
         };
         let _handlers = HandlerGuard(context.informers.clone());
-        for descriptor in crate::controllers::CONTROLLER_DESCRIPTORS
-            .iter()
-            .filter(|descriptor| self.config.runs(descriptor.name))
+        for descriptor in CONTROLLER_DESCRIPTORS.iter().filter(|descriptor| self.config.runs(descriptor.name))
         {
-            let names = upstream::names(descriptor.name);
+            let names = controller_names::names(descriptor.name);
             context.account = names.account.to_owned();
             context.queue_names = names.queues.rsplit(' ').collect();
             (descriptor.start)(&mut context)?;
@@ -264,7 +227,7 @@ impl ControllerManager {
         for register in self.custom_controllers {
             register(&mut context)?;
         }
-        context.metrics.count_objects(&context.informers);
+        context.informers.register_metrics(&context.metrics);
         let queues = context.queues.clone();
         tokio::select! {
             () = context.start_controllers() => { self.ready.send_replace(true); }
@@ -275,125 +238,5 @@ impl ControllerManager {
         tasks.close();
         tasks.wait().await;
         Ok(())
-    }
-}
-
-impl ControllerContext {
-    /// Registers a controller. Its workers start once the informer caches that it requests have synced.
-    pub(crate) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
-        let informers = Arc::new(self.informers.share(self.client(), self.is_custom));
-        self.wire(Arc::new(DynControllerAdapter(Arc::new(make(&informers)))), informers);
-        Ok(())
-    }
-
-    fn wire(&mut self, controller: Arc<dyn DynController>, informers: Arc<Informers>) {
-        let name = controller.name();
-        let clock = self.config.clock;
-        let queue = self.queue(name);
-        let wiring = Wiring::new(informers.clone(), queue.clone());
-        let shutdown = self.shutdown.clone();
-        controller.wire(&wiring);
-        let refilling = wiring.refill();
-        let timers = queue.clone();
-        let background = async move { tokio::join!(refilling, timers.follow(clock)).0 };
-        self.tasks.spawn(async move { shutdown.run_until_cancelled(background).await });
-        let (recorder, writer) = Recorder::new(informers.client(), clock);
-        self.tasks.spawn(writer.run(self.shutdown.clone()));
-        let executor = Executor::new(informers.clone(), recorder, name);
-        let workers = controller.workers();
-        let metrics = self.metrics.clone();
-        let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
-        self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
-        let panics = self.panics.clone();
-        let start: StartWorkersFn = Box::new(move |tasks, shutdown| {
-            metrics.set_running(name);
-            for _ in 0..workers {
-                tasks.spawn(report_panic(name, worker.clone().run(shutdown.clone()), panics.clone()));
-            }
-        });
-        self.pending.push(PendingController { name, informers, start });
-    }
-
-    /// Returns the client for the next controller added, using its service account if configured.
-    pub(crate) fn client(&self) -> Client {
-        match &self.client_factory {
-            Some(client_of) if !self.account.is_empty() => client_of(&self.account),
-            _ => self.informers.client(),
-        }
-    }
-
-    fn queue(&mut self, controller: &'static str) -> Arc<Queue> {
-        let name = match self.queue_names.as_slice() {
-            [] => controller,
-            [last] => last,
-            [.., first] => {
-                let first = *first;
-                self.queue_names.pop();
-                first
-            }
-        };
-        let queue =
-            Arc::new(Queue::with_metrics(self.config.queue_capacity, self.metrics.queue_metrics(name)));
-        self.metrics.register_queue(name, &queue);
-        self.queues.push(queue.clone());
-        queue
-    }
-
-    /// Registers a controller whose constructor also takes the manager's `Config`.
-    pub(crate) fn add_with<R: Reconcile>(
-        &mut self,
-        make: impl FnOnce(&Arc<Informers>, &Config) -> R,
-    ) -> Result<()> {
-        let config = self.config.clone();
-        self.add(|informers| make(informers, &config))
-    }
-
-    /// Starts the informers, and each controller's workers once its caches have synced.
-    async fn start_controllers(self) {
-        let Self { informers, tasks, shutdown, pending: waiting, .. } = self;
-        informers.start(&tasks, &shutdown);
-        join_all(waiting.into_iter().map(|controller| controller.start_when_synced(&tasks, &shutdown))).await;
-    }
-}
-
-async fn report_panic(controller: &str, worker: impl Future<Output = ()>, panics: watch::Sender<String>) {
-    let Err(panic) = AssertUnwindSafe(worker).catch_unwind().await else { return };
-    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-    panics.send_replace(format!("{controller} panicked: {}", message.unwrap_or_default()));
-}
-
-impl PendingController {
-    /// Starts the controller's workers once its caches have synced. If a kind is not served, returns early
-    /// and starts them in the background later.
-    async fn start_when_synced(self, tasks: &TaskTracker, shutdown: &CancellationToken) {
-        let missing = self.informers.unserved_kinds().await;
-        if missing.is_empty() {
-            return (self.start)(tasks, shutdown);
-        }
-        // Do not warn about alpha and beta versions, which are opt-in, or about kinds that only recent
-        // releases serve.
-        let stable: Vec<_> = missing
-            .iter()
-            .filter(|kind| !["alpha", "beta"].iter().any(|word| kind.version.contains(word)))
-            .filter(|kind| !recent_kinds::KINDS.contains(&kind.kind.as_str()))
-            .collect();
-        if !stable.is_empty() {
-            let kinds =
-                Vec::from_iter(stable.iter().map(|kind| format!("{} {}", kind.api_version, kind.kind)))
-                    .join(", ");
-            tracing::warn!(
-                controller = self.name,
-                kinds,
-                "API server does not serve required kinds, delaying controller start"
-            );
-        }
-        let tracker = tasks.clone();
-        let shutdown = shutdown.clone();
-        tasks.spawn(async move {
-            if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {
-                tracing::debug!(controller = self.name, "informer caches synced, starting controller");
-                (self.start)(&tracker, &shutdown);
-            }
-        });
     }
 }

@@ -1,6 +1,6 @@
 //! The pool of pod CIDRs within a cluster CIDR.
 
-use crate::{Config, Error, Result};
+use crate::{Error, Result};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -40,11 +40,10 @@ impl Pool {
         Ok(Self { cluster_cidr: cluster_cidr.trunc(), node_prefix_len })
     }
 
-    /// Returns the pools of a configuration: one, or one per IP family for dual-stack.
-    pub(crate) fn from_config(config: &Config) -> Result<Vec<Self>> {
-        let prefix_len_for =
-            |cidr: &str| if cidr.contains(':') { config.node_cidr_mask_ipv6 } else { config.node_cidr_mask };
-        let pools = config.cluster_cidr.split(',').map(|cidr| Self::parse(cidr.trim(), prefix_len_for(cidr)));
+    /// Parses comma-separated cluster CIDRs, of which each IP family may have one.
+    pub(super) fn parse_list(cidrs: &str, ipv4_prefix_len: u8, ipv6_prefix_len: u8) -> Result<Vec<Self>> {
+        let prefix_len_for = |cidr: &str| if cidr.contains(':') { ipv6_prefix_len } else { ipv4_prefix_len };
+        let pools = cidrs.split(',').map(|cidr| Self::parse(cidr.trim(), prefix_len_for(cidr)));
         let pools: Vec<Self> = pools.collect::<Result<_>>()?;
         let families: BTreeSet<_> = pools.iter().map(|pool| pool.cluster_cidr.addr().is_ipv6()).collect();
         (families.len() == pools.len())
@@ -53,7 +52,7 @@ impl Pool {
     }
 
     /// Returns the subnet with this index.
-    pub(super) fn subnet(&self, index: u32) -> Option<IpNet> {
+    pub(crate) fn subnet(&self, index: u32) -> Option<IpNet> {
         let bits =
             to_bits(self.cluster_cidr.addr()) + u128::from(index).checked_shl(self.host_bits()).unwrap_or(0);
         let address = match self.cluster_cidr {
@@ -64,12 +63,12 @@ impl Pool {
     }
 
     /// Returns the number of subnets in the pool.
-    pub(super) fn size(&self) -> u32 {
+    pub(crate) fn size(&self) -> u32 {
         1 << (self.node_prefix_len - self.cluster_cidr.prefix_len())
     }
 
     /// Returns the indexes of the subnets that overlap a CIDR of any size.
-    pub(super) fn overlapping(&self, cidr: &IpNet) -> Range<u32> {
+    pub(crate) fn overlapping(&self, cidr: &IpNet) -> Range<u32> {
         let index = |address| {
             let offset = to_bits(address) - to_bits(self.cluster_cidr.addr());
             offset.checked_shr(self.host_bits()).unwrap_or(0) as u32

@@ -1,20 +1,37 @@
-//! Configuration of the controller manager.
+//! The settings of the controller manager and of the built-in controllers, with their defaults and validation.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `autoscaling` | settings of all HorizontalPodAutoscalers |
+//! | `cidr_pool` | a cluster CIDR, divided into nodes' pod CIDRs |
+//! | `controller_names` | the names and aliases that [`Config::controllers`] accepts |
+//! | `recycler` | custom recycler pod templates |
 
-use crate::controllers::{CONTROLLER_DESCRIPTORS, DISABLED_BY_DEFAULT};
-use crate::horizontalpodautoscaler::AutoscalingConfig;
-use crate::persistentvolume::RecyclerTemplates;
-use crate::upstream::resolve_alias;
+mod autoscaling;
+mod cidr_pool;
+pub(crate) mod controller_names;
+mod recycler;
+
+pub use autoscaling::AutoscalingConfig;
+pub(crate) use autoscaling::MAX_SCALING_WINDOW;
+pub use cidr_pool::Pool;
+pub use recycler::RecyclerTemplates;
+
 use crate::{Clock, Error, Result};
+use controller_names::{DISABLED_BY_DEFAULT, resolve_alias};
 use std::time::Duration;
 
-/// Returns the names of the controllers that run by default, as accepted by upstream's `--controllers` flag.
-pub fn controllers() -> Vec<&'static str> {
-    CONTROLLER_DESCRIPTORS
-        .iter()
-        .map(|row| row.name)
-        .filter(|name| !DISABLED_BY_DEFAULT.contains(name))
-        .collect()
-}
+/// The default maximum number of endpoints per EndpointSlice.
+pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SLICE: usize = 100;
+/// The default maximum number of addresses mirrored per Endpoints subset.
+pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
+/// The default time after which a mounted volume is force-detached from a node that is not ready.
+pub(crate) const DEFAULT_FORCE_DETACH_TIMEOUT: Duration = Duration::from_mins(6);
+/// The default time for which a legacy token must be unused before it is invalidated, and again before it is
+/// deleted.
+pub(crate) const DEFAULT_CLEAN_UP_PERIOD: Duration = Duration::from_hours(24 * 365);
+/// The default recycler image, which is the same as upstream's.
+const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.4";
 
 /// An incomplete list of thirteen controller names. Use `controllers()` for the full list.
 #[deprecated(
@@ -96,17 +113,17 @@ impl Default for Config {
             node_cidr_mask: 24,
             node_cidr_mask_ipv6: 64,
             service_cidrs: Vec::new(),
-            max_endpoints_per_slice: crate::endpointslice::DEFAULT_MAX_ENDPOINTS_PER_SLICE,
-            max_mirrored_endpoints: crate::endpointslicemirroring::DEFAULT_MAX_ENDPOINTS_PER_SUBSET,
+            max_endpoints_per_slice: DEFAULT_MAX_ENDPOINTS_PER_SLICE,
+            max_mirrored_endpoints: DEFAULT_MAX_ENDPOINTS_PER_SUBSET,
             node_monitor_grace: Duration::from_secs(40),
             node_startup_grace: Duration::from_secs(60),
             node_monitor_period: Duration::from_secs(5),
             terminated_pod_threshold: 12_500,
             autoscaling: AutoscalingConfig::default(),
-            recycler_image: crate::persistentvolume::RECYCLER_IMAGE.into(),
+            recycler_image: RECYCLER_IMAGE.into(),
             recycler_templates: RecyclerTemplates::default(),
-            force_detach_after: Some(crate::attachdetach::DEFAULT_FORCE_DETACH_TIMEOUT),
-            legacy_token_period: crate::serviceaccounttoken::DEFAULT_CLEAN_UP_PERIOD,
+            force_detach_after: Some(DEFAULT_FORCE_DETACH_TIMEOUT),
+            legacy_token_period: DEFAULT_CLEAN_UP_PERIOD,
             queue_capacity: 100_000,
             clock: Clock::system(),
             seed: 0,
@@ -120,9 +137,8 @@ impl Config {
     /// # Errors
     /// [`Error::Config`] if a setting is invalid.
     pub fn validate(&self) -> Result<()> {
-        let is_controller = |name: &str| {
-            CONTROLLER_DESCRIPTORS.iter().any(|row| row.name == name) || resolve_alias(name).is_some()
-        };
+        let is_controller =
+            |name: &str| controller_names::all().any(|known| known == name) || resolve_alias(name).is_some();
         let is_valid = |name: &String| name == "*" || is_controller(name.trim_start_matches('-'));
         if !self.controllers.iter().all(is_valid) {
             return Err(Error::Config("unknown controller name"));
@@ -142,7 +158,12 @@ impl Config {
         }
         self.recycler_templates.validate()?;
         self.autoscaling.validate()?;
-        crate::nodeipam::Pool::from_config(self).map(|_| ())
+        self.pod_cidr_pools().map(|_| ())
+    }
+
+    /// Returns the pools of pod CIDRs: one, or one per IP family for dual-stack.
+    pub(crate) fn pod_cidr_pools(&self) -> Result<Vec<Pool>> {
+        Pool::parse_list(&self.cluster_cidr, self.node_cidr_mask, self.node_cidr_mask_ipv6)
     }
 
     /// Whether a controller is enabled.

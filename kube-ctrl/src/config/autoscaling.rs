@@ -1,7 +1,11 @@
 //! Settings shared by all HorizontalPodAutoscalers.
 
 use crate::{Error, Result};
+use jiff::SignedDuration;
 use std::time::Duration;
+
+/// The maximum length of a stabilization window or scaling policy period.
+pub(crate) const MAX_SCALING_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
 /// Settings of the HorizontalPodAutoscaler (HPA) controller: upstream's flags `--horizontal-pod-autoscaler-…`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,12 +38,12 @@ impl Default for AutoscalingConfig {
 }
 
 impl AutoscalingConfig {
-    pub(crate) fn validate(&self) -> Result<()> {
+    pub(super) fn validate(&self) -> Result<()> {
         let checks = [
             (!self.sync_period.is_zero(), "the sync period of autoscalers is zero"),
             (self.tolerance >= 0.0, "the tolerance of autoscalers must not be negative"),
             (
-                self.downscale_stabilization <= super::limits::MAX_WINDOW.unsigned_abs(),
+                self.downscale_stabilization <= MAX_SCALING_WINDOW.unsigned_abs(),
                 "the downscale stabilization of autoscalers must be an hour at most",
             ),
         ];

@@ -1,0 +1,172 @@
+//! Wires each controller to its informers, work queue and workers, and starts it once its caches have synced.
+
+use crate::certificates::Authority;
+use crate::nodelifecycle::EvictionRates;
+use crate::runner::{
+    DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
+};
+use crate::{Config, Metrics, Result, recent_kinds};
+use futures::FutureExt;
+use futures::future::join_all;
+use kube::Client;
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Creates the client for a service account name.
+pub(super) type ClientFactory = Arc<dyn Fn(&str) -> Client + Send + Sync>;
+
+type StartWorkersFn = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
+
+/// The shared context in which controllers are constructed and started.
+pub(super) struct ControllerContext {
+    pub(super) config: Config,
+    pub(super) signers: BTreeMap<String, Authority>,
+    pub(super) eviction_rates: EvictionRates,
+    pub(super) informers: Arc<Informers>,
+    pub(super) tasks: TaskTracker,
+    pub(super) shutdown: CancellationToken,
+    pub(super) client_factory: Option<ClientFactory>,
+    /// The service account of the next controller added, or empty to use the manager's own client.
+    pub(super) account: String,
+    /// Whether the next controller added is a custom controller.
+    pub(super) is_custom: bool,
+    /// The metric names of the next work queues. The last name is reused for any further queues; if there is
+    /// none, the controller's name is used.
+    pub(super) queue_names: Vec<&'static str>,
+    pub(super) metrics: Metrics,
+    pub(super) queues: Vec<Arc<Queue>>,
+    pub(super) panics: watch::Sender<String>,
+    /// Registered controllers whose workers wait for their informer caches to sync.
+    pub(super) pending: Vec<PendingController>,
+}
+
+pub(super) struct PendingController {
+    name: &'static str,
+    /// The informers that the controller uses.
+    informers: Arc<Informers>,
+    start: StartWorkersFn,
+}
+
+impl ControllerContext {
+    /// Registers a controller. Its workers start once the informer caches that it requests have synced.
+    pub(super) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
+        let informers = Arc::new(self.informers.share(self.client(), self.is_custom));
+        self.wire(Arc::new(DynControllerAdapter(Arc::new(make(&informers)))), informers);
+        Ok(())
+    }
+
+    fn wire(&mut self, controller: Arc<dyn DynController>, informers: Arc<Informers>) {
+        let name = controller.name();
+        let clock = self.config.clock;
+        let queue = self.queue(name);
+        let wiring = Wiring::new(informers.clone(), queue.clone());
+        let shutdown = self.shutdown.clone();
+        controller.wire(&wiring);
+        let refilling = wiring.refill();
+        let timers = queue.clone();
+        let background = async move { tokio::join!(refilling, timers.follow(clock)).0 };
+        self.tasks.spawn(async move { shutdown.run_until_cancelled(background).await });
+        let (recorder, writer) = Recorder::new(informers.client(), clock);
+        self.tasks.spawn(writer.run(self.shutdown.clone()));
+        let executor = Executor::new(informers.clone(), recorder, name);
+        let workers = controller.workers();
+        let metrics = self.metrics.clone();
+        let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
+        self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
+        let panics = self.panics.clone();
+        let start: StartWorkersFn = Box::new(move |tasks, shutdown| {
+            metrics.set_running(name);
+            for _ in 0..workers {
+                tasks.spawn(report_panic(name, worker.clone().run(shutdown.clone()), panics.clone()));
+            }
+        });
+        self.pending.push(PendingController { name, informers, start });
+    }
+
+    /// Returns the client for the next controller added, using its service account if configured.
+    pub(super) fn client(&self) -> Client {
+        match &self.client_factory {
+            Some(client_of) if !self.account.is_empty() => client_of(&self.account),
+            _ => self.informers.client(),
+        }
+    }
+
+    fn queue(&mut self, controller: &'static str) -> Arc<Queue> {
+        let name = match self.queue_names.as_slice() {
+            [] => controller,
+            [last] => last,
+            [.., first] => {
+                let first = *first;
+                self.queue_names.pop();
+                first
+            }
+        };
+        let queue =
+            Arc::new(Queue::with_metrics(self.config.queue_capacity, self.metrics.queue_metrics(name)));
+        queue.register_metrics(name, &self.metrics);
+        self.queues.push(queue.clone());
+        queue
+    }
+
+    /// Registers a controller whose constructor also takes the manager's `Config`.
+    pub(super) fn add_with<R: Reconcile>(
+        &mut self,
+        make: impl FnOnce(&Arc<Informers>, &Config) -> R,
+    ) -> Result<()> {
+        let config = self.config.clone();
+        self.add(|informers| make(informers, &config))
+    }
+
+    /// Starts the informers, and each controller's workers once its caches have synced.
+    pub(super) async fn start_controllers(self) {
+        let Self { informers, tasks, shutdown, pending: waiting, .. } = self;
+        informers.start(&tasks, &shutdown);
+        join_all(waiting.into_iter().map(|controller| controller.start_when_synced(&tasks, &shutdown))).await;
+    }
+}
+
+async fn report_panic(controller: &str, worker: impl Future<Output = ()>, panics: watch::Sender<String>) {
+    let Err(panic) = AssertUnwindSafe(worker).catch_unwind().await else { return };
+    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+    panics.send_replace(format!("{controller} panicked: {}", message.unwrap_or_default()));
+}
+
+impl PendingController {
+    /// Starts the controller's workers once its caches have synced. If a kind is not served, returns early
+    /// and starts them in the background later.
+    async fn start_when_synced(self, tasks: &TaskTracker, shutdown: &CancellationToken) {
+        let missing = self.informers.unserved_kinds().await;
+        if missing.is_empty() {
+            return (self.start)(tasks, shutdown);
+        }
+        // Do not warn about alpha and beta versions, which are opt-in, or about kinds that only recent
+        // releases serve.
+        let stable: Vec<_> = missing
+            .iter()
+            .filter(|kind| !["alpha", "beta"].iter().any(|word| kind.version.contains(word)))
+            .filter(|kind| !recent_kinds::KINDS.contains(&kind.kind.as_str()))
+            .collect();
+        if !stable.is_empty() {
+            let kinds =
+                Vec::from_iter(stable.iter().map(|kind| format!("{} {}", kind.api_version, kind.kind)))
+                    .join(", ");
+            tracing::warn!(
+                controller = self.name,
+                kinds,
+                "API server does not serve required kinds, delaying controller start"
+            );
+        }
+        let tracker = tasks.clone();
+        let shutdown = shutdown.clone();
+        tasks.spawn(async move {
+            if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {
+                tracing::debug!(controller = self.name, "informer caches synced, starting controller");
+                (self.start)(&tracker, &shutdown);
+            }
+        });
+    }
+}

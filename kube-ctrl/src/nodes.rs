@@ -1,0 +1,48 @@
+//! Reads a node's conditions, taints and topology.
+
+use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint, Toleration};
+
+/// The node label for the zone.
+pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The node label for the region.
+pub(crate) const REGION_LABEL: &str = "topology.kubernetes.io/region";
+
+/// Returns the node condition of the given type.
+pub(crate) fn condition<'a>(node: &'a Node, type_: &str) -> Option<&'a NodeCondition> {
+    node.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == type_)
+}
+
+/// Returns the status of a node condition, or `None` if the node has never reported it.
+pub(crate) fn condition_status<'a>(node: &'a Node, type_: &str) -> Option<&'a str> {
+    condition(node, type_).map(|condition| condition.status.as_str())
+}
+
+/// Whether the node's `Ready` condition is `True`.
+pub(crate) fn is_ready(node: &Node) -> bool {
+    condition_status(node, "Ready") == Some("True")
+}
+
+/// Returns upstream's zone key, which joins a node's region and zone. Empty if the node has neither.
+pub(crate) fn zone_key(node: &Node) -> String {
+    let [region, zone] = region_and_zone(node);
+    if region.is_empty() && zone.is_empty() { String::new() } else { format!("{region}:\0:{zone}") }
+}
+
+/// Returns a node's region and zone. Zones with the same name in different regions are distinct.
+pub(crate) fn region_and_zone(node: &Node) -> [&str; 2] {
+    let label = |name| node.metadata.labels.as_ref()?.get(name).map(String::as_str);
+    let region = label("failure-domain.beta.kubernetes.io/region").or_else(|| label(REGION_LABEL));
+    let zone = label("failure-domain.beta.kubernetes.io/zone").or_else(|| label(ZONE_LABEL));
+    [region, zone].map(Option::unwrap_or_default)
+}
+
+pub(crate) fn taints(node: &Node) -> &[Taint] {
+    node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
+}
+
+/// Whether a toleration matches a taint.
+pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
+    let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
+    kube_api_values::taint::tolerates(toleration.operator.as_deref(), own, taint)
+}
