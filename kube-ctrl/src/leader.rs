@@ -4,7 +4,8 @@
 //! clock: clocks of different machines are never compared. This wraps [`kube_ctrl_informer::leader`], which programs
 //! without controllers can use directly.
 
-use crate::{Clock, Error, Result};
+use crate::Clock;
+use crate::error::{Error, Result};
 use kube::Client;
 use kube_ctrl_informer::leader::{ElectionConfig, InvalidElectionConfig};
 use std::future::Future;

@@ -26,9 +26,18 @@
 //! # let _ = run;
 //! ```
 //!
-//! [`controllers()`] lists the controllers that [`ControllerManager`] runs on its own. Add [`cloud`], [`localpath`] and
-//! custom controllers with [`ControllerManager::with`]. All controllers act as the client's user or, with
-//! [`ControllerManager::acting_as`], each as the same ServiceAccount as its upstream counterpart.
+//! # Start here
+//! - [`ControllerManager`] runs the controllers that [`controllers()`] lists. [`Config`] selects and tunes them.
+//! - [`runner::Reconcile`] is the trait of a controller: it reads [`runner::Informers`] and returns a [`runner::Plan`].
+//!   [`ControllerManager::with`] adds your own, or the [`localpath`] provisioner.
+//! - [`cloud::CloudProvider`] is the trait of a cloud, and [`cloud::attach`] adds its controllers.
+//! - [`leader`] elects one of several replicas, and [`Metrics`] exposes Prometheus metrics.
+//!
+//! The types in each controller's module are needed only to run that controller without the manager's table.
+//!
+//! # Behaviour
+//! All controllers act as the client's user or, with [`ControllerManager::acting_as`], each as the same ServiceAccount
+//! as its upstream counterpart.
 //!
 //! A HorizontalPodAutoscaler (HPA) needs an API server that serves metrics; the `kube-ctrl-metrics` crate can provide
 //! pod metrics.
@@ -42,108 +51,78 @@
 //! objects. At startup each controller begins as soon as the caches of its own kinds have synced. Among Deployments,
 //! only those with the `Recreate` strategy wait for the pod cache.
 //!
-//! The `testing` feature adds the contract suite for cloud providers.
+//! # Layers
+//! Lowest first. Each uses only earlier ones.
 //!
-//! | module | purpose |
+//! | layer | what belongs there |
 //! |---|---|
-//! | [`runner`] | the controller trait, caches, work queue and actions: enough to write a custom controller |
-//! | [`leader`] | Lease-based leader election, for any program |
-//! | [`metrics`] | Prometheus metrics |
-//! | [`namespace`], [`serviceaccount`] | namespace finalization; each namespace's default objects |
-//! | [`deployment`], [`replicaset`], [`replicationcontroller`] | long-running workloads |
-//! | [`statefulset`], [`daemonset`] | workloads with stable pod identities, and with one pod per node |
-//! | [`job`], [`cronjob`], [`ttlafterfinished`] | batch workloads, their schedules and their cleanup |
-//! | [`workload`] | the objects that these controllers create for a new workload, without running them |
-//! | [`horizontalpodautoscaler`] | scaling on metrics (HPA) |
-//! | [`disruption`] | PodDisruptionBudget (PDB) status |
-//! | [`resourceclaim`] | pods' ResourceClaims, for dynamic resource allocation (DRA) |
-//! | `devicetainteviction` | eviction of pods whose devices are tainted |
-//! | [`endpointslice`], [`endpoints`] | EndpointSlices and Endpoints of Services |
-//! | [`endpointslicemirroring`] | EndpointSlices of Services without a selector |
-//! | [`servicecidr`] | ServiceCIDRs |
-//! | [`nodeipam`], [`ttl`] | nodes' pod CIDRs, and the TTL of kubelets' Secret and ConfigMap caches |
-//! | [`nodelifecycle`], [`tainteviction`] | node heartbeats, and eviction of pods from failing nodes |
-//! | [`persistentvolume`], [`ephemeralvolume`] | binding PVCs to PVs, and PVCs for generic ephemeral volumes |
-//! | [`attachdetach`] | attaching and detaching CSI volumes |
-//! | [`volumeexpansion`], [`volumeprotection`] | PVC expansion, and storage object in use protection |
-//! | [`localpath`] | a provisioner whose volumes are directories on a node |
-//! | [`serviceaccounttoken`], [`bootstraptoken`], [`certificates`] | ServiceAccount tokens, bootstrap tokens, CSRs, PodCertificateRequests and the API server's ClusterTrustBundle |
-//! | [`clusterroleaggregation`] | aggregated ClusterRoles |
-//! | [`policystatus`] | type checking of ValidatingAdmissionPolicies |
-//! | [`storageversionmigrator`] | rewriting objects with the current storage version and encryption key |
-//! | [`resourcequota`] | ResourceQuota usage |
+//! | `error` | [`Error`]: which failures are conflicts, outages or rejections |
+//! | `config` | [`Config`]: settings, defaults and validation; controllers' names, aliases and ServiceAccounts |
+//! | `objects` | pure functions that read pods, nodes, volumes and label selectors; the fields of a cached pod |
+//! | [`metrics`] | the name, labels and buckets of every metric |
+//! | [`runner`] | what all controllers run on: the trait, shared caches, API discovery, the work queue and its backoff, executing actions, recording events |
+//! | the seven subjects below | what each controller decides |
+//! | `manager` | [`ControllerManager`]: the table of built-in controllers, startup, readiness and shutdown |
 //! | [`cloud`] | load balancers, routes and instances of a cloud provider, or of the local host |
-//! | [`garbagecollector`], [`podgc`] | garbage collection of dependents and of pods |
+//! | `testing` | the contract suite for cloud providers, behind the feature of that name |
+//!
+//! [`leader`] uses only `error`. The list-and-watch loop, the cache itself and the election are in `kube-ctrl-informer`.
+//!
+//! # Controllers
+//! Each subject is a directory, and none uses another. A controller's public path omits the subject:
+//! `workloads/job` is [`job`].
+//!
+//! | subject | module | purpose |
+//! |---|---|---|
+//! | `workloads` | [`deployment`], [`replicaset`], [`replicationcontroller`] | rollouts, and which pods a scale-down deletes |
+//! | | [`statefulset`], [`daemonset`] | workloads with stable pod identities, and with one pod per node |
+//! | | [`job`], [`cronjob`], [`ttlafterfinished`] | batch workloads, their schedules and their cleanup |
+//! | | [`horizontalpodautoscaler`] | scaling on metrics (HPA) |
+//! | | [`disruption`] | PodDisruptionBudget (PDB) status |
+//! | | [`podgc`] | deleting terminated pods, and pods whose node is gone |
+//! | | [`workload`] | the objects that these controllers create for a new workload, without running them |
+//! | `networking` | [`endpointslice`], [`endpoints`] | EndpointSlices, their topology hints, and Endpoints of Services |
+//! | | [`endpointslicemirroring`] | EndpointSlices of Services without a selector |
+//! | | [`servicecidr`] | ServiceCIDRs |
+//! | `storage` | [`persistentvolume`], [`ephemeralvolume`] | binding PVCs to PVs, reclaiming PVs, and PVCs for generic ephemeral volumes |
+//! | | [`attachdetach`] | attaching and detaching CSI volumes |
+//! | | [`volumeexpansion`], [`volumeprotection`] | PVC expansion, and storage object in use protection |
+//! | | [`localpath`] | a provisioner whose volumes are directories on a node |
+//! | | `selinuxwarning` | warnings about pods whose SELinux labels conflict on a volume |
+//! | `nodes` | [`nodelifecycle`], [`tainteviction`] | node heartbeats, and eviction of pods from failing nodes |
+//! | | [`nodeipam`], [`ttl`] | nodes' pod CIDRs, and the TTL of kubelets' Secret and ConfigMap caches |
+//! | `devices` | [`resourceclaim`] | pods' ResourceClaims, for dynamic resource allocation (DRA) |
+//! | | `devicetainteviction` | eviction of pods whose devices are tainted |
+//! | `auth` | [`serviceaccount`] | each namespace's default ServiceAccount and root CA ConfigMap |
+//! | | [`serviceaccounttoken`], [`bootstraptoken`] | ServiceAccount token Secrets, and bootstrap tokens |
+//! | | [`certificates`] | CSRs, PodCertificateRequests and the API server's ClusterTrustBundle |
+//! | | [`clusterroleaggregation`] | aggregated ClusterRoles |
+//! | `api_machinery` | [`garbagecollector`], [`namespace`] | cascading deletion of dependents, and namespace finalization |
+//! | | [`resourcequota`] | ResourceQuota usage |
+//! | | [`policystatus`] | type checking of ValidatingAdmissionPolicies |
+//! | | [`storageversionmigrator`] | rewriting objects with the current storage version and encryption key |
+//!
+//! A new built-in controller is a module in its subject, a row in `manager/descriptors.rs` and a row in
+//! `config/controller_names.rs`.
 
-pub mod attachdetach;
-pub mod bootstraptoken;
-pub mod certificates;
 pub mod cloud;
-pub mod clusterroleaggregation;
-pub mod cronjob;
-pub mod daemonset;
-pub mod deployment;
-pub mod disruption;
-pub mod endpoints;
-pub mod endpointslice;
-pub mod endpointslicemirroring;
-pub mod ephemeralvolume;
-pub mod garbagecollector;
-pub mod horizontalpodautoscaler;
-pub mod job;
 pub mod leader;
-pub mod localpath;
 pub mod metrics;
-pub mod namespace;
-pub mod nodeipam;
-pub mod nodelifecycle;
-pub mod persistentvolume;
-pub mod podgc;
-pub mod policystatus;
-pub mod replicaset;
-pub mod replicationcontroller;
-pub mod resourceclaim;
-pub mod resourcequota;
 pub mod runner;
-mod selinuxwarning;
-pub mod serviceaccount;
-pub mod serviceaccounttoken;
-pub mod servicecidr;
-pub mod statefulset;
-pub mod storageversionmigrator;
-pub mod tainteviction;
 #[cfg(feature = "testing")]
 pub mod testing;
-pub mod ttl;
-pub mod ttlafterfinished;
-pub mod volumeexpansion;
-pub mod volumeprotection;
-pub mod workload;
 
-// Not a public API: only for the crates that are released together with this one.
-#[doc(hidden)]
-pub mod dry_run;
-
-mod backends;
-mod claim;
+mod api_machinery;
+mod auth;
 mod config;
-mod devicetainteviction;
-mod discovery;
-mod discovery_cache;
+mod devices;
 mod error;
-mod int_or_percent;
-mod label_index;
 mod manager;
-mod metadata;
+mod networking;
 mod nodes;
-mod pod_template;
-mod pods;
-mod recent_kinds;
-mod revisions;
-mod scales;
-mod services;
+mod objects;
 mod storage;
-mod zeros;
+mod workloads;
 
 #[expect(deprecated, reason = "programs that name it keep working")]
 pub use config::CONTROLLERS;
@@ -152,6 +131,24 @@ pub use error::{Error, Result};
 pub use kube_ctrl_informer::Clock;
 pub use manager::{ControllerManager, controllers};
 pub use metrics::Metrics;
+
+// The controllers, without their subjects.
+pub use api_machinery::{garbagecollector, namespace, policystatus, resourcequota, storageversionmigrator};
+pub use auth::{bootstraptoken, certificates, clusterroleaggregation, serviceaccount, serviceaccounttoken};
+pub use devices::resourceclaim;
+pub use networking::{endpoints, endpointslice, endpointslicemirroring, servicecidr};
+pub use nodes::{nodeipam, nodelifecycle, tainteviction, ttl};
+pub use storage::{
+    attachdetach, ephemeralvolume, localpath, persistentvolume, volumeexpansion, volumeprotection,
+};
+pub use workloads::{
+    cronjob, daemonset, deployment, disruption, horizontalpodautoscaler, job, podgc, replicaset,
+    replicationcontroller, statefulset, ttlafterfinished, workload,
+};
+
+// Not a public API: only for the crates that are released together with this one.
+#[doc(hidden)]
+pub use workloads::dry_run;
 
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;

@@ -2,8 +2,8 @@
 
 use super::node::find_instance;
 use super::{CloudProvider, Instance};
-use crate::Result;
-use crate::nodes::{is_ready, taints};
+use crate::error::Result;
+use crate::objects::nodes::{is_ready, taints};
 use crate::runner::{
     Action, Delete, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Severity,
     SuccessFailureEvents, Target, Wiring, reference,

@@ -35,7 +35,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub use crate::services::ON_NODES_CONDITION;
+pub use crate::objects::services::ON_NODES_CONDITION;
 pub use lifecycle::CloudNodeLifecycleController;
 pub use local::LocalBalancers;
 pub use memory::MemoryCloud;
@@ -45,7 +45,7 @@ pub use provider::{CloudError, CloudProvider, Instance, Instances, LoadBalancers
 pub use route::RouteController;
 pub use service::{ServiceController, foreign_address_manager};
 
-use crate::ControllerManager;
+use crate::manager::ControllerManager;
 use ipnet::IpNet;
 use std::sync::Arc;
 use std::time::Duration;

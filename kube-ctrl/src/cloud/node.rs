@@ -1,12 +1,12 @@
 //! Initializes nodes from their cloud instance, and keeps their addresses up to date.
 
 use super::{CloudProvider, Instance};
-use crate::nodes::{REGION_LABEL, ZONE_LABEL, taints};
+use crate::error::{Error, Result};
+use crate::objects::nodes::{REGION_LABEL, ZONE_LABEL, taints};
 use crate::runner::{
     Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Severity, Target, Wiring,
     reference,
 };
-use crate::{Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use serde_json::{Map, Value, json};

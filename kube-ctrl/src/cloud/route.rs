@@ -1,10 +1,10 @@
 //! Maintains a cloud route to each node's pod CIDRs.
 
 use super::{CloudConfig, CloudError, CloudProvider, Route};
+use crate::error::{Error, Result};
 use crate::runner::{
     Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring,
 };
-use crate::{Error, Result};
 use ipnet::IpNet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};

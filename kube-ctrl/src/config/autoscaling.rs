@@ -1,6 +1,6 @@
 //! Settings shared by all HorizontalPodAutoscalers.
 
-use crate::{Error, Result};
+use crate::error::{Error, Result};
 use jiff::SignedDuration;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The pool of pod CIDRs within a cluster CIDR.
 
-use crate::{Error, Result};
+use crate::error::{Error, Result};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -17,7 +17,8 @@ pub(crate) use autoscaling::MAX_SCALING_WINDOW;
 pub use cidr_pool::Pool;
 pub use recycler::RecyclerTemplates;
 
-use crate::{Clock, Error, Result};
+use crate::Clock;
+use crate::error::{Error, Result};
 use controller_names::{DISABLED_BY_DEFAULT, resolve_alias};
 use std::time::Duration;
 

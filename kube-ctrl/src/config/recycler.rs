@@ -1,6 +1,6 @@
 //! Custom templates for the pods that scrub volumes with the reclaim policy `Recycle`.
 
-use crate::{Error, Result};
+use crate::error::{Error, Result};
 use k8s_openapi::api::core::v1::Pod;
 
 /// Custom recycler pod templates. The pod's first volume is replaced by the one to scrub, and its name by

@@ -1,11 +1,14 @@
 //! Wires each controller to its informers, work queue and workers, and starts it once its caches have synced.
 
-use crate::certificates::Authority;
-use crate::nodelifecycle::EvictionRates;
+use crate::auth::certificates::Authority;
+use crate::config::Config;
+use crate::error::Result;
+use crate::metrics::Metrics;
+use crate::nodes::nodelifecycle::EvictionRates;
+use crate::runner::recent_kinds;
 use crate::runner::{
     DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
 };
-use crate::{Config, Metrics, Result, recent_kinds};
 use futures::FutureExt;
 use futures::future::join_all;
 use kube::Client;

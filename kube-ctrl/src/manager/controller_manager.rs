@@ -2,11 +2,13 @@
 
 use super::context::{ClientFactory, ControllerContext};
 use super::descriptors::CONTROLLER_DESCRIPTORS;
-use crate::certificates::{Authority, BUILTIN_SIGNERS};
+use crate::auth::certificates::{Authority, BUILTIN_SIGNERS};
+use crate::config::Config;
 use crate::config::controller_names;
-use crate::nodelifecycle::EvictionRates;
+use crate::error::{Error, Result};
+use crate::metrics::Metrics;
+use crate::nodes::nodelifecycle::EvictionRates;
 use crate::runner::{Informers, Reconcile};
-use crate::{Config, Error, Metrics, Result};
 use futures::future::BoxFuture;
 use kube::Client;
 use std::collections::BTreeMap;

@@ -1,14 +1,23 @@
 //! The table of built-in controllers, with the name and constructor of each.
 
 use super::context::ControllerContext;
+use crate::api_machinery::{
+    garbagecollector, namespace, policystatus, resourcequota, storageversionmigrator,
+};
+use crate::auth::{
+    bootstraptoken, certificates, clusterroleaggregation, serviceaccount, serviceaccounttoken,
+};
 use crate::config::controller_names::{DISABLED_BY_DEFAULT, SELINUX_WARNING};
-use crate::{
-    Result, attachdetach, bootstraptoken, certificates, clusterroleaggregation, cronjob, daemonset,
-    deployment, devicetainteviction, disruption, endpoints, endpointslice, endpointslicemirroring,
-    ephemeralvolume, garbagecollector, horizontalpodautoscaler, job, namespace, nodeipam, nodelifecycle,
-    persistentvolume, podgc, policystatus, replicaset, replicationcontroller, resourceclaim, resourcequota,
-    selinuxwarning, serviceaccount, serviceaccounttoken, servicecidr, statefulset, storageversionmigrator,
-    tainteviction, ttl, ttlafterfinished, volumeexpansion, volumeprotection,
+use crate::devices::{devicetainteviction, resourceclaim};
+use crate::error::Result;
+use crate::networking::{endpoints, endpointslice, endpointslicemirroring, servicecidr};
+use crate::nodes::{nodeipam, nodelifecycle, tainteviction, ttl};
+use crate::storage::{
+    attachdetach, ephemeralvolume, persistentvolume, selinuxwarning, volumeexpansion, volumeprotection,
+};
+use crate::workloads::{
+    cronjob, daemonset, deployment, disruption, horizontalpodautoscaler, job, podgc, replicaset,
+    replicationcontroller, statefulset, ttlafterfinished,
 };
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Gauges of object counts, computed from the informer caches at scrape time.
 
 use super::{encode_value, gauge_encoder};
-use crate::nodes;
-use crate::storage::requested_class;
+use crate::objects::nodes;
+use crate::objects::storage::requested_class;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use kube_ctrl_informer::Informer;

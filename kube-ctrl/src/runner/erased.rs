@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 
 use super::{Key, Plan, Reconcile, ReconcileSummary, Wiring};
-use crate::Result;
+use crate::error::Result;
 use crate::metrics::MetricSample;
 
 /// An object-safe form of [`Reconcile`], with the `View` type erased.

@@ -5,7 +5,7 @@ use super::{
     Target, lean,
 };
 use crate::error::combine_outcomes;
-use crate::{Error, Result};
+use crate::error::{Error, Result};
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use k8s_openapi::api::core::v1::ObjectReference;

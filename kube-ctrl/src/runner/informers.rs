@@ -2,11 +2,11 @@
 
 use super::object::to_json;
 use super::{Informer, Kind, MetadataCache, Target, lean};
-use crate::Result;
-use crate::discovery::DiscoveryResult;
-use crate::discovery_cache::DiscoveryCache;
+use crate::error::Result;
 use crate::metrics::{InformerMetrics, InformerMetricsSource, Metrics, ObjectCountGauges};
-use crate::pods::Pod;
+use crate::objects::pods::Pod;
+use crate::runner::discovery::DiscoveryResult;
+use crate::runner::discovery_cache::DiscoveryCache;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};

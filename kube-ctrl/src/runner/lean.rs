@@ -3,7 +3,7 @@
 //! Pods make up most of the controller manager's cache, and most of a pod is needed only by its kubelet.
 
 use super::{Kind, unknown_fields};
-use crate::pods::Pod;
+use crate::objects::pods::Pod;
 use k8s_openapi::api::core::v1::Toleration;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube::{Api, Client};

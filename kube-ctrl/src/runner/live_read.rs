@@ -1,7 +1,7 @@
 //! Reads that bypass the informer caches.
 
 use super::{Informers, Kind};
-use crate::Result;
+use crate::error::Result;
 
 /// Checks with a live read that the owner exists and is not being deleted. The informer cache may not yet
 /// show its deletion.

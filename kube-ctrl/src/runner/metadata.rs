@@ -4,7 +4,7 @@
 //! server may store.
 
 use super::lean;
-use crate::{Error, Result};
+use crate::error::{Error, Result};
 use kube::Client;
 use kube::api::{ApiResource, DynamicObject, GetParams, ListParams, ObjectList, PartialObjectMeta, Request};
 use kube::core::Resource;

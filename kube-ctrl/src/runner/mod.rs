@@ -8,13 +8,18 @@
 //! | module | purpose |
 //! |---|---|
 //! | `reconcile` | the trait a controller implements, and its watches |
-//! | `action` | the API actions that a plan can contain |
+//! | `action`, `pod_status` | the API actions that a plan can contain |
+//! | `object`, `recent_kinds` | the kinds that can be cached and written |
+//! | `discovery`, `discovery_cache` | the resources that the API server serves |
 //! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
+//! | `lean`, `live_read` | the fields that the shared caches drop, and reads that bypass the caches |
 //! | `queue`, `occupancy`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
 //! | `executor`, `recorder` | execution of actions and recording of events |
 //! | `unknown_fields` | pod template fields that the compiled types lack, carried in an annotation and restored on write |
 
 mod action;
+pub(crate) mod discovery;
+mod discovery_cache;
 mod erased;
 mod executor;
 mod informers;
@@ -26,6 +31,7 @@ mod object;
 mod occupancy;
 mod pod_status;
 mod queue;
+pub(crate) mod recent_kinds;
 mod reconcile;
 mod recorder;
 mod refill;

@@ -1,7 +1,7 @@
 //! Builds patches of a pod's status.
 
 use super::{Action, Patch, Target};
-use crate::pods::{Pod, condition};
+use crate::objects::pods::{Pod, condition};
 use k8s_openapi::api::core::v1::PodCondition;
 use serde_json::json;
 

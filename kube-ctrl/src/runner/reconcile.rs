@@ -2,7 +2,7 @@
 
 use super::refill::{ListKeysFn, refill};
 use super::{Change, Informer, Informers, Key, Keys, Kind, Plan, Queue, ReconcileSummary};
-use crate::Result;
+use crate::error::Result;
 use crate::metrics::MetricSample;
 use jiff::Timestamp;
 use kube::api::ApiResource;

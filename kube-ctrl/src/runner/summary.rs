@@ -1,7 +1,7 @@
 //! The summary of one reconciliation, from which controllers derive metrics.
 
 use super::{Action, Plan};
-use crate::Result;
+use crate::error::Result;
 use crate::metrics::MetricSample;
 use jiff::Timestamp;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 use super::{Executor, Informers, Key, Plan, Queue, Reconcile, Recorder, Wiring, Worker};
-use crate::{Clock, Result};
+use crate::Clock;
+use crate::error::Result;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

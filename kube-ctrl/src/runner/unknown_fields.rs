@@ -170,9 +170,9 @@ fn step<'a>(value: &'a mut Value, step: &JsonPathSegment) -> Option<&'a mut Valu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pod_template::is_same_template;
-    use crate::replicaset::pod_from_template;
     use crate::runner::{Object, lean};
+    use crate::workloads::pod_template::is_same_template;
+    use crate::workloads::replicaset::pod_from_template;
 
     fn spec(novel: i32) -> Value {
         let mounts =

@@ -2,8 +2,10 @@
 
 use super::erased::{DynController, DynControllerAdapter};
 use super::{ActionCounts, Executor, Key, Queue, Reconcile, ReconcileSummary, Target};
+use crate::Clock;
+use crate::error::{Error, Result};
+use crate::metrics::Metrics;
 use crate::metrics::{GaugeSource, MetricSample};
-use crate::{Clock, Error, Metrics, Result};
 use kube_ctrl_informer::outage;
 use std::fmt;
 use std::future::{Future, poll_fn};

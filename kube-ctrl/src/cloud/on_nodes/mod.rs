@@ -9,7 +9,7 @@ mod plan;
 mod tests;
 
 use super::service::wants_load_balancer;
-use crate::pods::{self, Pod};
+use crate::objects::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, Kind, Wiring};
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;

@@ -3,8 +3,8 @@
 use super::HOST_PORTS_ANNOTATION;
 use crate::cloud::local::sharing::requested_ip;
 use crate::cloud::service::is_backend_node;
+use crate::objects::services::is_on_nodes;
 use crate::runner::Key;
-use crate::services::is_on_nodes;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service, ServicePort};
 use kube::ResourceExt;
 use std::collections::{BTreeMap, BTreeSet};

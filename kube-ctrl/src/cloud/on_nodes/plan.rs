@@ -2,9 +2,9 @@
 
 use super::placement::{Placement, current_ingress};
 use crate::cloud::service::event;
+use crate::objects::services::ON_NODES_CONDITION;
+use crate::objects::services::is_on_nodes;
 use crate::runner::{Action, Patch, Plan, Severity, Target};
-use crate::services::ON_NODES_CONDITION;
-use crate::services::is_on_nodes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

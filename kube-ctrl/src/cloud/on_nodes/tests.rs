@@ -1,5 +1,5 @@
 use super::*;
-use crate::services::ON_NODES_CONDITION;
+use crate::objects::services::ON_NODES_CONDITION;
 use serde_json::{Value, from_value, json};
 
 /// Returns a Service with `ports`, whose status lists the `granted` ones. Earlier names count as older.

@@ -8,7 +8,7 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 
 use super::FINALIZER;
-use crate::Result;
+use crate::error::Result;
 use crate::runner::Key;
 
 /// The names under which this controller's programs write.

@@ -5,9 +5,9 @@ mod plan;
 
 use super::on_nodes::{NodeBalancers, Placement};
 use super::{CloudError, CloudProvider};
-use crate::Result;
+use crate::error::Result;
+use crate::objects::services::is_on_nodes;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
-use crate::services::is_on_nodes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{LoadBalancerStatus, Node, Service, ServiceSpec};
 use parking_lot::Mutex;
@@ -113,7 +113,8 @@ fn has_finalizer(service: &Service) -> bool {
 pub(super) fn is_backend_node(node: &Node) -> bool {
     let labels = node.metadata.labels.as_ref();
     let excluded = labels.is_some_and(|labels| labels.contains_key(EXCLUDE_LABEL));
-    let is_to_be_deleted = crate::nodes::taints(node).iter().any(|taint| taint.key == TO_BE_DELETED_TAINT);
+    let is_to_be_deleted =
+        crate::objects::nodes::taints(node).iter().any(|taint| taint.key == TO_BE_DELETED_TAINT);
     !excluded && !is_to_be_deleted && node.metadata.deletion_timestamp.is_none()
 }
 

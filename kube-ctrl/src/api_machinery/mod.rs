@@ -1,0 +1,17 @@
+//! The controllers that work on resources of any kind.
+//!
+//! A module uses only those before it.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `garbagecollector` | deleting objects whose owners are gone; cascading deletion |
+//! | `namespace` | emptying and finalizing terminating namespaces |
+//! | `resourcequota` | ResourceQuota usage |
+//! | `policystatus` | type checking of ValidatingAdmissionPolicies |
+//! | `storageversionmigrator` | rewriting objects with the current storage version and encryption key |
+
+pub mod garbagecollector;
+pub mod namespace;
+pub mod policystatus;
+pub mod resourcequota;
+pub mod storageversionmigrator;

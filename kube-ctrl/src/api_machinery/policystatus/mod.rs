@@ -1,0 +1,216 @@
+//! Type-checks the CEL expressions of each `ValidatingAdmissionPolicy` against the resources it matches, and reports
+//! the result in its status.
+//!
+//! The types of `object`, `oldObject` and `params` come from the API server's published OpenAPI schemas. As upstream,
+//! wildcard groups, versions and resources are not checked.
+
+mod schema;
+#[cfg(test)]
+mod tests;
+
+use crate::error::Result;
+use crate::runner::{Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::api::admissionregistration::v1::{
+    ExpressionWarning, ValidatingAdmissionPolicy, ValidatingAdmissionPolicySpec,
+};
+use kube::api::ApiResource;
+use kube_api_cel::{Environment, Type};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The maximum number of kinds that a policy is type-checked against.
+const MAX_KINDS_TO_CHECK: usize = 10;
+
+/// The `validatingadmissionpolicy-status` controller, which reports CEL type-checking warnings in a policy's
+/// status.
+#[derive(Debug)]
+pub struct PolicyStatusController {
+    informers: Arc<Informers>,
+    policies: Informer<ValidatingAdmissionPolicy>,
+}
+
+/// A changed policy and its type-checking warnings.
+#[derive(Debug)]
+pub struct PolicyStatusReconcileInput {
+    policy: Arc<ValidatingAdmissionPolicy>,
+    warnings: Vec<ExpressionWarning>,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PolicyStatusReconcileInput`")]
+pub type View = PolicyStatusReconcileInput;
+
+/// A kind that a policy matches, with its CEL type.
+#[derive(Debug)]
+struct MatchedKind {
+    /// The group, version and kind as printed in warnings.
+    name: String,
+    object_type: Type,
+}
+
+impl PolicyStatusController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        Self { informers: informers.clone(), policies: informers.get() }
+    }
+
+    /// Returns the kinds that a policy matches and for which the API server publishes a schema.
+    async fn matched_kinds(&self, spec: &ValidatingAdmissionPolicySpec) -> Result<Vec<MatchedKind>> {
+        let named = matched_resources(spec);
+        if named.is_empty() {
+            return Ok(Vec::new());
+        }
+        let discovery = self.informers.resources().await?;
+        let mut kinds: Vec<ApiResource> = Vec::new();
+        for (group, version, plural) in named {
+            let is_match = |found: &&ApiResource| found.group == group && found.plural == plural;
+            let found = discovery.resources.iter().map(|found| &found.resource).find(is_match);
+            kinds.extend(found.map(|found| ApiResource { version, ..found.clone() }));
+        }
+        kinds.sort_by(|a, b| (&a.group, &a.version, &a.kind).cmp(&(&b.group, &b.version, &b.kind)));
+        let mut matched = Vec::new();
+        for kind in kinds.iter().take(MAX_KINDS_TO_CHECK) {
+            let object_type =
+                schema::fetch_type(&self.informers.client(), &kind.group, &kind.version, &kind.kind).await?;
+            let group_version = if kind.group.is_empty() {
+                kind.version.clone()
+            } else {
+                format!("{}/{}", kind.group, kind.version)
+            };
+            matched.extend(object_type.map(|object_type| MatchedKind {
+                name: format!("{group_version}, Kind={}", kind.kind),
+                object_type,
+            }));
+        }
+        Ok(matched)
+    }
+
+    /// Returns the CEL type of a policy's `paramKind`, if it has one with a published schema.
+    async fn params_type(&self, spec: &ValidatingAdmissionPolicySpec) -> Result<Option<Type>> {
+        let Some(params) = &spec.param_kind else { return Ok(None) };
+        let api_version = params.api_version.as_deref().unwrap_or_default();
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+        schema::fetch_type(
+            &self.informers.client(),
+            group,
+            version,
+            params.kind.as_deref().unwrap_or_default(),
+        )
+        .await
+    }
+}
+
+/// Returns the group, version and plural of each resource in a policy's rules, skipping wildcards and subresources.
+fn matched_resources(spec: &ValidatingAdmissionPolicySpec) -> BTreeSet<(String, String, String)> {
+    let rules = spec.match_constraints.iter().flat_map(|matches| matches.resource_rules.iter().flatten());
+    let all = |list: &Option<Vec<String>>| {
+        let list = list.clone().unwrap_or_default();
+        if list.iter().any(|name| name.contains('*')) { Vec::new() } else { list }
+    };
+    let mut found = BTreeSet::new();
+    for rule in rules {
+        let is_concrete = |name: &&String| !name.contains(['*', '/']);
+        for group in all(&rule.api_groups) {
+            for version in all(&rule.api_versions) {
+                let plurals = rule.resources.iter().flatten().filter(is_concrete);
+                found.extend(plurals.map(|plural| (group.clone(), version.clone(), plural.clone())));
+            }
+        }
+    }
+    found
+}
+
+fn cel_environment(
+    spec: &ValidatingAdmissionPolicySpec,
+    object_type: &Type,
+    params: Option<&Type>,
+) -> Environment {
+    let mut environment = Environment::new()
+        .with_strict_checks()
+        .with("object", object_type.clone())
+        .with("oldObject", object_type.clone())
+        .with("request", Type::admission_request())
+        .with("namespaceObject", Type::admission_namespace())
+        .with("authorizer", Type::authorizer())
+        .with("authorizer.requestResource", Type::resource_check());
+    if spec.param_kind.is_some() {
+        environment = environment.with("params", params.cloned().unwrap_or_else(Type::dynamic));
+    }
+    for variable in spec.variables.iter().flatten() {
+        // An invalid variable gets the dynamic type. Rejecting it is left to the API server.
+        let _ = environment.define(&variable.name, &variable.expression);
+    }
+    environment
+}
+
+/// Type-checks a policy's expressions against each matched kind, and returns the warnings.
+fn type_check(
+    spec: &ValidatingAdmissionPolicySpec,
+    matched: &[MatchedKind],
+    params: Option<&Type>,
+) -> Vec<ExpressionWarning> {
+    let environments: Vec<(&str, Environment)> = matched
+        .iter()
+        .map(|matched_kind| {
+            (matched_kind.name.as_str(), cel_environment(spec, &matched_kind.object_type, params))
+        })
+        .collect();
+    let warning_for = |field_ref: String, expression: &str| {
+        let errors = environments.iter().filter_map(|(name, environment)| {
+            environment.compile(expression).err().map(|error| format!("{name}: {error}\n"))
+        });
+        let errors: Vec<String> = errors.collect();
+        (!errors.is_empty()).then(|| ExpressionWarning { field_ref, warning: errors.join("\n") })
+    };
+    let mut warnings = Vec::new();
+    for (index, validation) in spec.validations.iter().flatten().enumerate() {
+        let field_path = format!("spec.validations[{index}]");
+        warnings.extend(warning_for(format!("{field_path}.expression"), &validation.expression));
+        let message = validation.message_expression.as_deref().filter(|text| !text.is_empty());
+        warnings
+            .extend(message.and_then(|text| warning_for(format!("{field_path}.messageExpression"), text)));
+    }
+    warnings
+}
+
+impl Reconcile for PolicyStatusController {
+    type View = PolicyStatusReconcileInput;
+
+    fn name(&self) -> &'static str {
+        "validatingadmissionpolicy-status"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<ValidatingAdmissionPolicy>();
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<PolicyStatusReconcileInput>> {
+        let observed = |policy: &Arc<ValidatingAdmissionPolicy>| {
+            let observed = policy.status.as_ref().and_then(|status| status.observed_generation);
+            observed.unwrap_or(0) >= policy.metadata.generation.unwrap_or(0)
+        };
+        let Some(policy) = self.policies.get(key).filter(|policy| !observed(policy)) else { return Ok(None) };
+        let Some(spec) = &policy.spec else { return Ok(None) };
+        let matched = self.matched_kinds(spec).await?;
+        let params = self.params_type(spec).await?;
+        let warnings = type_check(spec, &matched, params.as_ref());
+        Ok(Some(PolicyStatusReconcileInput { policy, warnings }))
+    }
+
+    fn plan(
+        &self,
+        PolicyStatusReconcileInput { policy, warnings }: &PolicyStatusReconcileInput,
+        _: Timestamp,
+    ) -> Plan {
+        let checked = if warnings.is_empty() { json!({}) } else { json!({"expressionWarnings": warnings}) };
+        let meta = &policy.metadata;
+        let body = json!({
+            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+            "status": {"observedGeneration": meta.generation, "typeChecking": checked},
+        });
+        let patch = Patch { target: Target::of(policy.as_ref()), subresource: Some("status"), body };
+        Plan::of(vec![patch.into()])
+    }
+}

@@ -1,0 +1,138 @@
+//! Informers for resources without a typed informer, each started when a quota first refers to the resource.
+
+use super::{DEVICE_CLASSES, RESOURCE_CLAIMS, affected_quotas};
+use crate::error::{Error, Result};
+use crate::runner::discovery::DiscoveredResource;
+use crate::runner::{Informer, Informers, Key, Queue};
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::Resource;
+use kube::api::DynamicObject;
+use kube_ctrl_informer::{JsonProjection, Source, seed_for};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Drops `managedFields`, which may be nested too deeply to decode. An object that is not decoded would not be counted.
+const WITHOUT_MANAGED_FIELDS: JsonProjection = JsonProjection::Within(&[(
+    "metadata",
+    JsonProjection::Within(&[("managedFields", JsonProjection::Nothing)]),
+)]);
+
+/// How long a quota waits for the first list of a resource before its other resources are counted. The list fails
+/// for as long as a conversion webhook is down.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+struct StartedInformer {
+    informer: Informer<DynamicObject>,
+    started_at: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct DynamicInformers {
+    informers: Arc<Informers>,
+    tasks: TaskTracker,
+    shutdown: CancellationToken,
+    queue: Mutex<Option<Arc<Queue>>>,
+    /// The running informers, keyed by API group and plural resource name.
+    by_resource: Mutex<HashMap<(String, String), StartedInformer>>,
+}
+
+impl DynamicInformers {
+    pub(super) fn new(informers: Arc<Informers>, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
+        Self { informers, tasks, shutdown, queue: Mutex::default(), by_resource: Mutex::default() }
+    }
+
+    /// Sets the work queue to which object changes add the affected quotas.
+    pub(super) fn wire(&self, queue: Arc<Queue>) {
+        *self.queue.lock() = Some(queue);
+    }
+
+    /// Returns the informer for a resource, starting it if needed, or `None` if the API server does not
+    /// serve the resource or fails to list it.
+    pub(super) async fn get(
+        &self,
+        kind: (&str, &str),
+        quotas: &Informer<ResourceQuota>,
+    ) -> Result<Option<Informer<DynamicObject>>> {
+        let name = (kind.0.to_owned(), kind.1.to_owned());
+        let known = self.by_resource.lock().get(&name).cloned();
+        let StartedInformer { informer, started_at } = match known {
+            Some(informer) => informer,
+            None => {
+                let countable = |known: &&DiscoveredResource| {
+                    (known.resource.group.as_str(), known.resource.plural.as_str()) == kind
+                        && (known.namespaced || kind == DEVICE_CLASSES)
+                        && known.supports(&["list", "watch"])
+                };
+                let all = self.informers.resources().await?;
+                let Some(found) = all.resources.iter().find(countable) else { return Ok(None) };
+                // Another worker may have started the informer in the meantime.
+                self.by_resource
+                    .lock()
+                    .entry(name)
+                    .or_insert_with(|| self.watch(found, quotas.clone()))
+                    .clone()
+            }
+        };
+
+        // Claims add to the usage of extended resources, which would be too low without them.
+        let is_optional = ![RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&kind);
+        match informer.is_synced() {
+            true => Ok(Some(informer)),
+            false if is_optional && started_at.elapsed() > SYNC_TIMEOUT => Ok(None),
+            false => Err(Error::Pending(format!("informer cache for {} is not synced", kind.1))),
+        }
+    }
+
+    fn watch(&self, discovered: &DiscoveredResource, quotas: Informer<ResourceQuota>) -> StartedInformer {
+        let informer = Informer::<DynamicObject>::default();
+        let group = discovered.resource.group.clone();
+        let plural = discovered.resource.plural.clone();
+        let path = DynamicObject::url_path(&discovered.resource, None);
+        let source = Source::new(self.informers.client(), path, seed_for(&plural));
+        // The quota usage of a ResourceClaim depends on its spec and that of its DeviceClasses. Other resources
+        // are only counted, so their metadata is enough.
+        let needs_spec = [RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&(group.as_str(), plural.as_str()));
+        let source = if needs_spec { source } else { source.metadata_only() };
+        if let Some(queue) = self.queue.lock().clone() {
+            self.recount_after_late_sync(informer.clone(), quotas.clone(), queue.clone());
+            informer.on_change(move |change| {
+                let keys = match (group.as_str(), plural.as_str()) {
+                    DEVICE_CLASSES => quotas.list().iter().map(|quota| Key::of(quota.as_ref())).collect(),
+                    kind => affected_quotas(&quotas, &queue, kind, change),
+                };
+                keys.into_iter().for_each(|key| queue.add(key));
+            });
+        }
+        let following = informer.clone();
+        let shutdown = self.shutdown.clone();
+        self.tasks.spawn(async move {
+            shutdown
+                .run_until_cancelled(
+                    following.follow_text(source, |text| WITHOUT_MANAGED_FIELDS.decode(text)),
+                )
+                .await;
+        });
+        StartedInformer { informer, started_at: Instant::now() }
+    }
+
+    fn recount_after_late_sync(
+        &self,
+        informer: Informer<DynamicObject>,
+        quotas: Informer<ResourceQuota>,
+        queue: Arc<Queue>,
+    ) {
+        let started_at = Instant::now();
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(async move {
+            informer.synced().await;
+            if started_at.elapsed() > SYNC_TIMEOUT {
+                quotas.list().iter().for_each(|quota| queue.add(Key::of(quota.as_ref())));
+            }
+        }));
+    }
+}

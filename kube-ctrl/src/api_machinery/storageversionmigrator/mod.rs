@@ -1,0 +1,185 @@
+//! Rewrites every object of a resource when a StorageVersionMigration (`storagemigration.k8s.io/v1` or `v1beta1`) requests it.
+//!
+//! Each object gets a no-op patch, which makes the API server store it in the current storage version and
+//! with the current encryption key. The list is paginated. After a restart it starts over, and skips objects
+//! written since the migration began. Finally, a CRD's `storedVersions` is reduced to its storage version.
+
+mod migration;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use crate::error::{Error, Result};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring, metadata};
+use jiff::Timestamp;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{Api, ApiResource, ListParams, ObjectList, PartialObjectMeta};
+use kube::core::TypeMeta;
+use migration::{StorageVersionMigration, StorageVersionMigrationV1beta1};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+const PAGE_SIZE: u32 = 200;
+const REQUIRED_VERBS: [&str; 3] = ["update", "patch", "list"];
+
+type ObjectMetadataListPage = ObjectList<PartialObjectMeta>;
+
+/// The controller `storage-version-migrator-controller`.
+#[derive(Debug)]
+pub struct Migrator {
+    informers: Arc<Informers>,
+    migrations: Informer<StorageVersionMigration>,
+    betas: Informer<StorageVersionMigrationV1beta1>,
+    /// The continue token for each migration's next page, keyed by the migration's UID.
+    continue_tokens: Mutex<HashMap<Option<String>, String>>,
+}
+
+/// An unfinished migration and the next page of objects to migrate.
+#[derive(Debug)]
+pub struct MigrationReconcileInput {
+    migration: Arc<StorageVersionMigration>,
+    target: MigratedResourceState,
+    /// The CRD of the migrated resource, fetched only for the last page.
+    crd: Option<Box<CustomResourceDefinition>>,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MigrationReconcileInput`")]
+pub type View = MigrationReconcileInput;
+
+#[derive(Debug)]
+enum MigratedResourceState {
+    NotServed,
+    ReadOnly(ApiResource),
+    Objects(ApiResource, Box<ObjectMetadataListPage>),
+}
+
+impl Migrator {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        // An API server may serve StorageVersionMigrations in `v1`, `v1beta1` or both, so do not wait for
+        // either informer to sync.
+        informers.skip_sync_wait::<StorageVersionMigration>();
+        informers.skip_sync_wait::<StorageVersionMigrationV1beta1>();
+        Self {
+            informers: informers.clone(),
+            migrations: informers.get(),
+            betas: informers.get(),
+            continue_tokens: Mutex::default(),
+        }
+    }
+
+    fn list_migrations(&self) -> Vec<Arc<StorageVersionMigration>> {
+        let stable = self.migrations.list();
+        let beta = |beta: &Arc<StorageVersionMigrationV1beta1>| {
+            Arc::new(StorageVersionMigration {
+                types: Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>()),
+                ..beta.0.clone()
+            })
+        };
+        if stable.is_empty() { self.betas.list().iter().map(beta).collect() } else { stable }
+    }
+
+    async fn fetch_crd(
+        &self,
+        migration: &StorageVersionMigration,
+        target: &MigratedResourceState,
+    ) -> Result<Option<Box<CustomResourceDefinition>>> {
+        if !matches!(target, MigratedResourceState::Objects(_, page) if page.metadata.continue_.as_ref().is_none_or(String::is_empty))
+        {
+            return Ok(None);
+        }
+        // The controller's RBAC role allows `list` on CRDs, but not `get`.
+        let named = ListParams::default().fields(&format!("metadata.name={}", migration.group_resource()));
+        Ok(Api::all(self.informers.client()).list(&named).await?.items.pop().map(Box::new))
+    }
+
+    async fn resolve_target(&self, migration: &StorageVersionMigration) -> Result<MigratedResourceState> {
+        let all = self.informers.resources().await?;
+        let group_resource = migration.group_resource();
+        let Some(discovered) =
+            all.resources.iter().find(|discovered| discovered.group_resource() == group_resource)
+        else {
+            return Ok(MigratedResourceState::NotServed);
+        };
+        Ok(match discovered.supports(&REQUIRED_VERBS) {
+            true => MigratedResourceState::Objects(
+                discovered.resource.clone(),
+                Box::new(self.list_page(migration, &discovered.resource).await?),
+            ),
+            false => MigratedResourceState::ReadOnly(discovered.resource.clone()),
+        })
+    }
+
+    async fn list_page(
+        &self,
+        migration: &StorageVersionMigration,
+        resource: &ApiResource,
+    ) -> Result<ObjectMetadataListPage> {
+        let continue_token = self.continue_tokens.lock().get(&migration.metadata.uid).cloned();
+        let params = ListParams { continue_token, limit: Some(PAGE_SIZE), ..ListParams::default() };
+        let page = metadata::list(&self.informers.client(), resource, None, &params).await;
+        // For an expired continue token, the API server may return a token that resumes from a newer list.
+        if let Err(Error::Rejected(status)) = &page {
+            self.set_continue_token(
+                migration,
+                status.metadata.as_ref().and_then(|list| list.continue_.as_deref()),
+            );
+        }
+        page
+    }
+
+    fn set_continue_token(&self, migration: &StorageVersionMigration, token: Option<&str>) {
+        let uid = migration.metadata.uid.clone();
+        let mut tokens = self.continue_tokens.lock();
+        match token.filter(|token| !token.is_empty()) {
+            Some(token) => tokens.insert(uid, token.to_owned()),
+            None => tokens.remove(&uid),
+        };
+    }
+}
+
+impl Reconcile for Migrator {
+    type View = MigrationReconcileInput;
+
+    fn name(&self) -> &'static str {
+        "storage-version-migrator-controller"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<StorageVersionMigration>();
+        wiring.primary::<StorageVersionMigrationV1beta1>();
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<MigrationReconcileInput>> {
+        let mut unfinished = self.list_migrations();
+        unfinished.retain(|migration| {
+            !migration.has_condition(plan::SUCCEEDED.0) && !migration.has_condition(plan::FAILED.0)
+        });
+        self.continue_tokens
+            .lock()
+            .retain(|uid, _| unfinished.iter().any(|migration| migration.metadata.uid == *uid));
+        let Some(migration) = unfinished.into_iter().find(|candidate| Key::of(candidate.as_ref()) == *key)
+        else {
+            return Ok(None);
+        };
+        let target = self.resolve_target(&migration).await?;
+        Ok(Some(MigrationReconcileInput {
+            crd: self.fetch_crd(&migration, &target).await?,
+            target,
+            migration,
+        }))
+    }
+
+    fn plan(&self, view: &MigrationReconcileInput, now: Timestamp) -> Plan {
+        plan::plan(view, now)
+    }
+
+    fn report(&self, view: &MigrationReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
+        if let (Some(page), Ok(())) = (plan::current_page(view), outcome) {
+            self.set_continue_token(&view.migration, page.metadata.continue_.as_deref());
+        }
+        plan::report(view, outcome, now)
+    }
+}

@@ -1,0 +1,183 @@
+//! The CA that signs approved CSRs.
+
+mod der;
+
+use super::request::ParsedCsr;
+use crate::error::{Error, Result};
+use der::{certificate_pem, elements, pkcs1_to_pkcs8, sequence};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
+use rcgen::{
+    CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    SerialNumber, SigningKey, SubjectPublicKeyInfo,
+};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// How far `notBefore` is backdated, to tolerate clock skew.
+const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
+/// For lifetimes of at least this duration, `notAfter` is also moved back by `BACKDATE`.
+const SHORT_LIFETIME: SignedDuration = SignedDuration::from_hours(8);
+const MIN_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
+const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
+/// The OID of the subject alternative name extension, `id-ce-subjectAltName`.
+const SUBJECT_ALT_NAME_OID: [u64; 4] = [2, 5, 29, 17];
+
+/// A certificate authority (CA) with its private key. Cheap to clone; the key is never logged.
+///
+/// # Example
+/// ```
+/// use std::time::Duration;
+/// use kube_ctrl::{Config, ControllerManager, certificates::Authority};
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = std::sync::Arc::new(kube_store::MemoryStore::new());
+/// # let server = kube_api::ApiServer::builder(store).build().await?;
+/// # let client = kube::Client::new(server.as_user(kube_api::User::admin()), "default");
+/// # let ca = rcgen::generate_simple_self_signed(["ca".to_owned()])?;
+/// # let cert_pem = ca.cert.pem();
+/// # let key_pem = ca.signing_key.serialize_pem();
+/// let authority = Authority::new(&cert_pem, &key_pem)?.for_at_most(Duration::from_secs(24 * 3600));
+/// let manager = ControllerManager::new(client, Config::default());
+/// assert!(manager.signing_for("kubernetes.io/kubelet-serving", authority).is_ok());
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias("CA", "CertificateAuthority"))]
+#[derive(Clone)]
+pub struct Authority {
+    inner: Arc<CaSigningMaterial>,
+    max_lifetime: SignedDuration,
+}
+
+struct CaSigningMaterial {
+    issuer: Issuer<'static, KeyPair>,
+    /// The CA's subject as raw DER, exactly as encoded in its certificate.
+    subject: Vec<u8>,
+    not_after: Timestamp,
+}
+
+impl fmt::Debug for Authority {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Authority").field("ends", &self.inner.not_after).finish_non_exhaustive()
+    }
+}
+
+impl Authority {
+    /// Loads a CA from its certificate and private key, both PEM. The key is PKCS#8, or PKCS#1 for RSA.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the certificate or the key is invalid.
+    pub fn new(cert_pem: &str, key_pem: &str) -> Result<Self> {
+        let invalid = || Error::Config("invalid signing CA certificate or private key");
+        let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
+        let (_, cert) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
+        let key = match x509_parser::pem::parse_x509_pem(key_pem.as_bytes()) {
+            // The CA key is in PKCS#1 format, as written by kubeadm and openssl.
+            Ok((_, pem)) if pem.label == "RSA PRIVATE KEY" => {
+                KeyPair::try_from(pkcs1_to_pkcs8(&pem.contents))
+            }
+            _ => KeyPair::from_pem(key_pem),
+        };
+        let key = key.map_err(|_| invalid())?;
+        let not_after =
+            Timestamp::from_second(cert.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX);
+        let subject = cert.subject().as_raw().to_vec();
+        let issuer = Issuer::from_ca_cert_pem(cert_pem, key).map_err(|_| invalid())?;
+        Ok(Self { inner: Arc::new(CaSigningMaterial { issuer, subject, not_after }), max_lifetime: YEAR })
+    }
+
+    /// Sets the maximum validity of signed certificates. Default: one year.
+    #[doc(alias = "cluster-signing-duration")]
+    #[must_use]
+    pub fn for_at_most(self, max_lifetime: Duration) -> Self {
+        Self { max_lifetime: SignedDuration::try_from(max_lifetime).unwrap_or(SignedDuration::MAX), ..self }
+    }
+
+    /// Validates and signs a CSR. Returns the PEM certificate, or the reason for rejecting the CSR.
+    pub(super) fn sign_csr(&self, csr: &Csr, now: Timestamp) -> Result<String, String> {
+        let request = ParsedCsr::parse(&csr.spec.request.0).ok_or("unable to parse the CSR")?;
+        let usages = csr.spec.usages.as_deref().unwrap_or_default();
+        request.validate(&csr.spec.signer_name, usages)?;
+        if now >= self.inner.not_after {
+            return Err(format!(
+                "refusing to sign a certificate that expired in the past: NotAfter={}",
+                self.inner.not_after
+            ));
+        }
+        let requested = csr.spec.expiration_seconds.map(|seconds| SignedDuration::from_secs(seconds.into()));
+        let lifetime = requested
+            .map_or(self.max_lifetime, |requested| requested.max(MIN_LIFETIME).min(self.max_lifetime));
+        let lifetime = if lifetime < SHORT_LIFETIME { lifetime } else { lifetime - BACKDATE };
+        let not_after = now.checked_add(lifetime).unwrap_or(Timestamp::MAX).min(self.inner.not_after);
+        let mut params =
+            certificate_params(&request, usages, now.checked_sub(BACKDATE).unwrap_or(now), not_after);
+        params.serial_number = Some(serial_number(csr));
+        self.sign(&request, &params).ok_or_else(|| "unable to sign a certificate for this key".to_owned())
+    }
+
+    /// Signs a certificate with the CSR's raw subject spliced in, because `rcgen` would keep only one of
+    /// several organizations.
+    fn sign(&self, request: &ParsedCsr, params: &CertificateParams) -> Option<String> {
+        let key = SubjectPublicKeyInfo::from_der(&request.public_key).ok()?;
+        let certificate = params.signed_by(&key, &self.inner.issuer).ok()?;
+        let outer = elements(certificate.der())?;
+        let [body, algorithm, _] = outer[..] else { return None };
+        let mut fields = elements(body)?;
+        // The `TBSCertificate` fields are version, serial number, algorithm, issuer, validity, subject and so on.
+        *fields.get_mut(3)? = &self.inner.subject;
+        *fields.get_mut(5)? = &request.subject;
+        let body = sequence(&fields);
+        let signature = self.inner.issuer.key().sign(&body).ok()?;
+        Some(certificate_pem(&body, algorithm, &signature))
+    }
+}
+
+/// Derives the serial number from the CSR's UID, which is unique because each CSR is signed only once.
+fn serial_number(csr: &Csr) -> SerialNumber {
+    let digits = csr.metadata.uid.iter().flat_map(|uid| uid.chars()).filter_map(|c| c.to_digit(16));
+    let number = digits.fold(0u128, |number, digit| number << 4 | u128::from(digit));
+    // Make the serial number positive and of fixed length.
+    SerialNumber::from_slice(&(number >> 2 | 1 << 126).to_be_bytes())
+}
+
+fn certificate_params(
+    request: &ParsedCsr,
+    usages: &[String],
+    not_before: Timestamp,
+    not_after: Timestamp,
+) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    let date = |time: Timestamp| time::OffsetDateTime::from_unix_timestamp(time.as_second());
+    params.not_before = date(not_before).unwrap_or(params.not_before);
+    params.not_after = date(not_after).unwrap_or(params.not_after);
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.use_authority_key_identifier_extension = true;
+    for usage in usages {
+        match usage.as_str() {
+            "signing" | "digital signature" => params.key_usages.push(KeyUsagePurpose::DigitalSignature),
+            "content commitment" => params.key_usages.push(KeyUsagePurpose::ContentCommitment),
+            "key encipherment" => params.key_usages.push(KeyUsagePurpose::KeyEncipherment),
+            "key agreement" => params.key_usages.push(KeyUsagePurpose::KeyAgreement),
+            "data encipherment" => params.key_usages.push(KeyUsagePurpose::DataEncipherment),
+            "client auth" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::ClientAuth),
+            "server auth" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::ServerAuth),
+            "code signing" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::CodeSigning),
+            "email protection" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::EmailProtection),
+            "timestamping" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::TimeStamping),
+            "ocsp signing" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::OcspSigning),
+            // Other key usages are ignored, so that an issued certificate can never act as a CA.
+            _ => {}
+        }
+    }
+    params.key_usages.dedup();
+    let names = request
+        .san_extension
+        .iter()
+        .map(|names| CustomExtension::from_oid_content(&SUBJECT_ALT_NAME_OID, names.clone()));
+    params.custom_extensions.extend(names);
+    params
+}

@@ -1,0 +1,214 @@
+//! Approves, signs and cleans up CertificateSigningRequests (CSRs).
+//!
+//! Kubelet client CSRs are auto-approved if the API server authorizes the requester; kubelet serving CSRs if a
+//! [`ServingApprover`] runs. All others wait for manual approval or another controller. Approved CSRs for the four
+//! built-in signers are signed with the cluster's CA ([`Authority`]), if there is one; each signer may have its own CA.
+
+mod authority;
+mod cleaner;
+mod podcleaner;
+mod publisher;
+mod request;
+mod serving;
+#[cfg(test)]
+mod tests;
+
+pub use authority::Authority;
+pub use cleaner::CsrCleaner;
+pub(crate) use podcleaner::PodCertificateRequestCleaner;
+pub(crate) use publisher::TrustBundlePublisher;
+pub use serving::ServingApprover;
+
+use crate::Clock;
+use crate::error::{Error, Result};
+use crate::runner::{Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::api::{Api, ApiResource, DynamicObject, PostParams};
+use request::{API_SERVER_CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY_UNKNOWN, ParsedCsr};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The names of the built-in Kubernetes signers.
+pub(crate) const BUILTIN_SIGNERS: [&str; 4] =
+    [KUBELET_CLIENT, KUBELET_SERVING, API_SERVER_CLIENT, LEGACY_UNKNOWN];
+
+/// The `certificatesigningrequest-approving-controller`, which auto-approves kubelet client CSRs.
+#[derive(Debug)]
+pub struct CsrApprover {
+    informers: Arc<Informers>,
+    requests: Informer<Csr>,
+}
+
+/// The `certificatesigningrequest-signing-controller`, which signs approved CSRs.
+#[derive(Debug)]
+pub struct CsrSigner {
+    requests: Informer<Csr>,
+    /// The CA for each signer name.
+    authorities: BTreeMap<String, Authority>,
+    clock: Clock,
+}
+
+/// A CSR and the update to write to it.
+#[derive(Debug)]
+pub struct CsrUpdate {
+    request: Arc<Csr>,
+    subresource: &'static str,
+    status: Value,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CsrUpdate`")]
+pub type Answer = CsrUpdate;
+
+/// Whether a CSR has a condition of this type with status `True`.
+fn has_condition(request: &Csr, type_: &str) -> bool {
+    let conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.into_iter().any(|condition| condition.type_ == type_ && condition.status == "True")
+}
+
+fn has_certificate(request: &Csr) -> bool {
+    let certificate = request.status.as_ref().and_then(|status| status.certificate.as_ref());
+    certificate.is_some_and(|certificate| !certificate.0.is_empty())
+}
+
+/// Returns a CSR status with the existing conditions and one new condition appended.
+fn status_with_condition(request: &Csr, type_: &str, reason: &str, message: &str, now: Timestamp) -> Value {
+    let existing = request.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
+    let new = json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastUpdateTime": Time(now)});
+    json!({"conditions": existing.iter().map(|existing| json!(existing)).chain([new]).collect::<Vec<_>>()})
+}
+
+fn patch_csr(view: &CsrUpdate) -> Plan {
+    let meta = &view.request.metadata;
+    let target = Target::of(view.request.as_ref());
+    let body = json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": view.status});
+    Plan::of(vec![Patch { target, subresource: Some(view.subresource), body }.amend()])
+}
+
+impl CsrApprover {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        Self { informers: informers.clone(), requests: informers.get() }
+    }
+
+    /// Checks with a `SubjectAccessReview` whether the requester may create this subresource of
+    /// `certificatesigningrequests`.
+    async fn is_allowed(&self, request: &Csr, subresource: &str) -> Result<bool> {
+        let spec = &request.spec;
+        let attributes = json!({"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests",
+            "verb": "create", "subresource": subresource});
+        let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "metadata": {}, "spec": {
+            "user": spec.username, "uid": spec.uid, "groups": spec.groups, "extra": spec.extra,
+            "resourceAttributes": attributes}});
+        let resource = ApiResource {
+            group: "authorization.k8s.io".into(),
+            version: "v1".into(),
+            api_version: "authorization.k8s.io/v1".into(),
+            kind: "SubjectAccessReview".into(),
+            plural: "subjectaccessreviews".into(),
+        };
+        let reviews: Api<DynamicObject> = Api::all_with(self.informers.client(), &resource);
+        let response = reviews.create(&PostParams::default(), &serde_json::from_value(review)?).await?;
+        Ok(response.data["status"]["allowed"] == true)
+    }
+}
+
+impl Reconcile for CsrApprover {
+    type View = CsrUpdate;
+
+    fn name(&self) -> &'static str {
+        "csrapproving"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<Csr>();
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
+        let undecided = |request: &Arc<Csr>| {
+            !has_certificate(request)
+                && !has_condition(request, "Approved")
+                && !has_condition(request, "Denied")
+        };
+        let Some(request) = self.requests.get(key).filter(undecided) else { return Ok(None) };
+        let Some(parsed) = ParsedCsr::parse(&request.spec.request.0) else { return Ok(None) };
+        let usages = request.spec.usages.as_deref().unwrap_or_default();
+        if request.spec.signer_name != KUBELET_CLIENT || parsed.validate(KUBELET_CLIENT, usages).is_err() {
+            return Ok(None);
+        }
+        let is_renewal = request.spec.username.as_deref() == Some(&parsed.common_name);
+        let subresources = [
+            ("selfnodeclient", "Auto approving self kubelet client certificate after SubjectAccessReview."),
+            ("nodeclient", "Auto approving kubelet client certificate after SubjectAccessReview."),
+        ];
+        for (subresource, message) in subresources.into_iter().skip(usize::from(!is_renewal)) {
+            if self.is_allowed(&request, subresource).await? {
+                let status = json!({"approved": message});
+                return Ok(Some(CsrUpdate { request, subresource: "approval", status }));
+            }
+        }
+        // Retry the CSR, because its requester may be granted the permission later.
+        Err(Error::Pending(format!("the requester of CSR {key} is not authorized for auto-approval")))
+    }
+
+    fn plan(&self, view: &CsrUpdate, now: Timestamp) -> Plan {
+        let message = view.status["approved"].as_str().unwrap_or_default();
+        let status = status_with_condition(&view.request, "Approved", "AutoApproved", message, now);
+        patch_csr(&CsrUpdate { request: view.request.clone(), subresource: view.subresource, status })
+    }
+}
+
+impl CsrSigner {
+    /// Creates a controller that signs CSRs with this CA. Without a CA it leaves all CSRs to other signers.
+    pub fn new(informers: &Arc<Informers>, authority: Option<Authority>, clock: Clock) -> Self {
+        let for_all = |authority: Authority| BUILTIN_SIGNERS.map(|name| (name.to_owned(), authority.clone()));
+        Self::with_authorities(informers, authority.into_iter().flat_map(for_all).collect(), clock)
+    }
+
+    pub(crate) fn with_authorities(
+        informers: &Arc<Informers>,
+        authorities: BTreeMap<String, Authority>,
+        clock: Clock,
+    ) -> Self {
+        Self { requests: informers.get(), authorities, clock }
+    }
+}
+
+impl Reconcile for CsrSigner {
+    type View = CsrUpdate;
+
+    fn name(&self) -> &'static str {
+        "csrsigning"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<Csr>();
+    }
+
+    /// Reads a CSR and signs it. Signing cannot be done in the pure `plan` method, because signatures are not
+    /// deterministic.
+    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
+        let approved = |request: &Arc<Csr>| {
+            let open = !has_certificate(request)
+                && !has_condition(request, "Denied")
+                && !has_condition(request, "Failed");
+            open && has_condition(request, "Approved")
+        };
+        let Some(request) = self.requests.get(key).filter(approved) else { return Ok(None) };
+        let Some(authority) = self.authorities.get(&request.spec.signer_name) else { return Ok(None) };
+        let now = self.clock.now();
+        let status = match authority.sign_csr(&request, now) {
+            Ok(pem) => json!({"certificate": ByteString(pem.into_bytes())}),
+            Err(reason) => status_with_condition(&request, "Failed", "SignerValidationFailure", &reason, now),
+        };
+        Ok(Some(CsrUpdate { request, subresource: "status", status }))
+    }
+
+    fn plan(&self, view: &CsrUpdate, _: Timestamp) -> Plan {
+        patch_csr(view)
+    }
+}

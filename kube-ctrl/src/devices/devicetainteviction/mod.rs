@@ -1,0 +1,165 @@
+//! Evicts pods whose devices have a `NoExecute` taint that their ResourceClaim does not tolerate, or whose
+//! toleration has expired. Taints come from ResourceSlices and from DeviceTaintRules, whose status reports
+//! pending evictions.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use crate::devices::resourceclaim::claim_keys;
+use crate::error::Result;
+use crate::objects::pods::{self, Pod};
+use crate::runner::recent_kinds::DeviceTaintRule;
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
+use plan::{DeviceTaintEviction, allocated_devices};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The name of the index of ResourceClaims and ResourceSlices by `driver/pool`.
+const BY_POOL: &str = "pool";
+/// The interval at which a DeviceTaintRule's count of pending evictions is refreshed.
+const STATUS_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The `device-taint-eviction-controller`, which reconciles ResourceClaims.
+#[derive(Clone, Debug)]
+pub(crate) struct DeviceTaintEvictionController {
+    pods: Informer<Pod>,
+    claims: Informer<ResourceClaim>,
+    slices: Informer<ResourceSlice>,
+    rules: Informer<DeviceTaintRule>,
+}
+
+/// The part of the device taint eviction controller that updates the status of DeviceTaintRules.
+#[derive(Debug)]
+pub(crate) struct TaintRuleStatusController(DeviceTaintEvictionController);
+
+fn slice_pool_key(slice: &ResourceSlice) -> String {
+    format!("{}/{}", slice.spec.driver, slice.spec.pool.name)
+}
+
+fn claim_pool_keys(claim: &ResourceClaim) -> Vec<String> {
+    let mut pools: Vec<_> =
+        allocated_devices(claim).map(|result| format!("{}/{}", result.driver, result.pool)).collect();
+    pools.sort_unstable();
+    pools.dedup();
+    pools
+}
+
+impl DeviceTaintEvictionController {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
+        // Start without waiting for DeviceTaintRules: before Kubernetes 1.37, taints exist only in ResourceSlices.
+        informers.skip_sync_wait::<DeviceTaintRule>();
+        Self::from_informers(informers)
+    }
+
+    fn from_informers(informers: &Informers) -> Self {
+        let claims = informers.get();
+        let slices = informers.get();
+        Informer::index(&claims, BY_POOL, claim_pool_keys);
+        Informer::index(&slices, BY_POOL, |slice| vec![slice_pool_key(slice)]);
+        Self { pods: informers.get(), claims, slices, rules: informers.get() }
+    }
+
+    /// Returns the active, scheduled pods that a ResourceClaim is reserved for.
+    fn consuming_pods(&self, claim: &ResourceClaim) -> Vec<Arc<Pod>> {
+        let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
+        let reserved = claim.status.iter().flat_map(|status| status.reserved_for.iter().flatten());
+        let found = reserved.filter_map(|user| {
+            self.pods
+                .get(&Key::new(namespace, &user.name))
+                .filter(|pod| pod.metadata.uid.as_ref() == Some(&user.uid))
+        });
+        found.filter(|pod| pods::is_active(pod) && !pods::node_name(pod).is_empty()).collect()
+    }
+}
+
+impl Reconcile for DeviceTaintEvictionController {
+    type View = DeviceTaintEviction;
+
+    fn name(&self) -> &'static str {
+        "device-taint-eviction-controller"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        let keys =
+            |claims: Vec<Arc<ResourceClaim>>| claims.iter().map(|claim| Key::of(claim.as_ref())).collect();
+        wiring.primary::<ResourceClaim>();
+        wiring.watch::<Pod>(|change| change.new.as_deref().map(claim_keys).unwrap_or_default());
+        let claims = self.claims.clone();
+        wiring.watch::<ResourceSlice>(move |change| {
+            keys(
+                change
+                    .latest()
+                    .map(|slice| claims.by_index(BY_POOL, &slice_pool_key(slice)))
+                    .unwrap_or_default(),
+            )
+        });
+        let claims = self.claims.clone();
+        wiring.watch::<DeviceTaintRule>(move |change| match (&change.old, &change.new) {
+            (old, Some(new)) if old.as_ref().is_none_or(|old| old.spec != new.spec) => keys(claims.list()),
+            _ => Vec::new(),
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<DeviceTaintEviction>> {
+        let Some(claim) = self.claims.get(key) else { return Ok(None) };
+        let slices: Vec<_> =
+            claim_pool_keys(&claim).iter().flat_map(|pool| self.slices.by_index(BY_POOL, pool)).collect();
+        Ok(plan::eviction_time(&claim, &slices, &self.rules.list())
+            .map(|due| DeviceTaintEviction { due, pods: self.consuming_pods(&claim) }))
+    }
+
+    fn plan(&self, eviction: &DeviceTaintEviction, now: Timestamp) -> Plan {
+        plan::evict(eviction, now)
+    }
+}
+
+impl TaintRuleStatusController {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
+        Self(DeviceTaintEvictionController::from_informers(informers))
+    }
+}
+
+impl Reconcile for TaintRuleStatusController {
+    /// A DeviceTaintRule and the number of pods that it evicts, or would evict with the effect `NoExecute`.
+    type View = (Arc<DeviceTaintRule>, usize);
+
+    fn name(&self) -> &'static str {
+        "device-taint-eviction-controller"
+    }
+
+    fn workers(&self) -> usize {
+        1
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<DeviceTaintRule>();
+        let rules = self.0.rules.clone();
+        wiring.watch_with_delay::<ResourceClaim>(move |_| {
+            (STATUS_REFRESH_INTERVAL, rules.list().iter().map(|rule| Key::of(rule.as_ref())).collect())
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        let Some(rule) = self.0.rules.get(key) else { return Ok(None) };
+        let mut evicting = DeviceTaintRule::clone(&rule);
+        plan::NO_EXECUTE.clone_into(&mut evicting.spec.taint.effect);
+        let evicting = [Arc::new(evicting)];
+        let mut claims = self.0.claims.list();
+        claims.retain(|claim| plan::eviction_time(claim, &[], &evicting).is_some());
+        let users = claims.iter().flat_map(|claim| self.0.consuming_pods(claim));
+        let users: std::collections::HashSet<_> = users.map(|pod| Key::of(pod.as_ref())).collect();
+        Ok(Some((rule, users.len())))
+    }
+
+    fn plan(&self, (rule, pods): &Self::View, now: Timestamp) -> Plan {
+        let plan = Plan::of(plan::rule_status_patch(rule, *pods, now).into_iter().collect());
+        if *pods > 0 && rule.spec.taint.effect == plan::NO_EXECUTE {
+            plan.again_after(STATUS_REFRESH_INTERVAL)
+        } else {
+            plan
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Creates and reserves the ResourceClaims of a pod.
+
+use super::PodView;
+use super::references::{self, POD_CLAIM_NAME_ANNOTATION, ResolvedClaim};
+use crate::objects::pods::{self, Pod};
+use crate::runner::{
+    Action, EventToRecord, Patch, Plan, Severity, SuccessFailureEvents, Target, controller_reference,
+    reference,
+};
+use k8s_openapi::api::core::v1::PodResourceClaim;
+use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
+use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+const CREATION_FAILED_REASON: &str = "FailedResourceClaimCreation";
+/// The maximum length of a `generateName` prefix, which leaves room for a hyphen and five random characters.
+const MAX_GENERATE_NAME_LEN: usize = 57;
+
+/// Creates a pod's missing ResourceClaims, records existing ones in its status, and adds the pod to the
+/// `reservedFor` of claims that the scheduler did not reserve.
+pub(super) fn plan(view: &PodView) -> Plan {
+    let pod = view.pod.as_ref();
+    let mut actions = Vec::new();
+    let mut found = BTreeMap::new();
+    for entry in references::pod_claim_entries(pod) {
+        if is_settled(view, entry) {
+            continue;
+        }
+        let Some(name) = &entry.resource_claim_template_name else { continue };
+        match (find_generated_claim(view, entry), view.templates.get(name)) {
+            (Some(claim), _) => _ = found.insert(entry.name.as_str(), claim),
+            (None, Some(template)) => actions.push(create_claim(pod, entry, template)),
+            (None, None) => actions.push(missing_template_event(pod, entry, name)),
+        }
+    }
+    if !found.is_empty() {
+        actions.push(patch_claim_statuses(pod, &found));
+    }
+    actions.extend(reserve(view));
+    Plan::of(actions)
+}
+
+/// Whether an entry of a pod's `spec.resourceClaims` already has its ResourceClaim, or needs none.
+fn is_settled(view: &PodView, entry: &PodResourceClaim) -> bool {
+    match references::resolve_claim(&view.pod, entry) {
+        Some(ResolvedClaim { generated: false, .. }) => true,
+        Some(ResolvedClaim { name, .. }) => {
+            view.claims.get(name).is_some_and(|claim| references::is_owned_by_pod(&view.pod, claim))
+        }
+        None => references::is_unneeded(&view.pod, entry),
+    }
+}
+
+/// Finds the ResourceClaim generated for an entry of a pod's `spec.resourceClaims`, even if the pod's status
+/// does not list it yet.
+fn find_generated_claim<'a>(view: &'a PodView, entry: &PodResourceClaim) -> Option<&'a str> {
+    let is_match = |claim: &&ResourceClaim| {
+        let annotations = claim.metadata.annotations.as_ref();
+        let entry_name = annotations.and_then(|annotations| annotations.get(POD_CLAIM_NAME_ANNOTATION));
+        references::is_owned_by_pod(&view.pod, claim) && entry_name == Some(&entry.name)
+    };
+    // If several ResourceClaims match, pick the first by name so that the choice is stable.
+    let claims = view.claims.values().map(AsRef::as_ref).filter(is_match);
+    claims.filter_map(|claim| claim.metadata.name.as_deref()).min()
+}
+
+fn create_claim(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTemplate) -> Action {
+    let template_meta = template.spec.given().and_then(|spec| spec.metadata.clone()).unwrap_or_default();
+    let mut annotations = template_meta.annotations.unwrap_or_default();
+    annotations.insert(POD_CLAIM_NAME_ANNOTATION.to_owned(), entry.name.clone());
+    let metadata = ObjectMeta {
+        namespace: pod.metadata.namespace.clone(),
+        generate_name: Some(generate_name_prefix(
+            pod.metadata.name.as_deref().unwrap_or_default(),
+            &entry.name,
+        )),
+        annotations: Some(annotations),
+        labels: template_meta.labels,
+        owner_references: Some(vec![controller_reference(pod)]),
+        ..ObjectMeta::default()
+    };
+    let claim = ResourceClaim { metadata, spec: template.spec.clone().value().spec, status: None };
+    let announce = SuccessFailureEvents {
+        about: reference(pod),
+        done: None,
+        // The ResourceClaim has only a `generateName`, so the name in upstream's Event message is empty.
+        failed: (
+            CREATION_FAILED_REASON,
+            format!("PodResourceClaim {}: create ResourceClaim : ", entry.name).into(),
+        ),
+    };
+    Action::Create(claim.into(), Some(Box::new(announce)))
+}
+
+/// Builds the `generateName` prefix `<pod>-<entry>-`, shortening both parts proportionally if it is too long.
+fn generate_name_prefix(pod: &str, entry: &str) -> String {
+    let prefix = format!("{pod}-{entry}-");
+    if prefix.len() <= MAX_GENERATE_NAME_LEN {
+        return prefix;
+    }
+    // Object names are ASCII, so byte and character counts are equal.
+    let shorten =
+        |name: &str| name.chars().take(name.len() * MAX_GENERATE_NAME_LEN / prefix.len()).collect::<String>();
+    format!("{}-{}", shorten(pod), shorten(entry))
+}
+
+fn missing_template_event(pod: &Pod, entry: &PodResourceClaim, template: &str) -> Action {
+    let message = format!(
+        "PodResourceClaim {}: resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found",
+        entry.name
+    );
+    EventToRecord {
+        about: reference(pod),
+        severity: Severity::Warning,
+        reason: CREATION_FAILED_REASON,
+        message,
+    }
+    .into()
+}
+
+/// Adds ResourceClaim names to the pod's `resourceClaimStatuses`, keeping the existing entries.
+fn patch_claim_statuses(pod: &Pod, found: &BTreeMap<&str, &str>) -> Action {
+    let statuses = pod.status.iter().flat_map(|status| status.resource_claim_statuses.iter().flatten());
+    let kept = statuses.filter(|status| !found.contains_key(status.name.as_str()));
+    let kept = kept.map(|status| json!(status));
+    let new = found.iter().map(|(name, claim)| json!({"name": name, "resourceClaimName": claim}));
+    let body = json!({
+        "metadata": {"uid": pod.metadata.uid, "resourceVersion": pod.metadata.resource_version},
+        "status": {"resourceClaimStatuses": kept.chain(new).collect::<Vec<_>>()},
+    });
+    Patch { target: Target::of(pod), subresource: Some("status"), body }.into()
+}
+
+/// Reserves allocated ResourceClaims for a pod that was bound to its node without the scheduler.
+fn reserve(view: &PodView) -> Vec<Action> {
+    let pod = view.pod.as_ref();
+    if pods::node_name(pod).is_empty() {
+        return Vec::new();
+    }
+    let claims = references::pod_claim_entries(pod).filter_map(|entry| references::resolve_claim(pod, entry));
+    let claims = claims.filter_map(|named| Some((named.generated, view.claims.get(named.name)?)));
+    let reservable = claims.filter(|(generated, claim)| {
+        (!generated || references::is_owned_by_pod(pod, claim)) && references::can_be_reserved(pod, claim)
+    });
+    let consumer = ResourceClaimConsumerReference {
+        resource: "pods".to_owned(),
+        name: pod.metadata.name.clone().unwrap_or_default(),
+        uid: pod.metadata.uid.clone().unwrap_or_default(),
+        ..ResourceClaimConsumerReference::default()
+    };
+    reservable
+        .map(|(_, claim)| {
+            let mut claim = claim.as_ref().clone();
+            let status = claim.status.get_or_insert_default();
+            status.reserved_for.get_or_insert_default().push(consumer.clone());
+            Action::UpdateStatus(claim.into())
+        })
+        .collect()
+}

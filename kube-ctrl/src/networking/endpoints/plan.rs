@@ -1,0 +1,216 @@
+//! Computes the desired Endpoints object of a Service.
+
+use super::EndpointsReconcileInput;
+use crate::networking::backends;
+use crate::networking::endpointslice::trigger_time;
+use crate::objects::pods::{self, Pod};
+use crate::runner::{Action, Delete, Key, Plan, SuccessFailureEvents, Target, reference};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{
+    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Service, ServicePort,
+};
+use kube::api::ObjectMeta;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
+const MANAGER: &str = "endpoint-controller";
+const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
+/// The maximum number of addresses in an Endpoints object.
+pub(super) const MAX_ADDRESSES: usize = 1000;
+
+pub(super) fn plan(view: &EndpointsReconcileInput) -> Plan {
+    let (service, pods, current) = match view {
+        EndpointsReconcileInput::Orphaned(endpoints) => {
+            return Plan::of(vec![Action::from(Delete::of(Target::of(endpoints.as_ref())))]);
+        }
+        EndpointsReconcileInput::Service(service, pods, current) => (service, pods, current),
+    };
+    let mut subsets = subsets(service, pods);
+    let truncated = truncate(&mut subsets);
+    subsets.retain(|subset| subset.addresses.is_some() || subset.not_ready_addresses.is_some());
+    let mut endpoints = match current {
+        Some(current) => current.as_ref().clone(),
+        None => Endpoints { metadata: new_metadata(service), subsets: None },
+    };
+    endpoints.metadata.labels = Some(labels(service));
+    let mut annotations = endpoints.metadata.annotations.take().unwrap_or_default();
+    annotations.remove(OVER_CAPACITY);
+    if truncated {
+        annotations.insert(OVER_CAPACITY.into(), "truncated".into());
+    }
+    endpoints.metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
+    endpoints.subsets = Some(subsets).filter(|subsets| !subsets.is_empty());
+
+    let triggered = match current {
+        None => service.metadata.creation_timestamp.as_ref().map(|time| time.0),
+        Some(current) if is_up_to_date(current, &endpoints) => return Plan::nothing(),
+        Some(current) => update_trigger_time(current, &endpoints, pods),
+    };
+    trigger_time::annotate(&mut endpoints.metadata, triggered);
+
+    let about = reference(&endpoints);
+    let (write, reason, operation) = match current {
+        None => {
+            (Action::Create(endpoints.into(), None), "FailedToCreateEndpoint", "create endpoint for service")
+        }
+        Some(_) => (Action::Update(endpoints.into()), "FailedToUpdateEndpoint", "update endpoint"),
+    };
+    let failed = (reason, format!("Failed to {operation} {}: ", Key::of(service.as_ref())).into());
+    Plan::of(vec![Action::Announced(write.into(), SuccessFailureEvents { about, done: None, failed }.into())])
+}
+
+pub(super) fn is_managed(endpoints: &Endpoints) -> bool {
+    endpoints
+        .metadata
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.get(MANAGED_BY))
+        .is_some_and(|by| by == MANAGER)
+}
+
+fn is_up_to_date(current: &Endpoints, desired: &Endpoints) -> bool {
+    let annotations = |endpoints: &Endpoints| endpoints.metadata.annotations.clone().unwrap_or_default();
+    current.subsets.as_deref().unwrap_or_default() == desired.subsets.as_deref().unwrap_or_default()
+        && current.metadata.labels == desired.metadata.labels
+        && annotations(current) == annotations(desired)
+}
+
+/// Returns the earliest change of readiness among the pods that an update adds or moves.
+fn update_trigger_time(current: &Endpoints, desired: &Endpoints, pods: &[Arc<Pod>]) -> Option<Timestamp> {
+    let before = readiness_by_uid(current);
+    let mut changed = readiness_by_uid(desired);
+    changed.retain(|uid, is_ready| before.get(uid) != Some(is_ready));
+
+    trigger_time::earliest_readiness_change(pods.iter().filter(|pod| changed.contains_key(&pod.metadata.uid)))
+}
+
+fn readiness_by_uid(endpoints: &Endpoints) -> HashMap<&Option<String>, bool> {
+    let mut readiness = HashMap::new();
+    for subset in endpoints.subsets.iter().flatten() {
+        for (addresses, is_ready) in [(&subset.addresses, true), (&subset.not_ready_addresses, false)] {
+            let targets = addresses.iter().flatten().filter_map(|address| address.target_ref.as_ref());
+            readiness.extend(targets.map(|target| (&target.uid, is_ready)));
+        }
+    }
+    readiness
+}
+
+fn new_metadata(service: &Service) -> ObjectMeta {
+    ObjectMeta {
+        name: service.metadata.name.clone(),
+        namespace: service.metadata.namespace.clone(),
+        ..ObjectMeta::default()
+    }
+}
+
+fn labels(service: &Service) -> BTreeMap<String, String> {
+    let mut labels = service.metadata.labels.clone().unwrap_or_default();
+    labels.remove(backends::HEADLESS_LABEL);
+    if backends::is_headless(service) {
+        labels.insert(backends::HEADLESS_LABEL.into(), String::new());
+    }
+    labels.insert(MANAGED_BY.into(), MANAGER.into());
+    labels
+}
+
+/// Returns one `EndpointSubset` for each set of pods that serves a port, in a deterministic order. A port is in only
+/// one subset, since clients may stop at the first that has it.
+fn subsets(service: &Service, selected: &[Arc<Pod>]) -> Vec<EndpointSubset> {
+    let mut by_port = Vec::new();
+    for port in backends::ports(service) {
+        let mut by_number: BTreeMap<i32, Vec<&Arc<Pod>>> = BTreeMap::new();
+        for pod in selected {
+            let Some(number) = backends::resolve_target_port(pod, port) else { continue };
+            by_number.entry(number).or_default().push(pod);
+        }
+        by_port.extend(by_number.into_iter().map(|(number, pods)| (Some(endpoint_port(port, number)), pods)));
+    }
+    if backends::ports(service).is_empty() && backends::is_headless(service) {
+        by_port.push((None, selected.iter().collect()));
+    }
+
+    let mut subsets: Vec<(EndpointSubset, Vec<EndpointPort>)> = Vec::new();
+    for (port, pods) in by_port {
+        let addresses = addresses(service, &pods);
+        match subsets.iter_mut().find(|(existing, _)| *existing == addresses) {
+            Some((_, ports)) => ports.extend(port),
+            None => subsets.push((addresses, Vec::from_iter(port))),
+        }
+    }
+    let with_ports = |(subset, ports): (_, Vec<_>)| EndpointSubset {
+        ports: (!ports.is_empty()).then_some(ports),
+        ..subset
+    };
+    subsets.into_iter().map(with_ports).collect()
+}
+
+/// Returns a subset with the pods' addresses and no ports.
+fn addresses(service: &Service, selected: &[&Arc<Pod>]) -> EndpointSubset {
+    let publish = backends::publishes_not_ready(service);
+    let list = |ready: bool| {
+        let published = selected.iter().filter(|pod| publish || !pods::is_terminating(pod));
+        let matching = published.filter(|pod| (publish || pods::is_ready(pod)) == ready);
+        let mut list: Vec<_> = matching.filter_map(|pod| address(service, pod)).collect();
+        sort(&mut list);
+        (!list.is_empty()).then_some(list)
+    };
+    EndpointSubset { addresses: list(true), not_ready_addresses: list(false), ports: None }
+}
+
+fn sort(addresses: &mut [EndpointAddress]) {
+    addresses.sort_by_cached_key(|address| {
+        (address.ip.parse::<IpAddr>().ok(), address.target_ref.as_ref().and_then(|target| target.uid.clone()))
+    });
+}
+
+fn address(service: &Service, pod: &Pod) -> Option<EndpointAddress> {
+    let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
+    let is_ipv6 = families.and_then(|families| families.first()).is_some_and(|family| family == "IPv6");
+    let ip = backends::pod_ips(pod).into_iter().find(|ip| ip.is_ipv6() == is_ipv6)?;
+    Some(EndpointAddress {
+        ip: ip.to_string(),
+        hostname: backends::hostname(service, pod),
+        node_name: Some(pods::node_name(pod).to_owned()).filter(|node| !node.is_empty()),
+        target_ref: Some(ObjectReference {
+            kind: Some("Pod".into()),
+            namespace: pod.metadata.namespace.clone(),
+            name: pod.metadata.name.clone(),
+            uid: pod.metadata.uid.clone(),
+            ..ObjectReference::default()
+        }),
+    })
+}
+
+fn endpoint_port(port: &ServicePort, number: i32) -> EndpointPort {
+    EndpointPort {
+        name: port.name.clone().filter(|name| !name.is_empty()),
+        port: number,
+        protocol: Some(port.protocol.clone().unwrap_or_else(|| "TCP".into())),
+        app_protocol: port.app_protocol.clone(),
+    }
+}
+
+/// Truncates the addresses to `MAX_ADDRESSES`: not-ready addresses first, and each subset in proportion to its size.
+/// Returns whether any were dropped.
+fn truncate(subsets: &mut [EndpointSubset]) -> bool {
+    let (ready, not_ready): (Vec<_>, Vec<_>) =
+        subsets.iter_mut().map(|subset| (&mut subset.addresses, &mut subset.not_ready_addresses)).unzip();
+    let mut remaining = MAX_ADDRESSES;
+    let mut truncated = false;
+
+    for lists in [ready, not_ready] {
+        let mut unvisited: usize = lists.iter().flat_map(|list| list.iter()).map(Vec::len).sum();
+        truncated |= unvisited > remaining;
+        for list in lists {
+            let Some(mut addresses) = list.take() else { continue };
+            let share = (addresses.len() * remaining / unvisited.max(1)).max(1).min(remaining);
+            unvisited -= addresses.len();
+            addresses.truncate(share);
+            remaining -= addresses.len();
+            *list = (!addresses.is_empty()).then_some(addresses);
+        }
+    }
+    truncated
+}

@@ -1,0 +1,224 @@
+//! Allocates a pod CIDR to every node, or one per IP family.
+
+#[cfg(test)]
+mod tests;
+mod usage;
+
+pub use crate::config::Pool;
+
+use crate::config::Config;
+use crate::error::Result;
+use crate::metrics::{MetricSample, Metrics};
+use crate::runner::{
+    Action, Change, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, ReconcileSummary,
+    Severity, Target, Wiring, reference,
+};
+use ipnet::IpNet;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, NodeSpec};
+use parking_lot::{Mutex, MutexGuard};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use usage::{FreeSubnet, PoolUsage};
+
+/// The retry interval for a node when no pod CIDR is available.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The name of the index of nodes by their pod CIDRs.
+const BY_POD_CIDR: &str = "pod-cidr";
+
+/// The controller `cidrAllocator`: sets `spec.podCIDR` and `spec.podCIDRs` on nodes that have none.
+///
+/// The Node objects record the allocations, so there is nothing to rebuild after a restart. A single worker and
+/// read-your-writes caches keep two nodes from getting the same CIDR.
+#[derive(Debug)]
+pub struct NodeIpamController {
+    nodes: Informer<Node>,
+    pools: Vec<Pool>,
+    usage: Mutex<PoolUsage>,
+    /// The nodes whose pod CIDRs may differ from those in `usage`.
+    outdated: Arc<Mutex<BTreeSet<Key>>>,
+    metrics: Metrics,
+}
+
+/// A node without a pod CIDR, and the first free subnet of each pool.
+#[derive(Debug)]
+pub struct NodeIpamReconcileInput {
+    node: Arc<Node>,
+    free: Vec<Option<FreeSubnet>>,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeIpamReconcileInput`")]
+pub type View = NodeIpamReconcileInput;
+
+impl NodeIpamController {
+    /// Creates a controller that allocates pod CIDRs from a pool.
+    pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {
+        Self::with_pools(
+            informers,
+            vec![pool],
+            &Config { service_cidrs: Vec::new(), ..Config::default() },
+            Metrics::default(),
+        )
+    }
+
+    /// Creates a controller with one pool per IP family that excludes the Service CIDRs, and records
+    /// allocations and releases in `metrics`.
+    pub(crate) fn with_pools(
+        informers: &Informers,
+        pools: Vec<Pool>,
+        config: &Config,
+        metrics: Metrics,
+    ) -> Self {
+        let nodes = informers.get::<Node>();
+        let outdated = Arc::<Mutex<BTreeSet<Key>>>::default();
+        nodes.index(BY_POD_CIDR, |node| {
+            pod_cidrs(node.spec.as_ref()).iter().map(|cidr| cidr.trunc().to_string()).collect()
+        });
+        let changed = outdated.clone();
+        nodes.on_change(move |change| {
+            if cidr_changes(change).iter().any(|cidrs| !cidrs.is_empty()) {
+                changed.lock().extend(change.latest().map(|node| Key::of(node.as_ref())));
+            }
+        });
+        let existing = nodes.list();
+        outdated.lock().extend(existing.iter().map(|node| Key::of(node.as_ref())));
+        let usage = Mutex::new(PoolUsage::new(&pools, &config.service_cidrs));
+        Self { nodes, pools, usage, outdated, metrics }
+    }
+
+    /// Returns the lowest free subnet of each pool. The cache changes before its handlers run, by a whole list at
+    /// a time, so `usage` alone might offer a subnet that a cached node holds. The index changes with the cache.
+    fn first_free(&self) -> Vec<Option<FreeSubnet>> {
+        let holders_of = |free: &FreeSubnet| self.nodes.by_index(BY_POD_CIDR, &free.cidr.to_string());
+        loop {
+            let free = self.current_usage().first_free();
+            let holders: Vec<_> = free.iter().flatten().flat_map(holders_of).collect();
+            if holders.is_empty() {
+                return free;
+            }
+            self.outdated.lock().extend(holders.iter().map(|node| Key::of(node.as_ref())));
+        }
+    }
+
+    /// Returns the usage of the pools according to the cached nodes.
+    fn current_usage(&self) -> MutexGuard<'_, PoolUsage> {
+        let mut usage = self.usage.lock();
+        let decoded =
+            |key: &Key| self.nodes.get(key).map(|node| pod_cidrs(node.spec.as_ref())).unwrap_or_default();
+        let outdated = std::mem::take(&mut *self.outdated.lock());
+        for key in outdated {
+            usage.set(key.clone(), decoded(&key));
+        }
+        // A Node that fails to decode still holds its pod CIDRs.
+        for node in self.nodes.unreadable() {
+            let key = Key::from(&node.metadata);
+            usage.set(key.clone(), [decoded(&key), pod_cidrs(Some(&node.part("spec")))].concat());
+            self.outdated.lock().insert(key);
+        }
+        usage
+    }
+}
+
+fn pool_sample(pool: &Pool, metric: &'static str, amount: f64) -> MetricSample {
+    MetricSample::of(metric, [("clusterCIDR", &pool.to_string())], amount)
+}
+
+/// Returns the pod CIDRs that a node change allocates, and those that it releases.
+fn cidr_changes(change: &Change<Node>) -> [BTreeSet<IpNet>; 2] {
+    let [old, new] = [&change.old, &change.new].map(|node| -> BTreeSet<IpNet> {
+        node.iter().flat_map(|node| pod_cidrs(node.spec.as_ref())).collect()
+    });
+    [&new - &old, &old - &new]
+}
+
+fn pod_cidrs(spec: Option<&NodeSpec>) -> Vec<IpNet> {
+    let Some(spec) = spec else { return Vec::new() };
+    spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()).filter_map(|cidr| cidr.parse().ok()).collect()
+}
+
+impl Reconcile for NodeIpamController {
+    type View = NodeIpamReconcileInput;
+
+    fn name(&self) -> &'static str {
+        "cidrAllocator"
+    }
+
+    fn workers(&self) -> usize {
+        1
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        let metrics = self.metrics.clone();
+        let pools = self.pools.clone();
+        wiring.primary::<Node>().on_change(move |change| {
+            let names = [
+                "node_ipam_controller_cidrset_cidrs_allocations",
+                "node_ipam_controller_cidrset_cidrs_releases",
+            ];
+            for (metric, cidrs) in names.into_iter().zip(cidr_changes(change)) {
+                for pool in &pools {
+                    let subnets: usize = cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum();
+                    metrics.record(pool_sample(pool, metric, subnets as f64));
+                }
+            }
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<NodeIpamReconcileInput>> {
+        let needs_cidr = |node: &Arc<Node>| {
+            pod_cidrs(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
+        };
+        let free = self.first_free();
+        let Some(node) = self.nodes.get(key).filter(needs_cidr) else { return Ok(None) };
+        Ok(Some(NodeIpamReconcileInput { node, free }))
+    }
+
+    fn plan(&self, view: &NodeIpamReconcileInput, _: Timestamp) -> Plan {
+        let node = view.node.as_ref();
+        let free = view.free.iter().map(|free| free.map(|free| free.cidr.to_string()));
+        // Allocate CIDRs for all IP families or for none, because `podCIDRs` is immutable.
+        match free.collect::<Option<Vec<_>>>() {
+            Some(cidrs) => {
+                let body = json!({"spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}});
+                Plan::of(vec![Action::from(Patch { target: Target::of(node), subresource: None, body })])
+            }
+            None => {
+                let name = node.metadata.name.as_deref().unwrap_or_default();
+                let event = EventToRecord {
+                    about: reference(node),
+                    severity: Severity::Normal,
+                    reason: "CIDRNotAvailable",
+                    message: format!("Node {name} status is now: CIDRNotAvailable"),
+                };
+                Plan::of(vec![event.into()]).again_after(RETRY_INTERVAL)
+            }
+        }
+    }
+
+    fn count(
+        &self,
+        view: &NodeIpamReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
+        let tries = |(pool, free): (&Pool, &Option<FreeSubnet>)| {
+            let tries = free.filter(|_| reconciliation.outcome.is_ok())?.index;
+            Some(pool_sample(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))
+        };
+        self.pools.iter().zip(&view.free).filter_map(tries).collect()
+    }
+
+    fn measure(&self) -> Vec<MetricSample> {
+        let gauges = |(pool, used): (&Pool, usize)| {
+            let used = used as f64;
+            let size = f64::from(pool.size());
+            [
+                pool_sample(pool, "node_ipam_controller_cirdset_max_cidrs", size),
+                pool_sample(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),
+            ]
+        };
+        self.current_usage().taken().flat_map(gauges).collect()
+    }
+}

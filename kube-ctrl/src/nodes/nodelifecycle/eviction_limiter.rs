@@ -1,0 +1,120 @@
+//! Rate limits the eviction of pods from unhealthy nodes.
+//!
+//! If every node is unhealthy, the control plane is probably partitioned from the nodes, so nothing is
+//! evicted. If most of a zone is unhealthy, evictions stop in a small zone and slow down in a large zone.
+
+use super::taints;
+use crate::objects::nodes::{self, region_and_zone, zone_key};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Node;
+use std::collections::HashMap;
+use std::time::Duration;
+
+/// Rate limits for evicting pods from the unhealthy nodes of a zone.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct EvictionRates {
+    /// The number of nodes per second whose pods are evicted while the zone is healthy. Default: 0.1.
+    #[doc(alias = "node-eviction-rate")]
+    pub usual: f64,
+    /// The number of nodes per second whose pods are evicted while a large zone is unhealthy. Default: 0.01.
+    #[doc(alias = "secondary-node-eviction-rate")]
+    pub reduced: f64,
+    /// The fraction of unhealthy nodes at which a zone counts as unhealthy, provided that more than two nodes
+    /// are unhealthy. Default: 0.55.
+    #[doc(alias = "unhealthy-zone-threshold")]
+    pub unhealthy: f64,
+    /// The node count up to which a zone is small; evictions stop while a small zone is unhealthy. Default: 50.
+    #[doc(alias = "large-cluster-size-threshold")]
+    pub small: usize,
+}
+
+impl Default for EvictionRates {
+    fn default() -> Self {
+        Self { usual: 0.1, reduced: 0.01, unhealthy: 0.55, small: 50 }
+    }
+}
+
+/// Whether the pods of a node may be evicted now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EvictionDecision {
+    /// The node's pods may be evicted.
+    Allowed,
+    /// Eviction is delayed by the zone's rate limit.
+    RateLimited,
+    /// All nodes are unhealthy, so evictions are disabled cluster-wide.
+    Disabled,
+}
+
+/// A per-zone rate limiter that tracks when the next node may be tainted `NoExecute`.
+#[derive(Debug, Default)]
+pub(super) struct EvictionLimiter {
+    rates: EvictionRates,
+    next_allowed: HashMap<[String; 2], Timestamp>,
+}
+
+/// Whether a node counts toward its zone's health, that is, has no `exclude-disruption` label.
+fn counts_for_zone_health(node: &Node) -> bool {
+    node.metadata
+        .labels
+        .as_ref()
+        .is_none_or(|labels| !labels.contains_key("node.kubernetes.io/exclude-disruption"))
+}
+
+/// The name of the index of nodes by health, and by zone and health. Nodes excluded from disruption checks
+/// are not indexed.
+pub(super) const BY_HEALTH: &str = "health";
+
+pub(super) fn health_index_keys(node: &Node) -> Vec<String> {
+    let health = if nodes::is_ready(node) { "ready" } else { "failing" };
+    if counts_for_zone_health(node) {
+        vec![health.to_owned(), zone_health_key(node, health)]
+    } else {
+        Vec::new()
+    }
+}
+
+fn zone_health_key(node: &Node, health: &str) -> String {
+    zone_key(node) + "\0" + health
+}
+
+impl EvictionLimiter {
+    pub(super) fn new(rates: EvictionRates) -> Self {
+        Self { rates, next_allowed: HashMap::new() }
+    }
+
+    /// Decides whether a node's pods may be evicted now, and uses up the zone's rate limit if the node needs
+    /// a new taint. `count` queries the [`BY_HEALTH`] index.
+    pub(super) fn allow(
+        &mut self,
+        node: &Node,
+        count: impl Fn(&str) -> usize,
+        now: Timestamp,
+    ) -> EvictionDecision {
+        if count("ready") == 0 && count("failing") > 0 {
+            return EvictionDecision::Disabled;
+        }
+        if taints::has_required_no_execute_taint(node) {
+            return EvictionDecision::Allowed;
+        }
+        let [ready, failing] = ["ready", "failing"].map(|health| count(&zone_health_key(node, health)));
+        let size = ready + failing;
+        let is_zone_unhealthy =
+            failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy && ready > 0;
+        let rate = match is_zone_unhealthy {
+            true if size <= self.rates.small => 0.0,
+            true => self.rates.reduced,
+            false => self.rates.usual,
+        };
+        let zone = region_and_zone(node).map(str::to_owned);
+        // A rate of zero gives an infinite interval, so nothing is evicted.
+        let Ok(interval) = Duration::try_from_secs_f64(rate.recip()) else {
+            return EvictionDecision::RateLimited;
+        };
+        if self.next_allowed.get(&zone).is_some_and(|next| now < *next) {
+            return EvictionDecision::RateLimited;
+        }
+        self.next_allowed.insert(zone, now.saturating_add(interval).unwrap_or(Timestamp::MAX));
+        EvictionDecision::Allowed
+    }
+}

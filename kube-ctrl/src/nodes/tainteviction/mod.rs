@@ -1,0 +1,163 @@
+//! Evicts pods from nodes with `NoExecute` taints that they do not tolerate, or once their `tolerationSeconds` expire.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use crate::Clock;
+use crate::config::Config;
+use crate::error::Result;
+use crate::metrics::MetricSample;
+use crate::objects::pods::Pod;
+use crate::objects::pods::{self, BY_NODE};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, Taint};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The controller `taint-eviction-controller`.
+#[derive(Debug)]
+pub struct TaintEvictionController {
+    nodes: Informer<Node>,
+    pods: Informer<Pod>,
+    clock: Clock,
+    scheduled: Arc<Mutex<HashMap<Key, ScheduledEviction>>>,
+}
+
+/// The eviction of a pod, timed on a [monotonic clock](Clock::steady).
+#[derive(Clone, Debug)]
+struct ScheduledEviction {
+    pod: Arc<Pod>,
+    /// When the pod's stay became limited. Manually added taints have no `timeAdded`.
+    since: Timestamp,
+    due: Timestamp,
+}
+
+/// A pod on a node with `NoExecute` taints.
+#[derive(Debug)]
+pub struct TaintEvictionReconcileInput {
+    pod: Arc<Pod>,
+    /// The time of the eviction, or `None` if the pod may stay.
+    due: Option<Timestamp>,
+    /// Whether an eviction that was scheduled for later has been dropped.
+    is_cancelled: bool,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TaintEvictionReconcileInput`")]
+pub type View = TaintEvictionReconcileInput;
+
+impl TaintEvictionController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+        let pods: Informer<Pod> = informers.get();
+        pods.index(BY_NODE, pods::node_index_keys);
+        Self { nodes: informers.get(), pods, clock: config.clock, scheduled: Arc::default() }
+    }
+
+    fn schedule(
+        &self,
+        key: &Key,
+        previous: Option<&ScheduledEviction>,
+        now: Timestamp,
+    ) -> Option<ScheduledEviction> {
+        // A finished pod runs nothing, and deleting it would lose its logs.
+        let pod = self.pods.get(key).filter(|pod| !plan::is_evicted(pod) && !pods::is_terminal(pod))?;
+        let previous = previous.filter(|previous| previous.pod.metadata.uid == pod.metadata.uid);
+        let Some(node) = self.nodes.get(&Key::cluster(pods::node_name(&pod))) else {
+            // A deleted node has not recovered, so the eviction stands.
+            return previous.map(|previous| ScheduledEviction { pod, ..*previous });
+        };
+
+        let limit = plan::min_toleration_time(&pod, &no_execute_taints(&node))?;
+        let since = previous.map_or(now, |previous| previous.since);
+        Some(ScheduledEviction { pod, since, due: since.checked_add(limit).ok()? })
+    }
+}
+
+fn no_execute_taints(node: &Node) -> Vec<Taint> {
+    let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+    taints.filter(|taint| taint.effect == "NoExecute").cloned().collect()
+}
+
+impl Reconcile for TaintEvictionController {
+    type View = TaintEvictionReconcileInput;
+
+    fn name(&self) -> &'static str {
+        "taint-eviction-controller"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        let nodes = self.nodes.clone();
+        let scheduled = self.scheduled.clone();
+        wiring.watch::<Pod>(move |change| {
+            let Some(pod) = change.latest() else { return Vec::new() };
+            let node = nodes.get(&Key::cluster(pods::node_name(pod)));
+            let is_at_risk = node.is_some_and(|node| !no_execute_taints(&node).is_empty())
+                || scheduled.lock().contains_key(&Key::of(pod.as_ref()));
+            let is_same = |(old, new): (&Arc<Pod>, &Arc<Pod>)| {
+                old.metadata.uid == new.metadata.uid && old.spec == new.spec
+            };
+            let should_enqueue =
+                is_at_risk && !change.old.as_ref().zip(change.new.as_ref()).is_some_and(is_same);
+            should_enqueue.then(|| Key::of(pod.as_ref())).into_iter().collect()
+        });
+        let pods = self.pods.clone();
+        let scheduled = self.scheduled.clone();
+        wiring.watch::<Node>(move |change| {
+            let before = change.old.as_ref().map(|node| no_execute_taints(node)).unwrap_or_default();
+            let after = change.new.as_ref().map(|node| no_execute_taints(node)).unwrap_or_default();
+            // A node that registers again without taints cancels the evictions from before its deletion.
+            let may_cancel = change.old.is_none() && !scheduled.lock().is_empty();
+            let name = change
+                .latest()
+                .and_then(|node| node.metadata.name.clone())
+                .filter(|_| may_cancel || before != after);
+            let affected = name.map(|name| pods.by_index(BY_NODE, &name)).unwrap_or_default();
+            affected.iter().map(|pod| Key::of(pod.as_ref())).collect()
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<TaintEvictionReconcileInput>> {
+        let now = self.clock.steady();
+        let previous = self.scheduled.lock().get(key).cloned();
+        let next = self.schedule(key, previous.as_ref(), now);
+        match &next {
+            Some(next) => self.scheduled.lock().insert(key.clone(), next.clone()),
+            None => self.scheduled.lock().remove(key),
+        };
+
+        let is_pending =
+            |eviction: &Option<ScheduledEviction>| eviction.as_ref().is_some_and(|it| it.due > now);
+        let is_cancelled = is_pending(&previous) && !is_pending(&next);
+        let due = next.as_ref().map(|next| self.clock.wall(next.due));
+        Ok(next.or(previous).map(|eviction| TaintEvictionReconcileInput {
+            pod: eviction.pod,
+            due,
+            is_cancelled,
+        }))
+    }
+
+    fn plan(&self, view: &TaintEvictionReconcileInput, now: Timestamp) -> Plan {
+        plan::plan(view, now)
+    }
+
+    fn count(&self, view: &TaintEvictionReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        if summary.steps.deleted == 0 || summary.outcome.is_err() {
+            return Vec::new();
+        }
+        let latency = view.due.map(|at| {
+            MetricSample::of(
+                "taint_eviction_controller_pod_deletion_duration_seconds",
+                [],
+                summary.seconds_since(at),
+            )
+        });
+        [MetricSample::one("taint_eviction_controller_pod_deletions", [])]
+            .into_iter()
+            .chain(latency)
+            .collect()
+    }
+}

@@ -1,0 +1,284 @@
+//! Decides which volumes to attach to a node and which to detach.
+
+use super::{ActualAttachment, AttachDetachReconcileInput, DesiredAttachment};
+use crate::objects::nodes;
+use crate::objects::pods::{self, Pod};
+use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{AttachedVolume, PersistentVolume};
+use k8s_openapi::api::storage::v1::{VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
+use kube::api::ObjectMeta;
+use ring::digest::{SHA256, digest};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The taint by which an administrator declares that a node is shut down and runs no workloads.
+const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
+
+/// An attach failure, with the pods that it blocks.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct AttachFailure {
+    pub(super) pods: Vec<Arc<Pod>>,
+    pub(super) message: String,
+}
+
+/// Returns the `VolumeAttachment` name that external attachers and kubelets expect for a PV on a node, or
+/// `None` for a non-CSI volume.
+pub(super) fn attachment_name(volume: &PersistentVolume, node: &str) -> Option<String> {
+    let source = volume.spec.as_ref()?.csi.as_ref()?;
+    Some(hashed_name(&source.volume_handle, &source.driver, node))
+}
+
+fn hashed_name(handle: &str, driver: &str, node: &str) -> String {
+    format!("csi-{}", hex::encode(digest(&SHA256, format!("{handle}{driver}{node}").as_bytes())))
+}
+
+/// Returns the unique name of an attachment's volume, if that can be told.
+///
+/// Once the PV is gone, the name is the one in the node's status that hashes to the attachment's. If there is none,
+/// the node does not have the volume, and the name is empty.
+fn attached_name(view: &AttachDetachReconcileInput, actual: &ActualAttachment) -> Option<String> {
+    if let Some(volume) = &actual.volume {
+        return unique_name(volume);
+    }
+
+    let spec = &actual.attachment.spec;
+    let name = actual.attachment.metadata.name.as_deref()?;
+    if spec.source.persistent_volume_name.is_none() || !name.starts_with("csi-") {
+        return None;
+    }
+
+    let status = view.node.as_ref()?.status.as_ref()?;
+    let attached = status.volumes_attached.iter().flatten().map(|volume| &volume.name);
+    let prefix = format!("kubernetes.io/csi/{}^", spec.attacher);
+    let is_own = |unique: &&String| {
+        unique
+            .strip_prefix(&prefix)
+            .is_some_and(|handle| hashed_name(handle, &spec.attacher, &view.name) == name)
+    };
+    Some(attached.chain(status.volumes_in_use.iter().flatten()).find(is_own).cloned().unwrap_or_default())
+}
+
+/// Returns the unique volume name used in `volumesAttached` and `volumesInUse` of a node's status.
+fn unique_name(volume: &PersistentVolume) -> Option<String> {
+    let source = volume.spec.as_ref()?.csi.as_ref()?;
+    Some(format!("kubernetes.io/csi/{}^{}", source.driver, source.volume_handle))
+}
+
+/// Whether a PV's access modes allow attaching it to several nodes at once.
+pub(super) fn is_multi_attach_allowed(volume: &PersistentVolume) -> bool {
+    let modes = volume.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
+    modes.into_iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
+}
+
+/// Whether a pod is terminal, or is terminating and has no running container.
+pub(super) fn is_pod_terminated(pod: &Pod) -> bool {
+    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let runs = containers
+        .into_iter()
+        .any(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()));
+    pods::is_terminal(pod) || (pods::is_terminating(pod) && !runs)
+}
+
+fn volume_name(volume: &PersistentVolume) -> &str {
+    volume.metadata.name.as_deref().unwrap_or_default()
+}
+
+/// Returns the multi-attach conflicts and attach errors of the desired volumes.
+pub(super) fn attach_failures(
+    desired: &BTreeMap<String, DesiredAttachment>,
+    actual: &[ActualAttachment],
+) -> Vec<AttachFailure> {
+    let find_actual = |name: &str| {
+        let named = |actual: &&ActualAttachment| actual.attachment.metadata.name.as_deref() == Some(name);
+        actual.iter().find(named)
+    };
+    let failure = |(name, desired): (&String, &DesiredAttachment)| {
+        let volume = volume_name(&desired.volume);
+        let message = match (find_actual(name), &desired.multi_attach_conflict) {
+            (None, Some(users)) => {
+                format!("Multi-Attach error for volume {volume:?} {}", multi_attach_message(desired, users))
+            }
+            (None, None) => return None,
+            (Some(actual), _) => {
+                let error = actual.attachment.status.as_ref()?.attach_error.as_ref()?;
+                let why = error.message.as_deref().unwrap_or_default();
+                format!("AttachVolume.Attach failed for volume {volume:?} : {why}")
+            }
+        };
+        Some(AttachFailure { pods: desired.pods.clone(), message })
+    };
+    desired.iter().filter_map(failure).collect()
+}
+
+/// Describes the pods that cause a multi-attach conflict. Pods in other namespaces are only counted, so that
+/// their names do not leak.
+fn multi_attach_message(desired: &DesiredAttachment, users: &[Arc<Pod>]) -> String {
+    let namespace = desired.pods.first().and_then(|pod| pod.metadata.namespace.as_deref());
+    let (same_namespace, other_namespaces): (Vec<_>, Vec<_>) =
+        users.iter().partition(|pod| pod.metadata.namespace.as_deref() == namespace);
+    let names: Vec<&str> = same_namespace.iter().filter_map(|pod| pod.metadata.name.as_deref()).collect();
+    match (names.is_empty(), other_namespaces.len()) {
+        (true, 0) => {
+            "Volume is already exclusively attached to one node and can't be attached to another".to_owned()
+        }
+        (true, others) => format!("Volume is already used by {others} pod(s) in different namespaces"),
+        (false, 0) => format!("Volume is already used by pod(s) {}", names.join(", ")),
+        (false, others) => {
+            format!(
+                "Volume is already used by pod(s) {} and {others} pod(s) in different namespaces",
+                names.join(", ")
+            )
+        }
+    }
+}
+
+/// Returns when an unneeded attachment may be detached, with the force-detach reason if it may still be
+/// mounted. Returns `None` if the kubelet must unmount it first, or if the volume has no unique name to
+/// look up in `volumesInUse`.
+fn detach_time(
+    view: &AttachDetachReconcileInput,
+    actual: &ActualAttachment,
+    now: Timestamp,
+) -> Option<(Timestamp, Option<&'static str>)> {
+    let since = actual.detach_requested_at?;
+    let after_timeout =
+        view.force_detach_timeout.and_then(|wait| Some((since.checked_add(wait).ok()?, Some("timeout"))));
+    let Some(node) = view.node.as_deref() else { return after_timeout };
+    let used = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
+    let name = attached_name(view, actual)?;
+    let is_mounted = used.into_iter().any(|used| *used == name);
+    let is_out_of_service = nodes::taints(node).iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT);
+    match is_mounted {
+        false => Some((now, None)),
+        true if is_out_of_service => Some((now, Some("out-of-service"))),
+        true if nodes::is_ready(node) => None,
+        true => after_timeout,
+    }
+}
+
+/// Returns the reason for each force detach that is due.
+pub(super) fn force_detach_reasons(view: &AttachDetachReconcileInput, now: Timestamp) -> Vec<&'static str> {
+    let actual = view.actual.iter().filter(|actual| !is_detaching(actual));
+    let detaches = actual.filter_map(|actual| detach_time(view, actual, now));
+    detaches.filter(|(at, _)| *at <= now).filter_map(|(_, reason)| reason).collect()
+}
+
+fn is_detaching(actual: &ActualAttachment) -> bool {
+    actual.attachment.metadata.deletion_timestamp.is_some()
+}
+
+pub(super) fn is_attached(attachment: &VolumeAttachment) -> bool {
+    attachment.status.as_ref().is_some_and(|status| status.attached)
+}
+
+/// Plans the attaches and detaches of a node. The node status is patched first, so that the kubelet does not
+/// mount a volume that is about to be detached.
+pub(super) fn plan(view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
+    let mut plan = Plan::nothing();
+    let mut detaches = Vec::new();
+    let mut attached = Vec::new();
+    for actual in &view.actual {
+        let due = detach_time(view, actual, now).map(|(at, _)| at);
+        match due {
+            _ if is_detaching(actual) => {}
+            Some(at) if at <= now => {
+                detaches.push(Delete::of(Target::of(actual.attachment.as_ref())).into());
+            }
+            _ => {
+                plan = plan.again_at(due, now);
+                let name = attached_name(view, actual);
+                attached.extend(name.filter(|_| is_attached(&actual.attachment)));
+            }
+        }
+    }
+    plan.actions.extend(update_node_status(view, attached));
+    plan.actions.extend(detaches);
+    let exists = |name: &String| {
+        view.actual.iter().any(|actual| actual.attachment.metadata.name.as_ref() == Some(name))
+    };
+    let missing = view
+        .desired
+        .iter()
+        .filter(|(name, desired)| desired.multi_attach_conflict.is_none() && !exists(name));
+    plan.actions.extend(missing.map(|(name, desired)| create_attachment(name, &desired.volume, &view.name)));
+    let failures = view
+        .new_failures
+        .iter()
+        .flat_map(|failure| failure.pods.iter().map(move |pod| (pod, &failure.message)));
+    let events = failures
+        .map(|(pod, message)| EventToRecord::warning(pod.as_ref(), "FailedAttachVolume", message).into());
+    plan.actions.extend(events);
+    plan
+}
+
+/// Returns the `volumesAttached` entries to keep because they may belong to a `VolumeAttachment` whose unique
+/// volume name is unknown. If there is such an attachment, every entry that matches no other attachment is
+/// kept.
+fn unmatched_status_entries(view: &AttachDetachReconcileInput, reported: &[&AttachedVolume]) -> Vec<String> {
+    let names = view.actual.iter().map(|actual| attached_name(view, actual));
+    let names: Vec<Option<String>> = names.collect();
+    if !names.contains(&None) {
+        return Vec::new();
+    }
+    let reported = reported.iter().map(|volume| &volume.name);
+    reported.filter(|reported| !names.iter().flatten().any(|name| name == *reported)).cloned().collect()
+}
+
+/// Patches `volumesAttached` in the node's status, and records an Event on each pod whose volume is newly attached.
+fn update_node_status(view: &AttachDetachReconcileInput, mut attached: Vec<String>) -> Vec<Action> {
+    let Some(node) = view.node.as_deref() else { return Vec::new() };
+    let reported = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
+    let mut reported: Vec<&AttachedVolume> = reported.collect();
+    reported.sort_unstable_by_key(|volume| &volume.name);
+    attached.extend(unmatched_status_entries(view, &reported));
+    attached.sort_unstable();
+    if reported.iter().map(|volume| &volume.name).eq(&attached) {
+        return Vec::new();
+    }
+    let path = |name: &String| {
+        let same = reported.iter().find(|volume| volume.name == *name);
+        same.map_or("", |volume| volume.device_path.as_str())
+    };
+    let list = attached.iter().map(|name| json!({"name": name, "devicePath": path(name)}));
+    let list: Vec<_> = list.collect();
+    let mut body = json!({"metadata": {"uid": node.metadata.uid}, "status": {"volumesAttached": list}});
+    if reported.iter().any(|volume| !attached.contains(&volume.name)) {
+        // The resourceVersion precondition makes the removal from `volumesAttached` fail if the kubelet has
+        // started to use the volume meanwhile.
+        body["metadata"]["resourceVersion"] = json!(node.metadata.resource_version);
+    }
+    let patch = Patch { target: Target::of(node), subresource: Some("status"), body };
+    let is_new = |desired: &&DesiredAttachment| {
+        let name = unique_name(&desired.volume);
+        name.is_some_and(|name| {
+            attached.contains(&name) && !reported.iter().any(|volume| volume.name == name)
+        })
+    };
+    let events = view.desired.values().filter(is_new).flat_map(|desired| {
+        let message = format!("AttachVolume.Attach succeeded for volume {:?} ", volume_name(&desired.volume));
+        let event = move |pod: &Arc<Pod>| {
+            EventToRecord::normal(pod.as_ref(), "SuccessfulAttachVolume", message.as_str()).into()
+        };
+        desired.pods.iter().map(event)
+    });
+    std::iter::once(patch.into()).chain(events).collect()
+}
+
+fn create_attachment(name: &str, volume: &PersistentVolume, node: &str) -> Action {
+    let source = volume.spec.as_ref().and_then(|spec| spec.csi.as_ref());
+    let attachment = VolumeAttachment {
+        metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
+        spec: VolumeAttachmentSpec {
+            attacher: source.map(|source| source.driver.clone()).unwrap_or_default(),
+            node_name: node.to_owned(),
+            source: VolumeAttachmentSource {
+                persistent_volume_name: volume.metadata.name.clone(),
+                ..VolumeAttachmentSource::default()
+            },
+        },
+        ..VolumeAttachment::default()
+    };
+    Action::Ensure(attachment.into())
+}

@@ -1,0 +1,242 @@
+//! Provisions PersistentVolumes backed by directories on a node, and deletes them when they are released.
+//!
+//! It is an ordinary dynamic provisioner: it handles PVCs whose StorageClass names [`PROVISIONER`], once the scheduler
+//! has selected a node for their first pod. Run it where the directories are, with the other controllers or alone:
+//!
+//! ```
+//! use std::sync::Arc;
+//! use kube_ctrl::localpath::{VolumeDirectories, LocalPathProvisioner};
+//! use kube_ctrl::{Config, ControllerManager};
+//!
+//! fn provisioner(client: kube::Client, node: String, folders: Arc<dyn VolumeDirectories>) -> ControllerManager {
+//!     let config = Config { controllers: Vec::new(), ..Config::default() };
+//!     ControllerManager::new(client, config)
+//!         .with(move |informers| LocalPathProvisioner::new(informers, [node], folders))
+//! }
+//! # let _ = provisioner;
+//! ```
+//!
+//! A directory has no size: a PVC's request is recorded, and grows when the PVC does, but is not enforced. A StorageClass with the parameter
+//! `sized: "true"` gets volumes of the CSI driver [`DRIVER`] instead, which enforce their size and can be raw block volumes; `fsType`
+//! chooses their file system. Other parameters, and PVCs with a data source or a selector, are refused.
+
+mod directories;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `VolumeDirectories`")]
+pub use self::VolumeDirectories as Folders;
+pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
+
+use crate::error::{Error, Result};
+use crate::objects::metadata::annotation;
+use crate::objects::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, claim_of};
+use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::api::Api;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ProvisionRequest`")]
+pub type Provision = ProvisionRequest;
+
+/// The provisioner name for StorageClasses.
+pub const PROVISIONER: &str = "kube-node/local-path";
+
+/// The CSI driver of volumes with an enforced size, which `kube_node::LocalVolumes` implements.
+pub const DRIVER: &str = "local.kube-node";
+
+/// The local-path provisioner for a set of nodes.
+#[derive(Debug)]
+pub struct LocalPathProvisioner {
+    informers: Arc<Informers>,
+    claims: Informer<PersistentVolumeClaim>,
+    volumes: Informer<PersistentVolume>,
+    classes: Informer<StorageClass>,
+    nodes: Informer<Node>,
+    served: BTreeSet<String>,
+    /// A node label. Volumes are also provisioned on nodes that have this label, in addition to the nodes
+    /// named in `served`.
+    label: Option<String>,
+    directories: Arc<dyn VolumeDirectories>,
+}
+
+/// The observed state of a PVC or PV that the local-path provisioner must act on.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum LocalPathReconcileInput {
+    /// A PVC that needs a PV, with the result of creating the PV's directory.
+    Wanted {
+        /// The PVC to provision a volume for.
+        claim: Arc<PersistentVolumeClaim>,
+        /// The PVC's StorageClass.
+        class: Arc<StorageClass>,
+        /// The hostname of the selected node.
+        host: String,
+        /// The directory's path, or the error.
+        folder: std::result::Result<String, String>,
+    },
+    /// A PVC requests more than its volume's capacity.
+    Grown(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
+    /// A volume was released; its directory has been removed, or removing it failed.
+    Released(Arc<PersistentVolume>, std::result::Result<(), String>),
+    /// A PV was deleted, and its directory is retained.
+    Parted(Arc<PersistentVolume>),
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LocalPathReconcileInput`")]
+pub use self::LocalPathReconcileInput as View;
+
+impl LocalPathProvisioner {
+    /// Creates a provisioner for the named nodes, which creates volumes in `directories`.
+    pub fn new(
+        informers: &Arc<Informers>,
+        nodes: impl IntoIterator<Item = String>,
+        directories: Arc<dyn VolumeDirectories>,
+    ) -> Self {
+        Self {
+            informers: informers.clone(),
+            claims: informers.get(),
+            volumes: informers.get(),
+            classes: informers.get(),
+            nodes: informers.get(),
+            served: nodes.into_iter().collect(),
+            label: None,
+            directories,
+        }
+    }
+
+    /// Also provisions volumes on every node that has this label. A released PV whose Node no longer exists
+    /// is deleted, and its data is left alone.
+    #[must_use]
+    pub fn with_labelled_nodes(self, label: impl Into<String>) -> Self {
+        Self { label: Some(label.into()), ..self }
+    }
+
+    fn serves(&self, node: &str) -> bool {
+        let has_label = |label: &String| {
+            let cached = self.nodes.get(&Key::cluster(node));
+            cached.is_none_or(|node| node.metadata.labels.as_ref().is_some_and(|all| all.contains_key(label)))
+        };
+        self.served.contains(node) || self.label.as_ref().is_some_and(has_label)
+    }
+
+    async fn observe_claim(
+        &self,
+        claim: Arc<PersistentVolumeClaim>,
+    ) -> Result<Option<LocalPathReconcileInput>> {
+        let volume_name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
+        if let Some(volume) = volume_name.filter(|name| !name.is_empty()) {
+            let volume =
+                self.volumes.get(&Key::cluster(volume)).filter(|volume| self.is_provisioned_here(volume));
+            return Ok(volume
+                .filter(|volume| plan::needs_expansion(&claim, volume))
+                .map(|v| LocalPathReconcileInput::Grown(claim, v)));
+        }
+        let is_requested = ASKED.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
+        let node =
+            annotation(&claim.metadata, SELECTED_NODE).filter(|node| is_requested && self.serves(node));
+        let Some(node) = node.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
+            return Ok(None);
+        };
+        let name = plan::volume_name(&claim);
+        if self.volumes.get(&Key::cluster(&name)).is_some() {
+            return Ok(None);
+        }
+        let missing = |what: &str, name: &str| {
+            Error::Pending(format!("{what} {name} is not in the informer cache yet"))
+        };
+        let host = self.nodes.get(&Key::cluster(node)).ok_or_else(|| missing("node", node))?;
+        let labels = host.metadata.labels.as_ref();
+        let host = labels
+            .and_then(|labels| labels.get(plan::HOSTNAME_LABEL))
+            .cloned()
+            .unwrap_or_else(|| node.to_owned());
+        let class = storage::requested_class(&claim).unwrap_or_default();
+        let class = self.classes.get(&Key::cluster(class)).ok_or_else(|| missing("class", class))?;
+        let folder = match plan::provision_request(&claim, &class, node) {
+            Ok(request) => self.directories.provision(&request).await,
+            Err(why) => Err(why),
+        };
+        Ok(Some(LocalPathReconcileInput::Wanted { claim, class, host, folder }))
+    }
+
+    /// Removes a released volume's directory. This is irreversible, so the PV and PVC are first read from the
+    /// API server: the PV may have been retained meanwhile, or a restored PVC may reference it again.
+    async fn remove_released_volume(&self, name: &str) -> Result<Option<LocalPathReconcileInput>> {
+        let client = self.informers.client();
+        let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(name).await?;
+        let Some(volume) =
+            volume.filter(|volume| self.is_provisioned_here(volume) && plan::is_released(volume))
+        else {
+            return Ok(None);
+        };
+        let Some(claim_key) = claim_of(&volume).map(storage::key_of) else { return Ok(None) };
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &claim_key.namespace);
+        let volume_name = claims.get_opt(&claim_key.name).await?.and_then(|claim| claim.spec?.volume_name);
+        let node = annotation(&volume.metadata, plan::NODE_ANNOTATION).unwrap_or_default();
+        let removed = if volume_name.as_deref() == Some(name) {
+            Err(format!("PVC {claim_key} still references the volume"))
+        } else if !self.served.contains(node) && Api::<Node>::all(client).get_opt(node).await?.is_none() {
+            Ok(())
+        } else {
+            self.directories.remove_from(node, name).await
+        };
+        Ok(Some(LocalPathReconcileInput::Released(Arc::new(volume), removed)))
+    }
+
+    /// Whether this provisioner created a PV, on a node that it is responsible for.
+    fn is_provisioned_here(&self, volume: &PersistentVolume) -> bool {
+        let node = annotation(&volume.metadata, plan::NODE_ANNOTATION);
+        annotation(&volume.metadata, PROVISIONED_BY) == Some(PROVISIONER)
+            && node.is_some_and(|node| self.serves(node))
+    }
+}
+
+/// Returns the keys to enqueue for a PV change: the PV and its PVC.
+fn volume_and_claim_keys(change: &Change<PersistentVolume>) -> Vec<Key> {
+    let volume = change.latest();
+    let claim = volume.and_then(|volume| claim_of(volume)).map(storage::key_of);
+    volume.map(|volume| Key::of(volume.as_ref())).into_iter().chain(claim).collect()
+}
+
+impl Reconcile for LocalPathProvisioner {
+    type View = LocalPathReconcileInput;
+
+    fn name(&self) -> &'static str {
+        PROVISIONER
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<PersistentVolumeClaim>();
+        wiring.watch::<PersistentVolume>(volume_and_claim_keys);
+    }
+
+    /// Reads a PVC or PV, and creates or removes its directory, which is idempotent. A PV is created after
+    /// its directory exists, and deleted after its directory is removed.
+    async fn observe(&self, key: &Key) -> Result<Option<LocalPathReconcileInput>> {
+        if !key.namespace.is_empty() {
+            return match self.claims.get(key) {
+                Some(claim) => self.observe_claim(claim).await,
+                None => Ok(None),
+            };
+        }
+        match self.volumes.get(key).filter(|volume| self.is_provisioned_here(volume)) {
+            Some(volume) if plan::is_released(&volume) => self.remove_released_volume(&key.name).await,
+            Some(volume) if plan::is_deleted_with_retained_data(&volume) => {
+                Ok(Some(LocalPathReconcileInput::Parted(volume)))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn plan(&self, view: &LocalPathReconcileInput, _: Timestamp) -> Plan {
+        plan::plan(view)
+    }
+}

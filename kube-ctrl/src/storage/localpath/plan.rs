@@ -1,0 +1,213 @@
+//! Plans the PV and PVC writes of the local-path provisioner.
+
+use super::{DRIVER, LocalPathReconcileInput, PROVISIONER, ProvisionRequest};
+use crate::objects::metadata::annotation;
+use crate::objects::storage::{
+    PROVISIONED_BY, SELECTED_NODE, claim_of, requested_class, requested_size, size,
+};
+use crate::runner::{Action, Delete, EventToRecord, Kind, Patch, Plan, Severity, Target, reference};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
+use serde_json::json;
+use std::time::Duration;
+
+/// The PV annotation that names the node holding the volume's directory.
+pub(super) const NODE_ANNOTATION: &str = "kube-node/local-path-node";
+/// The PV annotation with the path of a sized volume's file. It is only for display.
+const FILE_ANNOTATION: &str = "kube-node/local-path-file";
+/// The node label that a PV's node affinity matches.
+pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+/// The standard external provisioner finalizer, which keeps a PV until its directory is removed.
+const FINALIZER: &str = "external-provisioner.volume.kubernetes.io/finalizer";
+
+/// Derives the PV name from the PVC's UID, so that retries use the same name.
+pub(super) fn volume_name(claim: &PersistentVolumeClaim) -> String {
+    format!("pvc-{}", claim.metadata.uid.as_deref().unwrap_or_default())
+}
+
+fn parameter<'a>(class: &'a StorageClass, key: &str) -> Option<&'a String> {
+    class.parameters.as_ref()?.get(key)
+}
+
+fn is_sized(class: &StorageClass) -> bool {
+    parameter(class, "sized").is_some_and(|sized| sized == "true")
+}
+
+/// Builds the provisioning request for a PVC, or returns why the PVC is unsupported.
+pub(super) fn provision_request(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    node: &str,
+) -> Result<ProvisionRequest, String> {
+    let spec = claim.spec.clone().unwrap_or_default();
+    let block = spec.volume_mode.as_deref() == Some("Block");
+    let is_known = |(key, value): &(&String, &String)| match key.as_str() {
+        "sized" => ["true", "false"].contains(&value.as_str()),
+        key => key == "fsType" && is_sized(class),
+    };
+    if let Some((key, value)) = class.parameters.iter().flatten().find(|parameter| !is_known(parameter)) {
+        return Err(format!("local-path does not support the parameter {key}: {value:?}"));
+    }
+    let unsupported = [
+        (block && !is_sized(class), "block volumes, except in a StorageClass with the parameter sized"),
+        (spec.data_source.is_some() || spec.data_source_ref.is_some(), "data sources"),
+        (spec.selector.is_some(), "selectors"),
+    ];
+    if let Some((_, what)) = unsupported.iter().find(|(is_used, _)| *is_used) {
+        return Err(format!("local-path does not support {what}"));
+    }
+    let bytes = is_sized(class).then(|| u64::try_from(requested_size(claim).value()).unwrap_or(u64::MAX));
+    let fs_type = parameter(class, "fsType").filter(|_| !block).cloned().unwrap_or_default();
+    Ok(ProvisionRequest { volume: volume_name(claim), node: node.to_owned(), bytes, block, fs_type })
+}
+
+fn phase(volume: &PersistentVolume) -> Option<&str> {
+    volume.status.as_ref()?.phase.as_deref()
+}
+
+/// Whether a PV should be reclaimed: it is released and has the `Delete` policy. A PV whose `claimRef` UID
+/// was cleared is reserved for a new PVC, and is kept.
+pub(super) fn is_released(volume: &PersistentVolume) -> bool {
+    let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
+    let owner = claim_of(volume).and_then(|claim| claim.uid.as_deref());
+    matches!(phase(volume), Some("Released" | "Failed"))
+        && policy == Some("Delete")
+        && owner.is_some_and(|uid| !uid.is_empty())
+}
+
+/// Whether a deleted PV only needs its finalizer removed, because its directory is retained.
+pub(super) fn is_deleted_with_retained_data(volume: &PersistentVolume) -> bool {
+    let has_finalizer = volume.metadata.finalizers.iter().flatten().any(|name| name == FINALIZER);
+    let is_deleting = volume.metadata.deletion_timestamp.is_some();
+    has_finalizer && is_deleting && phase(volume) != Some("Bound") && !is_released(volume)
+}
+
+fn is_csi_volume(volume: &PersistentVolume) -> bool {
+    volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some())
+}
+
+pub(super) fn needs_expansion(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
+    let requested = requested_size(claim);
+    let volume_capacity = size(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()));
+    let claim_capacity = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
+    let bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
+    // For a volume with an enforced size, the PVC's capacity is updated only once the kubelet has expanded
+    // the volume.
+    let claim_capacity = claim_capacity.filter(|_| !is_csi_volume(volume));
+    bound
+        && [volume_capacity, claim_capacity].into_iter().any(|size| size.is_some_and(|size| size < requested))
+}
+
+fn event<K: Kind>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
+    EventToRecord { about: reference(about), severity, reason, message }.into()
+}
+
+/// The retry interval after a failure to remove a directory.
+const REMOVE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(super) fn plan(view: &LocalPathReconcileInput) -> Plan {
+    let plan = Plan::of(plan_actions(view));
+    if matches!(view, LocalPathReconcileInput::Released(_, Err(_))) {
+        plan.again_after(REMOVE_RETRY_INTERVAL)
+    } else {
+        plan
+    }
+}
+
+fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
+    match view {
+        LocalPathReconcileInput::Wanted { claim, class, host, folder: Ok(path) } => {
+            let message = format!("Successfully provisioned volume {}", volume_name(claim));
+            vec![
+                Action::Ensure(build_volume(claim, class, host, path).into()),
+                event(claim.as_ref(), Severity::Normal, "ProvisioningSucceeded", message),
+            ]
+        }
+        LocalPathReconcileInput::Wanted { claim, class, folder: Err(why), .. } => {
+            let class = class.metadata.name.as_deref().unwrap_or_default();
+            let message = format!("failed to provision volume with StorageClass {class:?}: {why}");
+            // Clear the selected node, so that the scheduler can pick another.
+            let body = json!({"metadata": {"uid": claim.metadata.uid, "annotations": {SELECTED_NODE: null}}});
+            let reschedule = Patch { target: Target::of(claim.as_ref()), subresource: None, body };
+            vec![event(claim.as_ref(), Severity::Warning, "ProvisioningFailed", message), reschedule.into()]
+        }
+        LocalPathReconcileInput::Grown(claim, volume) => expand(claim, volume),
+        // A PV that is already terminating disappears when its last finalizer is removed.
+        LocalPathReconcileInput::Released(volume, Ok(())) => {
+            vec![remove_finalizer(volume), Delete::of(Target::of(volume.as_ref())).into()]
+        }
+        LocalPathReconcileInput::Parted(volume) => vec![remove_finalizer(volume)],
+        LocalPathReconcileInput::Released(volume, Err(why)) => {
+            vec![event(volume.as_ref(), Severity::Warning, "VolumeFailedDelete", why.clone())]
+        }
+    }
+}
+
+/// Builds a PV that is pre-bound to the PVC, with node affinity to its node.
+fn build_volume(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    host: &str,
+    path: &str,
+) -> PersistentVolume {
+    let spec = claim.spec.clone().unwrap_or_default();
+    let on_host = json!({"matchExpressions": [{"key": HOSTNAME_LABEL, "operator": "In", "values": [host]}]});
+    let capacity = spec.resources.and_then(|resources| resources.requests).unwrap_or_default();
+    let node = annotation(&claim.metadata, SELECTED_NODE);
+    let mut volume = json!({
+        "metadata": {
+            "name": volume_name(claim),
+            "annotations": {PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: node},
+            "finalizers": [FINALIZER],
+        },
+        "spec": {
+            "capacity": {"storage": capacity.get("storage")},
+            "accessModes": spec.access_modes,
+            "volumeMode": spec.volume_mode.as_deref().unwrap_or("Filesystem"),
+            "mountOptions": class.mount_options,
+            "storageClassName": requested_class(claim),
+            "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
+            "claimRef": reference(claim),
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [on_host]}},
+        },
+    });
+    match is_sized(class) {
+        true => {
+            volume["metadata"]["annotations"][FILE_ANNOTATION] = path.into();
+            volume["spec"]["csi"] = json!({"driver": DRIVER, "volumeHandle": volume_name(claim), "fsType": parameter(class, "fsType")})
+        }
+        false => volume["spec"]["local"] = json!({"path": path}),
+    }
+    kube_ctrl_json::from_value(&volume).unwrap_or_default()
+}
+
+/// Expands a volume. A plain directory has no size limit, so only the PV and PVC capacities change. A volume
+/// with an enforced size is marked for expansion by the kubelet.
+fn expand(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
+    let size = json!({"storage": requested_size(claim).to_string()});
+    let waiting = json!({"type": "FileSystemResizePending", "status": "True", "message": "Waiting for a pod on the node to finish the file system resize."});
+    let status = match is_csi_volume(volume) {
+        true => {
+            json!({"allocatedResources": size, "allocatedResourceStatuses": {"storage": "NodeResizePending"}, "conditions": [waiting]})
+        }
+        false => json!({"allocatedResources": size, "capacity": size}),
+    };
+    // For a volume with an enforced size, patch the PVC before the PV, because the expansion is not retried
+    // once the PV has grown.
+    let claim_patch =
+        Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": status}) };
+    let volume_patch =
+        Patch { target: Target::of(volume), subresource: None, body: json!({"spec": {"capacity": size}}) };
+    if is_csi_volume(volume) {
+        vec![claim_patch.into(), volume_patch.into()]
+    } else {
+        vec![volume_patch.into(), claim_patch.into()]
+    }
+}
+
+fn remove_finalizer(volume: &PersistentVolume) -> Action {
+    let mut finalizers = volume.metadata.finalizers.clone().unwrap_or_default();
+    finalizers.retain(|name| name != FINALIZER);
+    let meta = json!({"resourceVersion": volume.metadata.resource_version, "finalizers": finalizers});
+    Patch { target: Target::of(volume), subresource: None, body: json!({"metadata": meta}) }.into()
+}

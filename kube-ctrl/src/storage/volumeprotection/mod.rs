@@ -1,0 +1,257 @@
+//! Storage object in use protection: a deleted PV, PVC or VolumeAttributesClass remains until it is unused.
+//!
+//! The API server adds a finalizer to each new PV and PVC, and these controllers remove it. They also add it
+//! to older PVs and PVCs, and to VolumeAttributesClasses. From Kubernetes 1.37 on, a PVC's
+//! `Unused` condition records when the last pod stopped referencing it.
+
+mod live_usage;
+#[cfg(test)]
+mod tests;
+mod unused;
+
+pub(crate) use unused::PvcUnusedConditionController;
+
+use crate::error::Result;
+use crate::objects::pods::{self, Pod};
+use crate::objects::storage;
+use crate::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::VolumeAttributesClass;
+use live_usage::LiveUsage;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const PVC_FINALIZER: &str = "kubernetes.io/pvc-protection";
+const PV_FINALIZER: &str = "kubernetes.io/pv-protection";
+const VAC_FINALIZER: &str = "kubernetes.io/vac-protection";
+/// The name of the index of PVs and PVCs by their current or target VolumeAttributesClass.
+const BY_CLASS: &str = "attributes class";
+/// The name of the index of pods by the PVCs they use.
+const BY_CLAIM: &str = "volume claims";
+
+/// Removes the protection finalizer from deleted PVCs that no pod uses.
+#[derive(Debug)]
+pub struct ClaimProtectionController {
+    informers: Arc<Informers>,
+    claims: Informer<PersistentVolumeClaim>,
+    pods: Informer<Pod>,
+    live_usage: LiveUsage,
+}
+
+/// Removes the protection finalizer from deleted PVs that are not bound to a PVC.
+#[derive(Debug)]
+pub struct VolumeProtectionController {
+    volumes: Informer<PersistentVolume>,
+}
+
+/// Removes the protection finalizer from deleted VolumeAttributesClasses that no PV or PVC uses.
+#[derive(Debug)]
+pub struct ClassProtectionController {
+    classes: Informer<VolumeAttributesClass>,
+    volumes: Informer<PersistentVolume>,
+    claims: Informer<PersistentVolumeClaim>,
+}
+
+/// An object whose protection finalizer must be added, or removed once the object is unused.
+#[derive(Debug)]
+pub struct ProtectedObject<K> {
+    object: Arc<K>,
+    used: bool,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ProtectedObject`")]
+pub type Protected<K> = ProtectedObject<K>;
+
+impl ClaimProtectionController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        let pods: Informer<Pod> = informers.get();
+        pods.index(BY_CLAIM, |pod| claims_of(pod).iter().map(ToString::to_string).collect());
+        Self {
+            informers: informers.clone(),
+            claims: informers.get(),
+            pods,
+            live_usage: LiveUsage::new(informers.get()),
+        }
+    }
+}
+
+impl VolumeProtectionController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        Self { volumes: informers.get() }
+    }
+}
+
+impl ClassProtectionController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        let volumes = informers.get();
+        let claims = informers.get();
+        Informer::index(&volumes, BY_CLASS, classes_of_volume);
+        Informer::index(&claims, BY_CLASS, classes_of_claim);
+        Self { classes: informers.get(), volumes, claims }
+    }
+}
+
+fn classes_of_volume(volume: &PersistentVolume) -> Vec<String> {
+    let class = volume.spec.as_ref().and_then(|spec| spec.volume_attributes_class_name.clone());
+    class.filter(|class| !class.is_empty()).into_iter().collect()
+}
+
+/// Returns the VolumeAttributesClasses that a PVC requests, currently has, or is being modified to.
+fn classes_of_claim(claim: &PersistentVolumeClaim) -> Vec<String> {
+    let spec = claim.spec.as_ref();
+    let status = claim.status.as_ref();
+    let changing = status.and_then(|status| status.modify_volume_status.as_ref());
+    let named = [
+        spec.and_then(|spec| spec.volume_attributes_class_name.clone()),
+        status.and_then(|status| status.current_volume_attributes_class_name.clone()),
+        changing.and_then(|changing| changing.target_volume_attributes_class_name.clone()),
+    ];
+    let named: BTreeSet<String> = named.into_iter().flatten().filter(|class| !class.is_empty()).collect();
+    named.into_iter().collect()
+}
+
+/// Whether the kubelet has shut the pod down, so that it only waits for finalizers. These may in turn wait
+/// for its ephemeral PVCs.
+fn is_shut_down(pod: &Pod) -> bool {
+    pods::is_terminating(pod) && pod.metadata.deletion_grace_period_seconds == Some(0)
+}
+
+/// Returns the PVCs that a scheduled pod uses. Unscheduled pods do not count, since they cannot start with a
+/// terminating PVC.
+fn claims_of(pod: &Pod) -> Vec<Key> {
+    if pods::node_name(pod).is_empty() {
+        return Vec::new();
+    }
+    let used = |(claim, is_ephemeral): (Key, bool)| (!is_ephemeral || !is_shut_down(pod)).then_some(claim);
+    storage::claims_of(pod).filter_map(used).collect()
+}
+
+fn is_terminating<K: Kind>(object: &K) -> bool {
+    object.meta().deletion_timestamp.is_some()
+}
+
+/// Returns the object if it is terminating and has `finalizer`, or is not terminating and lacks it.
+fn filter_needing_finalizer_change<K: Kind>(object: Option<Arc<K>>, finalizer: &str) -> Option<Arc<K>> {
+    object.filter(|object| {
+        let has_finalizer = object.meta().finalizers.iter().flatten().any(|existing| existing == finalizer);
+        has_finalizer == is_terminating(object.as_ref())
+    })
+}
+
+fn plan<K: Kind>(view: &ProtectedObject<K>, finalizer: &str) -> Plan
+where
+    Object: From<K>,
+{
+    if view.used {
+        return Plan::nothing();
+    }
+    let mut object = view.object.as_ref().clone();
+    let terminating = is_terminating(&object);
+    let finalizers = object.meta_mut().finalizers.get_or_insert_default();
+    if terminating {
+        finalizers.retain(|existing| existing != finalizer);
+    } else {
+        finalizers.push(finalizer.to_owned());
+    }
+    Plan::of(vec![Action::Update(object.into())])
+}
+
+impl Reconcile for ClaimProtectionController {
+    type View = ProtectedObject<PersistentVolumeClaim>;
+
+    fn name(&self) -> &'static str {
+        "persistentvolumeclaim-protection"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<PersistentVolumeClaim>();
+        wiring.watch::<Pod>(|change| match (&change.old, &change.new) {
+            (Some(old), None) => claims_of(old),
+            (Some(old), Some(new)) if new.metadata.uid != old.metadata.uid || is_shut_down(new) => {
+                claims_of(old)
+            }
+            _ => Vec::new(),
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        let is_known_unused = self.live_usage.take_unused(key);
+        let Some(object) = filter_needing_finalizer_change(self.claims.get(key), PVC_FINALIZER) else {
+            return Ok(None);
+        };
+        // The pod cache may be stale, so a miss is confirmed with a live list.
+        let used = is_terminating(object.as_ref())
+            && (self.pods.count_by_index(BY_CLAIM, &key.to_string()) > 0
+                || (!is_known_unused && self.live_usage.is_used(self.informers.client(), key).await?));
+        Ok(Some(ProtectedObject { object, used }))
+    }
+
+    fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
+        plan(view, PVC_FINALIZER)
+    }
+}
+
+impl Reconcile for VolumeProtectionController {
+    type View = ProtectedObject<PersistentVolume>;
+
+    fn name(&self) -> &'static str {
+        "persistentvolume-protection"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<PersistentVolume>();
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        let Some(object) = filter_needing_finalizer_change(self.volumes.get(key), PV_FINALIZER) else {
+            return Ok(None);
+        };
+        let phase = object.status.as_ref().and_then(|status| status.phase.as_deref());
+        let used = is_terminating(object.as_ref()) && phase == Some("Bound");
+        Ok(Some(ProtectedObject { object, used }))
+    }
+
+    fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
+        plan(view, PV_FINALIZER)
+    }
+}
+
+impl Reconcile for ClassProtectionController {
+    type View = ProtectedObject<VolumeAttributesClass>;
+
+    fn name(&self) -> &'static str {
+        "volumeattributesclass-protection-controller"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<VolumeAttributesClass>();
+        let keys = |classes: Vec<String>| classes.into_iter().map(Key::cluster).collect();
+        wiring.watch::<PersistentVolume>(move |change| {
+            keys(change.old.as_deref().map(classes_of_volume).unwrap_or_default())
+        });
+        wiring.watch::<PersistentVolumeClaim>(move |change| {
+            keys(change.old.as_deref().map(classes_of_claim).unwrap_or_default())
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        let Some(object) = filter_needing_finalizer_change(self.classes.get(key), VAC_FINALIZER) else {
+            return Ok(None);
+        };
+        let is_used = || {
+            !self.volumes.by_index(BY_CLASS, &key.name).is_empty()
+                || !self.claims.by_index(BY_CLASS, &key.name).is_empty()
+        };
+        let used = is_terminating(object.as_ref()) && is_used();
+        Ok(Some(ProtectedObject { object, used }))
+    }
+
+    fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
+        plan(view, VAC_FINALIZER)
+    }
+}

@@ -1,0 +1,76 @@
+//! Maintains the `Unused` condition of PVCs, from Kubernetes 1.37 on.
+
+use crate::error::Result;
+use crate::objects::pods::Pod;
+use crate::objects::storage;
+use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile, Wiring};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimCondition};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use std::sync::Arc;
+
+const UNUSED: &str = "Unused";
+
+/// Sets a PVC's `Unused` condition according to whether any non-terminal pod references the PVC.
+#[derive(Debug)]
+pub(crate) struct PvcUnusedConditionController {
+    informers: Arc<Informers>,
+    claims: Informer<PersistentVolumeClaim>,
+    pods: Informer<Pod>,
+}
+
+impl PvcUnusedConditionController {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
+        let pods: Informer<Pod> = informers.get();
+        pods.index(storage::BY_CLAIM, storage::claim_index_values);
+        Self { informers: informers.clone(), claims: informers.get(), pods }
+    }
+}
+
+impl Reconcile for PvcUnusedConditionController {
+    /// A PVC whose `Unused` condition is out of date, and the condition's desired status.
+    type View = (Arc<PersistentVolumeClaim>, &'static str);
+
+    fn name(&self) -> &'static str {
+        "persistentvolumeclaim-protection"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<PersistentVolumeClaim>();
+        wiring.watch::<Pod>(|change| {
+            let [old, new] =
+                [&change.old, &change.new].map(|pod| pod.as_deref().map(storage::claim_index_values));
+            let pods = change.versions().filter(|_| old != new);
+            pods.flat_map(|pod| storage::claims_of(pod)).map(|(claim, _)| claim).collect()
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        let claim = self.claims.get(key).filter(|claim| claim.metadata.deletion_timestamp.is_none());
+        let Some(claim) = claim else { return Ok(None) };
+        let desired =
+            if self.pods.by_index(storage::BY_CLAIM, &key.to_string()).is_empty() { "True" } else { "False" };
+        let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let is_up_to_date = conditions.any(|existing| existing.type_ == UNUSED && existing.status == desired);
+        Ok((!is_up_to_date && self.informers.is_at_least(37).await?).then_some((claim, desired)))
+    }
+
+    fn plan(&self, (claim, status): &Self::View, now: Timestamp) -> Plan {
+        let (reason, message) = match *status {
+            "True" => ("NoPodsUsingPVC", "No pods are currently referencing this PVC"),
+            _ => ("PodUsingPVC", "A pod is currently referencing this PVC"),
+        };
+        let mut claim = PersistentVolumeClaim::clone(claim);
+        let conditions = claim.status.get_or_insert_default().conditions.get_or_insert_default();
+        conditions.retain(|existing| existing.type_ != UNUSED);
+        conditions.push(PersistentVolumeClaimCondition {
+            type_: UNUSED.to_owned(),
+            status: (*status).to_owned(),
+            reason: Some(reason.to_owned()),
+            message: Some(message.to_owned()),
+            last_transition_time: Some(Time(now)),
+            last_probe_time: None,
+        });
+        Plan::of(vec![Action::UpdateStatus(claim.into())])
+    }
+}

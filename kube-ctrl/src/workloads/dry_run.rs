@@ -1,0 +1,214 @@
+//! Runs the plan of a workload's controller on pods that the caller describes, without a cluster.
+//!
+//! No time passes, but nothing waits for it either: backoffs and `minReadySeconds` are over, and deadlines never come.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::{ControllerRevision, ReplicaSet, StatefulSet};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{
+    Container, ContainerState, ContainerStateTerminated, ContainerStatus, PodCondition, ReplicationController,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use kube_ctrl_json::from_value;
+use serde_json::{Result, Value};
+
+use crate::objects::pods::Pod;
+use crate::runner::{Action, Object};
+use crate::workloads::workload::{Dependent, dependent};
+use crate::workloads::{job, replicaset, statefulset};
+
+/// The time of every change of a pod.
+const LONG_AGO: Time = Time(Timestamp::UNIX_EPOCH);
+/// The time of every reconcile.
+const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
+/// The exit code of a process that SIGTERM ends.
+const TERMINATED: i32 = 143;
+
+/// A workload that controls pods directly.
+#[derive(Debug, Clone)]
+pub struct Workload(Owner);
+
+#[derive(Debug, Clone)]
+enum Owner {
+    ReplicaSet(Arc<ReplicaSet>),
+    ReplicationController(Arc<ReplicationController>),
+    StatefulSet(Arc<StatefulSet>, Vec<Arc<ControllerRevision>>),
+    Job(Arc<Job>),
+}
+
+/// A pod of a workload.
+#[derive(Debug, Clone, Copy)]
+pub struct Member<'a> {
+    /// The pod's name.
+    pub name: &'a str,
+    /// The metadata with the pod's labels and finalizers.
+    pub metadata: &'a ObjectMeta,
+    /// The pod's annotations.
+    pub annotations: Option<&'a BTreeMap<String, String>>,
+    /// The pod's state.
+    pub state: MemberState,
+}
+
+/// The state of a [`Member`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberState {
+    /// The pod has not started.
+    Pending,
+    /// The pod runs, but is not ready.
+    Unready,
+    /// The pod is ready.
+    Ready,
+    /// The pod is being deleted.
+    Terminating,
+    /// The pod was evicted or preempted, and has ended. Only a Job remembers it.
+    Disrupted,
+}
+
+/// The next step of a controller.
+#[derive(Debug, Clone, Default)]
+pub struct Step {
+    /// The pods to create, in order, each after its PVCs. The PVCs may exist already.
+    pub create: Vec<Dependent>,
+    /// The names of the pods to delete. They are empty for the surplus of a ReplicaSet or ReplicationController.
+    pub delete: Vec<String>,
+    /// Why a Job, or an index of it, has failed.
+    pub failure: Option<String>,
+}
+
+impl Workload {
+    /// Decodes a ReplicaSet, a ReplicationController, a Job, or a StatefulSet with its ControllerRevisions. Returns
+    /// `None` for other kinds, and for a Job that another controller manages.
+    ///
+    /// # Errors
+    /// Fails if an object does not decode as its kind.
+    pub fn parse(workload: &Value, revisions: &[Value]) -> Result<Option<Self>> {
+        let text = |key: &str| workload[key].as_str().unwrap_or_default();
+        let owner = match (text("apiVersion"), text("kind")) {
+            ("apps/v1", "ReplicaSet") => Owner::ReplicaSet(Arc::new(from_value(workload)?)),
+            ("v1", "ReplicationController") => Owner::ReplicationController(Arc::new(from_value(workload)?)),
+            ("apps/v1", "StatefulSet") => {
+                let revisions = revisions.iter().map(|revision| from_value(revision).map(Arc::new));
+                Owner::StatefulSet(Arc::new(from_value(workload)?), revisions.collect::<Result<_>>()?)
+            }
+            ("batch/v1", "Job") => match job::dry_run::without_deadline(from_value(workload)?) {
+                Some(job) => Owner::Job(Arc::new(job)),
+                None => return Ok(None),
+            },
+            _ => return Ok(None),
+        };
+        Ok(Some(Self(owner)))
+    }
+
+    /// Returns what the controller of Kubernetes 1.`minor` does next.
+    ///
+    /// # Errors
+    /// Fails if a new object cannot be encoded.
+    pub fn reconcile(&self, members: &[Member<'_>], minor: u32) -> Result<Step> {
+        let present = || members.iter().filter(|member| member.state != MemberState::Disrupted);
+        let active = || present().filter(|member| member.state != MemberState::Terminating).count();
+
+        let mut step = Step::default();
+        let (plan, account) = match &self.0 {
+            Owner::ReplicaSet(set) => (replicaset::dry_run(set, active(), NOW), "replicaset-controller"),
+            Owner::ReplicationController(set) => {
+                (replicaset::dry_run(set, active(), NOW), "replication-controller")
+            }
+            Owner::StatefulSet(set, revisions) => {
+                let pods = present().map(|member| Arc::new(member.to_pod())).collect();
+                (statefulset::dry_run(set, pods, revisions.clone(), minor, NOW), "statefulset-controller")
+            }
+            Owner::Job(job) => {
+                let pods = members.iter().map(|member| Arc::new(member.to_job_pod(job))).collect();
+                let (plan, failure) = job::dry_run::plan(job, pods, NOW);
+                step.failure = failure;
+                (plan, "job-controller")
+            }
+        };
+
+        step.add(&plan.actions, account)?;
+        Ok(step)
+    }
+}
+
+impl Step {
+    fn add(&mut self, actions: &[Action], account: &'static str) -> Result<()> {
+        for action in actions {
+            match action {
+                Action::SlowStart(all) | Action::InOrder(all) | Action::Together(all) => {
+                    self.add(all, account)?
+                }
+                Action::Create(Object::Pod(pod), _) => {
+                    self.create.push(dependent(pod.as_ref(), account, "")?)
+                }
+                Action::Create(Object::PersistentVolumeClaim(claim), _) => {
+                    self.create.push(dependent(claim.as_ref(), account, "")?);
+                }
+                Action::Delete(delete) if delete.target.resource.kind == "Pod" => {
+                    self.delete.push(delete.target.key.name.clone());
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Member<'_> {
+    fn to_pod(self) -> Pod {
+        let (phase, condition) = match self.state {
+            MemberState::Pending => ("Pending", None),
+            MemberState::Unready | MemberState::Terminating => ("Running", None),
+            MemberState::Ready => ("Running", Some("Ready")),
+            MemberState::Disrupted => ("Failed", Some("DisruptionTarget")),
+        };
+        let is_deleted = matches!(self.state, MemberState::Terminating | MemberState::Disrupted);
+        let metadata = ObjectMeta {
+            name: Some(self.name.to_owned()),
+            uid: Some(self.name.to_owned()),
+            annotations: self.annotations.cloned(),
+            deletion_timestamp: is_deleted.then_some(LONG_AGO),
+            ..self.metadata.clone()
+        };
+
+        let mut pod = Pod { metadata, ..Pod::default() };
+        let status = pod.status.get_or_insert_default();
+        status.phase = Some(phase.to_owned());
+        status.conditions = condition.map(|name| [true_condition(name)].into());
+        pod
+    }
+
+    fn to_job_pod(self, job: &Job) -> Pod {
+        let mut pod = self.to_pod();
+        // A terminating pod without the finalizer has been counted.
+        if self.state != MemberState::Terminating {
+            pod.metadata.finalizers = Some(vec![job::TRACKING_FINALIZER.to_owned()]);
+        }
+
+        if self.state == MemberState::Disrupted {
+            let containers =
+                job.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
+            pod.status.get_or_insert_default().container_statuses =
+                Some(containers.map(terminated).collect());
+        }
+        pod
+    }
+}
+
+fn terminated(container: &Container) -> ContainerStatus {
+    let terminated =
+        ContainerStateTerminated { exit_code: TERMINATED, ..ContainerStateTerminated::default() };
+    let state = ContainerState { terminated: Some(terminated), ..ContainerState::default() };
+    ContainerStatus { name: container.name.clone(), state: Some(state), ..ContainerStatus::default() }
+}
+
+fn true_condition(name: &str) -> PodCondition {
+    PodCondition {
+        type_: name.to_owned(),
+        status: "True".to_owned(),
+        last_transition_time: Some(LONG_AGO),
+        ..PodCondition::default()
+    }
+}

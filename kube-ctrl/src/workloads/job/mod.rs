@@ -1,0 +1,183 @@
+//! Runs the pods of each Job until enough have succeeded or too many have failed.
+//!
+//! Pods carry a tracking finalizer until the Job's status counts them, so none is lost or counted twice whenever the
+//! controller stops: the status first lists the terminated pods, then their finalizers are removed, then the counters
+//! are updated. A pod whose Job is deleted or finished loses the finalizer immediately. Updates of running pods are
+//! batched once a second.
+
+mod backoff;
+pub(crate) mod dry_run;
+mod indexes;
+mod manage;
+mod metrics;
+mod new_pod;
+mod outcome;
+mod plan;
+mod policy;
+mod status;
+mod sync_context;
+#[cfg(test)]
+mod tests;
+
+use crate::error::Result;
+use crate::metrics::MetricSample;
+use crate::objects::pods::Pod;
+use crate::runner::{
+    Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring, controller_of,
+};
+use crate::workloads::claim::{self, BY_CONTROLLER, ClaimedObjects};
+use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use new_pod::first_pod;
+pub(crate) use outcome::{finished_condition, is_finished};
+
+/// The finalizer that keeps a pod until the Job's status has counted it.
+pub(crate) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
+/// The name of the index of pods with the tracking finalizer, by the name of their Job.
+const BY_JOB: &str = "tracked by job";
+/// The period over which updates of running pods are batched into one reconcile.
+const SYNC_BATCH_PERIOD: Duration = Duration::from_secs(1);
+/// The default of `spec.managedBy`, which denotes this controller.
+const CONTROLLER_NAME: &str = "kubernetes.io/job-controller";
+
+/// The `job-controller`, which runs the pods of Jobs to completion.
+#[derive(Debug)]
+pub struct JobController {
+    informers: Arc<Informers>,
+    jobs: Informer<Job>,
+    pods: Informer<Pod>,
+    /// One entry for each unfinished Job.
+    backoffs: Mutex<HashMap<Key, backoff::JobBackoff>>,
+}
+
+/// The observed state of one Job.
+#[derive(Debug)]
+pub struct JobReconcileInput {
+    /// The Job and its pods, unless the Job is finished or deleted.
+    running: Option<(Arc<Job>, ClaimedObjects<Pod>)>,
+    /// Pods with the tracking finalizer that no Job will count.
+    orphan_pods: Vec<Arc<Pod>>,
+    /// The earliest time at which the failure backoff allows new pods.
+    backoff_end: Option<Timestamp>,
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `JobReconcileInput`")]
+pub type View = JobReconcileInput;
+
+fn is_managed_externally(job: &Job) -> bool {
+    let manager = job.spec.as_ref().and_then(|spec| spec.managed_by.as_deref());
+    manager.is_some_and(|manager| manager != CONTROLLER_NAME)
+}
+
+fn is_tracked(pod: &Pod) -> bool {
+    pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == TRACKING_FINALIZER)
+}
+
+/// Returns the name of the Job that tracks a pod, which is empty if the pod has the tracking finalizer but no
+/// controller.
+fn tracking_job_name(pod: &Pod) -> Option<String> {
+    let owner = controller_of(pod);
+    let name = match owner {
+        None => String::new(),
+        Some(owner) if owner.kind == "Job" && owner.api_version == "batch/v1" => owner.name.clone(),
+        Some(_) => return None,
+    };
+    is_tracked(pod).then_some(name)
+}
+
+fn tracking_index_keys(pod: &Pod) -> Vec<String> {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    tracking_job_name(pod).map(|job| format!("{namespace}/{job}")).into_iter().collect()
+}
+
+impl JobController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        let pods: Informer<Pod> = informers.get();
+        pods.index(BY_CONTROLLER, claim::controller_index_keys);
+        pods.index(BY_JOB, tracking_index_keys);
+        Self { informers: informers.clone(), jobs: informers.get(), pods, backoffs: Mutex::default() }
+    }
+
+    /// Returns the pods that have the tracking finalizer for this Job name, but do not belong to an
+    /// unfinished Job with that name.
+    fn find_orphan_pods(&self, key: &Key, running: Option<&Job>) -> Vec<Arc<Pod>> {
+        let mut pods = self.pods.by_index(BY_JOB, &key.to_string());
+        let uid = running.and_then(|job| job.metadata.uid.as_ref());
+        pods.retain(|pod| {
+            controller_of(pod.as_ref()).map(|owner| &owner.uid).is_none_or(|owner_uid| Some(owner_uid) != uid)
+        });
+        pods
+    }
+}
+
+/// Whether the reconcile after a pod update may be delayed for batching, as for the kubelet's status updates:
+/// the update changes neither the tracking finalizer nor the controller ownerReference.
+fn can_batch(change: &Change<Pod>) -> bool {
+    change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| {
+        is_tracked(old) == is_tracked(new) && controller_of(old.as_ref()) == controller_of(new.as_ref())
+    })
+}
+
+/// Returns the keys of the Jobs affected by a pod change. An orphan with the tracking finalizer maps to a key
+/// with an empty name.
+fn affected_jobs(jobs: &Informer<Job>, change: &Change<Pod>) -> Vec<Key> {
+    let mut keys = claim::affected_owners(jobs, change);
+    let orphan = change.new.as_ref().filter(|pod| tracking_job_name(pod).is_some_and(|job| job.is_empty()));
+    keys.extend(orphan.map(|pod| Key::new(pod.metadata.namespace.clone().unwrap_or_default(), "")));
+    keys
+}
+
+impl Reconcile for JobController {
+    type View = JobReconcileInput;
+
+    fn name(&self) -> &'static str {
+        "job-controller"
+    }
+
+    fn requeues_after_failure(&self) -> bool {
+        true
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<Job>();
+        let jobs = self.jobs.clone();
+        wiring.watch_with_delay::<Pod>(move |change| {
+            (if can_batch(change) { SYNC_BATCH_PERIOD } else { Duration::ZERO }, affected_jobs(&jobs, change))
+        });
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<JobReconcileInput>> {
+        let job = self
+            .jobs
+            .get(key)
+            .filter(|job| is_managed_externally(job) || (job.spec.is_some() && !is_finished(job)));
+        let orphan_pods = self.find_orphan_pods(key, job.as_deref());
+        let Some(job) = job.filter(|job| !is_managed_externally(job)) else {
+            self.backoffs.lock().remove(key);
+            return Ok(Some(JobReconcileInput { running: None, orphan_pods, backoff_end: None }));
+        };
+
+        let claim = ClaimedObjects::new(&self.informers, job.as_ref(), &self.pods, |_| true).await?;
+        let backoff_end = self.backoffs.lock().entry(key.clone()).or_default().update(&job, &claim.owned);
+        Ok(Some(JobReconcileInput { running: Some((job, claim)), orphan_pods, backoff_end }))
+    }
+
+    fn plan(&self, view: &JobReconcileInput, now: Timestamp) -> Plan {
+        plan::plan(view, now)
+    }
+
+    fn report(&self, view: &JobReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
+        status::report(view, outcome, now)
+    }
+
+    fn count(&self, view: &JobReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        view.running.as_ref().map(|(job, _)| metrics::sync_metrics(job, reconciliation)).unwrap_or_default()
+    }
+}

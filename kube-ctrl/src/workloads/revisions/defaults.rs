@@ -1,0 +1,94 @@
+//! Recognizes a pod template that was stored before some of its fields had defaults. The API server adds new
+//! defaults to a workload, but not to its ControllerRevisions.
+
+use crate::workloads::zeros::without_zeros;
+use k8s_openapi::api::core::v1::PodTemplateSpec;
+use serde_json::{Map, Value, json};
+
+/// Whether `stored` equals `current`, except for missing fields that have their default in `current`.
+pub(super) fn lacks_only_defaults(stored: &PodTemplateSpec, current: &PodTemplateSpec) -> bool {
+    is_equivalent("", &json!(without_zeros(stored)), &json!(without_zeros(current)))
+}
+
+fn is_equivalent(field: &str, stored: &Value, current: &Value) -> bool {
+    match (stored, current) {
+        (Value::Object(stored), Value::Object(current)) => {
+            stored.keys().all(|name| current.contains_key(name))
+                && current.iter().all(|(name, value)| match stored.get(name) {
+                    Some(stored) => is_equivalent(name, stored, value),
+                    None => default_value(field, name, stored).as_ref() == Some(value),
+                })
+        }
+        (Value::Array(stored), Value::Array(current)) => {
+            stored.len() == current.len()
+                && stored.iter().zip(current).all(|(stored, current)| is_equivalent(field, stored, current))
+        }
+        _ => stored == current,
+    }
+}
+
+fn default_value(parent: &str, name: &str, siblings: &Map<String, Value>) -> Option<Value> {
+    let parent = match parent {
+        "initContainers" => "containers",
+        "livenessProbe" | "readinessProbe" | "startupProbe" => "probe",
+        other => other,
+    };
+
+    Some(match (parent, name) {
+        ("spec", "dnsPolicy") => json!("ClusterFirst"),
+        ("spec", "restartPolicy") => json!("Always"),
+        ("spec", "schedulerName") => json!("default-scheduler"),
+        ("spec", "securityContext") => json!({}),
+        ("spec", "serviceAccount") => siblings.get("serviceAccountName")?.clone(),
+        ("spec", "serviceAccountName") => siblings.get("serviceAccount")?.clone(),
+        ("spec", "terminationGracePeriodSeconds") => json!(30),
+        ("spec", "volumeMode") => json!("Filesystem"),
+        ("containers", "imagePullPolicy") => json!(pull_policy(siblings.get("image")?.as_str()?)),
+        ("containers", "terminationMessagePath") => json!("/dev/termination-log"),
+        ("containers", "terminationMessagePolicy") => json!("File"),
+        ("image", "pullPolicy") => json!(pull_policy(siblings.get("reference")?.as_str()?)),
+        ("ports", "protocol") => json!("TCP"),
+        ("probe", "timeoutSeconds" | "successThreshold") => json!(1),
+        ("probe", "periodSeconds") => json!(10),
+        ("probe", "failureThreshold") => json!(3),
+        ("httpGet", "path") => json!("/"),
+        ("httpGet", "scheme") => json!("HTTP"),
+        ("grpc", "service") => json!(""),
+        ("fieldRef", "apiVersion") => json!("v1"),
+        ("fileKeyRef", "optional") => json!(false),
+        ("secret" | "configMap" | "downwardAPI" | "projected", "defaultMode") => json!(0o644),
+        ("serviceAccountToken", "expirationSeconds") => json!(3600),
+        _ => return None,
+    })
+}
+
+fn pull_policy(image: &str) -> &'static str {
+    let name = image.rsplit('/').next().unwrap_or_default();
+    let is_latest = !name.contains(':') || name.ends_with(":latest") || name.contains(":latest@");
+    if is_latest { "Always" } else { "IfNotPresent" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revision_may_lack_defaults_but_no_other_values() {
+        let template = |extra: &Value| {
+            let mut container =
+                json!({"name": "c", "image": "host:5000/app", "ports": [{"containerPort": 80}]});
+            json_patch::merge(&mut container, extra);
+            kube_ctrl_json::from_value(&json!({"spec": {"containers": [container]}})).unwrap()
+        };
+
+        for (extra, expected) in [
+            (json!({"imagePullPolicy": "Always", "terminationMessagePolicy": "File"}), true),
+            (json!({"ports": [{"containerPort": 80, "protocol": "TCP"}]}), true),
+            (json!({"imagePullPolicy": "IfNotPresent"}), false),
+            (json!({"restartPolicy": "Always"}), false),
+            (json!({"ports": null}), false),
+        ] {
+            assert_eq!(lacks_only_defaults(&template(&json!({})), &template(&extra)), expected, "{extra}");
+        }
+    }
+}

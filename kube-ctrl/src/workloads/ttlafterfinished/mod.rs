@@ -1,0 +1,100 @@
+//! Deletes finished Jobs once their `ttlSecondsAfterFinished` has expired.
+
+use crate::error::Result;
+use crate::metrics::MetricSample;
+use crate::runner::{
+    Action, Delete, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Target, Wiring,
+};
+use crate::workloads::job::finished_condition;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::batch::v1::Job;
+use kube::api::PropagationPolicy;
+use std::sync::Arc;
+
+/// The controller `ttl-after-finished-controller`.
+#[derive(Debug)]
+pub struct TtlAfterFinishedController {
+    jobs: Informer<Job>,
+}
+
+impl TtlAfterFinishedController {
+    /// Creates the controller from shared informers.
+    pub fn new(informers: &Arc<Informers>) -> Self {
+        Self { jobs: informers.get() }
+    }
+}
+
+/// Returns the time at which a Job's TTL expires, or `None` if the Job is unfinished or has no TTL.
+fn expiration_time(job: &Job) -> Option<Timestamp> {
+    let seconds = job.spec.as_ref()?.ttl_seconds_after_finished?;
+    let finished_at = finished_condition(job)?.last_transition_time.as_ref()?.0;
+    finished_at.checked_add(SignedDuration::from_secs(seconds.into())).ok()
+}
+
+impl Reconcile for TtlAfterFinishedController {
+    type View = Arc<Job>;
+
+    fn name(&self) -> &'static str {
+        "ttl-after-finished-controller"
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<Job>();
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<Arc<Job>>> {
+        Ok(self.jobs.get(key).filter(|job| job.metadata.deletion_timestamp.is_none()))
+    }
+
+    fn plan(&self, job: &Arc<Job>, now: Timestamp) -> Plan {
+        match expiration_time(job) {
+            Some(at) if at <= now => {
+                // The resourceVersion precondition guards against a TTL that was extended after the Job was cached.
+                let resource_version = job.metadata.resource_version.clone();
+                let propagation = Some(PropagationPolicy::Foreground);
+                let target = Target::of(job.as_ref());
+                Plan::of(vec![Action::from(Delete { resource_version, propagation, ..Delete::of(target) })])
+            }
+            at => Plan::nothing().again_at(at, now),
+        }
+    }
+
+    fn count(&self, job: &Arc<Job>, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let due = expiration_time(job).filter(|_| summary.steps.deleted > 0 && summary.outcome.is_ok());
+        let latency = |at| {
+            MetricSample::of(
+                "ttl_after_finished_controller_job_deletion_duration_seconds",
+                [],
+                summary.seconds_since(at),
+            )
+        };
+        due.map(latency).into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::time::Duration;
+
+    #[test]
+    fn finished_job_is_deleted_after_ttl() {
+        let controller = TtlAfterFinishedController { jobs: Informer::default() };
+        let now: Timestamp = "2026-01-01T00:01:00Z".parse().unwrap();
+        let check = |ttl: Option<i32>, state: &str, deletes: bool, again: Option<u64>| {
+            let condition =
+                json!({"type": state, "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let spec = json!({"ttlSecondsAfterFinished": ttl});
+            let job = json!({"metadata": {"name": "j"}, "spec": spec, "status": {"conditions": [condition]}});
+            let plan = controller.plan(&Arc::new(serde_json::from_value(job).unwrap()), now);
+            let expected = (deletes, again.map(Duration::from_secs));
+            assert_eq!((!plan.actions.is_empty(), plan.requeue), expected, "{ttl:?} {state}");
+        };
+        check(None, "Complete", false, None);
+        check(Some(60), "Suspended", false, None);
+        check(Some(60), "Complete", true, None);
+        check(Some(0), "Failed", true, None);
+        check(Some(90), "Complete", false, Some(30));
+    }
+}
