@@ -8,22 +8,30 @@
 //! | module | purpose |
 //! |---|---|
 //! | `reconcile` | the trait a controller implements, and its watches |
-//! | `action` | the API actions that a plan can contain |
+//! | `action`, `pod_status` | the API actions that a plan can contain |
+//! | `object`, `recent_kinds` | the kinds that can be cached and written |
+//! | `discovery`, `discovery_cache` | the resources that the API server serves |
 //! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
+//! | `lean`, `live_read` | the fields that the shared caches drop, and reads that bypass the caches |
 //! | `queue`, `occupancy`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
 //! | `executor`, `recorder` | execution of actions and recording of events |
 //! | `unknown_fields` | pod template fields that the compiled types lack, carried in an annotation and restored on write |
 
 mod action;
+pub(crate) mod discovery;
+mod discovery_cache;
 mod erased;
 mod executor;
 mod informers;
 mod lean;
+mod live_read;
 pub(crate) mod metadata;
 mod metadata_cache;
 mod object;
 mod occupancy;
+mod pod_status;
 mod queue;
+pub(crate) mod recent_kinds;
 mod reconcile;
 mod recorder;
 mod refill;
@@ -50,7 +58,9 @@ pub use summary::{ActionCounts, ReconcileSummary};
 pub use worker::Worker;
 
 pub(crate) use erased::{DynController, DynControllerAdapter};
+pub(crate) use live_read::is_live;
 pub(crate) use object::scoped;
+pub(crate) use pod_status::patch_pod_status;
 pub(crate) use unknown_fields::preserve_in_template;
 pub(crate) use worker::DynWorker;
 
