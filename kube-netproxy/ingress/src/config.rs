@@ -1,4 +1,8 @@
-//! The ingress proxy's configuration and error type.
+//! The settings that the caller passes to the ingress proxy.
+
+mod forwarded_port;
+mod identity;
+mod peers;
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -6,7 +10,9 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use crate::Identity;
+pub use forwarded_port::ForwardedPort;
+pub use identity::Identity;
+pub use peers::{Peer, Peers};
 
 /// Settings of an [`IngressProxy`](crate::IngressProxy).
 #[derive(Debug, Clone)]
@@ -109,13 +115,4 @@ impl Default for Config {
             access_log: true,
         }
     }
-}
-
-/// An error of the ingress proxy.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
-    /// A certificate or its key is invalid; supply another one.
-    #[error("invalid certificate: {0}")]
-    Certificate(String),
 }

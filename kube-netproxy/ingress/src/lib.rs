@@ -1,11 +1,12 @@
 //! An ingress controller for Kubernetes Ingresses and Gateways: proxies external HTTP, TLS, TCP and UDP traffic to
 //! Services.
 //!
-//! [`Routes`] maps a request to a backend, as a pure function of the API objects. [`IngressProxy`] watches a cluster to
-//! keep the routes up to date, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and publishes its
-//! addresses in each Ingress's status. With [`Config::gateways`] it also implements the Gateway API.
-//!
-//! Several proxies can serve one cluster as [`Peers`].
+//! # Start here
+//! - [`IngressProxy`] watches a cluster, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and
+//!   publishes its addresses in each Ingress's status.
+//! - [`Config`] holds its settings. With [`Config::gateways`] it also implements the Gateway API.
+//! - [`Peers`] lets several proxies serve one cluster.
+//! - [`Routes`] maps a request to a [`Backend`] without a proxy, as a pure function of the API objects.
 //!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -39,70 +40,48 @@
 //! That is the address of a `LoadBalancer` Service `gateway-NAME-…` in the Gateway's namespace, whose endpoints are
 //! additional sockets of this proxy.
 //!
-//! # Modules
-//! | module | purpose |
+//! # Layers
+//! The modules are private. Each uses only those above it in this table.
+//!
+//! | module | what belongs there |
 //! |---|---|
-//! | `routes`, `route_match`, `backend` | routing of Ingress requests to endpoints |
-//! | `ownership` | ownership of hosts by namespaces, and aliases of hosts |
-//! | `destinations` | restrictions on the addresses that a namespace can make the proxy connect to |
-//! | `access`, `problems` | access control, and the Events of an Ingress |
-//! | `client_auth` | authentication by client certificate |
-//! | `tuning` | ingress-nginx annotations other than access control |
-//! | `peers` | running several proxy replicas in one cluster |
-//! | `secrets`, `certificates` | TLS Secrets, and certificates by host |
-//! | `forward`, `request_target`, `upstream_request`, `headers` | proxying one request |
-//! | `listen`, `gateway_listeners`, `connection`, `client_info` | listeners and client connections |
-//! | `upstream` | connections to endpoints |
-//! | `gateway` | the Gateway API: compiling objects to rules, and executing the rules |
-//! | `relay` | TLS, TCP and UDP routes |
-//! | `metrics` | Prometheus metrics |
-//! | `cluster_state`, `watches`, `driver`, `writer` | cached cluster state, the watch loop, and API writes |
+//! | `config`, `error`, `metrics` | the caller's settings and [`Peers`], the error type, and Prometheus metrics |
+//! | `protocol` | HTTP and TLS values, without I/O: parsing and normalizing hosts and paths, hop-by-hop headers, the client's address behind a trusted proxy, verifying a client certificate |
+//! | `resources` | Kubernetes objects as they are stored: Ingress classes, the Gateway API's types, CRDs and ReferenceGrants, and recording Events |
+//! | `backends` | resolving a Service to endpoints, their round-robin order, `ExternalName`, verifying an endpoint's certificate, and the addresses that a namespace may reach |
+//! | `forwarding` | sending a request to a chosen backend: connection pools, retries, WebSockets, setting `X-Forwarded-*`, error responses, and counting connections and request rates |
+//! | `annotations` | ingress-nginx's annotations, read and applied: authentication, source ranges, rewrites, redirects, CORS, affinity, canaries and nginx variables |
+//! | `routing` | which rule and certificate a client gets: host ownership and aliases, TLS Secrets, Ingress path matching (`routes`), and the Gateway API's listeners, matches, filters and status conditions (`gateway`) |
+//! | `server` | the client's side: accepting connections, the PROXY protocol, TLS and HTTP settings, the order of a request's checks, the access log, and relaying TLS, TCP and UDP |
+//! | `controller` | [`IngressProxy`]: watches, the loop that rebuilds the routes, opening the sockets of Gateways, and all writes of statuses and Services |
+//!
+//! A request enters at `server`, gets its rule from `routing`, passes that rule's `annotations` or Gateway filters,
+//! and leaves through `forwarding`.
 
-mod access;
-mod backend;
-mod certificates;
-mod client_auth;
-mod client_info;
-mod cluster_state;
+mod annotations;
+mod backends;
 mod config;
-mod connection;
-mod destinations;
-mod driver;
-mod forward;
-mod forwarded_port;
-mod gateway;
-mod gateway_listeners;
-mod headers;
-mod listen;
+mod controller;
+mod error;
+mod forwarding;
 mod metrics;
-mod ownership;
-mod peers;
-mod problems;
-mod relay;
-mod request_target;
-mod route_match;
-mod routes;
-mod secrets;
+mod protocol;
+mod resources;
+mod routing;
+mod server;
 #[cfg(test)]
 mod tests;
-mod tls_acceptor;
-mod tuning;
-mod upstream;
-mod upstream_request;
-mod watches;
-mod writer;
 
-pub use backend::Backend;
-pub use certificates::Identity;
-pub use config::{Config, Error};
-pub use driver::IngressProxy;
-pub use forwarded_port::ForwardedPort;
-#[doc(hidden)]
-pub use gateway::REVISION_ANNOTATION as GATEWAY_CRD_REVISION_ANNOTATION;
-pub use gateway::{definitions as gateway_definitions, gateway_class};
+pub use backends::backend::Backend;
+pub use config::{Config, ForwardedPort, Identity, Peer, Peers};
+pub use controller::driver::IngressProxy;
+pub use error::Error;
 pub use metrics::Metrics;
-pub use peers::{Peer, Peers};
-pub use routes::{Routes, ServiceWithSlices};
+#[doc(hidden)]
+pub use resources::crds::REVISION_ANNOTATION as GATEWAY_CRD_REVISION_ANNOTATION;
+pub use resources::crds::{definitions as gateway_definitions, gateway_class};
+pub use resources::service::ServiceWithSlices;
+pub use routing::routes::Routes;
 
 // Dependencies whose types appear in the API.
 pub use {ipnet, k8s_openapi, kube, prometheus_client, rustls, tokio_util};

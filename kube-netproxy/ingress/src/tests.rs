@@ -3,7 +3,9 @@ use std::sync::Arc;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
 
-use crate::{Config, Routes, ServiceWithSlices};
+use crate::config::Config;
+use crate::resources::service::ServiceWithSlices;
+use crate::routing::routes::Routes;
 
 fn from_json<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
     Arc::new(serde_json::from_value(value).unwrap())

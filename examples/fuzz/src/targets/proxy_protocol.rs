@@ -1,5 +1,5 @@
 #[rustfmt::skip]
-#[path = "../../../../kube-netproxy/ingress/src/connection/proxy_protocol.rs"]
+#[path = "../../../../kube-netproxy/ingress/src/server/connection/proxy_protocol.rs"]
 mod parser;
 
 use std::io;

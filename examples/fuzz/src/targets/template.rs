@@ -1,5 +1,5 @@
 #[rustfmt::skip]
-#[path = "../../../../kube-netproxy/ingress/src/tuning/template/parser.rs"]
+#[path = "../../../../kube-netproxy/ingress/src/annotations/template/parser.rs"]
 mod parser;
 
 use self::parser::{IngressName, Part, parse};

@@ -1,0 +1,69 @@
+//! Resolves the external authentication server named by `auth-url`.
+
+use std::sync::Arc;
+
+use http::Uri;
+use k8s_openapi::api::networking::v1::Ingress;
+use kube::ResourceExt;
+
+use crate::annotations::reader::NGINX_PREFIX;
+use crate::backends::backend::Backend;
+use crate::backends::destinations::BackendAddressAuthorizer;
+use crate::backends::lookups::ServiceLookups;
+use crate::backends::named::NamedDestination;
+use crate::protocol::host::normalize_host;
+use crate::resources::events::WarningEvent;
+
+/// The endpoints of an authentication server, excluding those that the Ingress's namespace may not reach.
+#[derive(Debug)]
+pub(super) enum ExternalAuthServer {
+    /// A Service or an IP address.
+    Fixed(Arc<Backend>),
+    /// A DNS name that is resolved and checked for every request, since its addresses can change.
+    Resolved { namespace: String, destinations: Arc<BackendAddressAuthorizer> },
+}
+
+impl ExternalAuthServer {
+    pub(super) fn new(
+        url: &Uri,
+        ingress: &Ingress,
+        lookups: &ServiceLookups<'_>,
+        problems: &mut Vec<WarningEvent>,
+    ) -> Self {
+        let destinations = Arc::new(lookups.destinations.for_authentication());
+        let lookups = &ServiceLookups { destinations: &destinations, ..*lookups };
+
+        let (server, tls) = parse_server(url, ingress.namespace().unwrap_or_default());
+        let fixed = server.fixed_backend(lookups).or_else(|| server.service_backend(&server.host, lookups));
+        let Some((mut backend, refused)) = fixed else {
+            return Self::Resolved { namespace: server.namespace, destinations };
+        };
+        problems.extend(refused.map(|cause| {
+            WarningEvent::new(
+                "DestinationRefused",
+                format!("{NGINX_PREFIX}auth-url: {} is not called: {cause}", server.host),
+            )
+        }));
+        backend.tls = tls;
+        Self::Fixed(Arc::new(backend))
+    }
+
+    pub(super) async fn backend(&self, url: &Uri) -> Option<Arc<Backend>> {
+        let (namespace, destinations) = match self {
+            Self::Fixed(backend) => return Some(backend.clone()),
+            Self::Resolved { namespace, destinations } => (namespace, destinations),
+        };
+        let (server, tls) = parse_server(url, namespace.clone());
+        let mut backend = server.lookup(destinations).await?;
+        backend.tls = tls;
+        Some(Arc::new(backend))
+    }
+}
+
+/// Returns the server of a URL, and its TLS server name if the URL uses HTTPS.
+fn parse_server(url: &Uri, namespace: String) -> (NamedDestination, Option<Arc<str>>) {
+    let host = normalize_host(url.authority().map_or("", |authority| authority.as_str())).into_owned();
+    let tls = (url.scheme_str() == Some("https")).then(|| host.as_str().into());
+    let port = url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+    (NamedDestination { namespace, host, port }, tls)
+}

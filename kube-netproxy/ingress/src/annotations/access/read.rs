@@ -1,0 +1,177 @@
+//! Builds an Ingress's access rules from its annotations, and collects the problems to report as Events.
+
+use std::sync::Arc;
+
+use http::HeaderValue;
+use ipnet::IpNet;
+use k8s_openapi::api::networking::v1::Ingress;
+use kube::ResourceExt;
+use kube_ctrl_informer::Key;
+
+use super::external::ExternalAuth;
+use super::rules::{BasicAuth, IngressAccessRules};
+use super::users::{AuthSecretFormat, BasicAuthUsers};
+use crate::annotations::classify::{AnnotationCategory, classify_annotation};
+use crate::annotations::client_auth::{ClientAuth, ClientCaLookup};
+use crate::annotations::pattern::PathRegexCache;
+use crate::annotations::reader::{
+    NGINX_PREFIX, invalid_annotation, nginx_annotation, parse_ranges, secret_reference,
+};
+use crate::backends::lookups::ServiceLookups;
+use crate::forwarding::client_limiter::ClientLimiter;
+use crate::protocol::host::host_key;
+use crate::resources::events::WarningEvent;
+use crate::resources::ingress_class::ingress_class;
+
+/// Looks up the basic auth users in a Secret. Returns `None` if the Secret does not exist.
+pub(crate) type BasicAuthUsersLookup<'l> = &'l dyn Fn(&Key, AuthSecretFormat) -> Option<Arc<BasicAuthUsers>>;
+
+/// Lookup functions for the objects that an Ingress refers to.
+pub(crate) struct IngressReferenceLookups<'l> {
+    pub(crate) services: ServiceLookups<'l>,
+    pub(crate) users: BasicAuthUsersLookup<'l>,
+    pub(crate) client_ca: ClientCaLookup<'l>,
+}
+
+/// Builds the access rules of an Ingress from its annotations. Returns `None` if access is unrestricted.
+pub(crate) fn build_guard(
+    ingress: &Ingress,
+    lookups: &IngressReferenceLookups<'_>,
+    limiter: Option<Arc<ClientLimiter>>,
+    patterns: &mut PathRegexCache,
+    problems: &mut Vec<WarningEvent>,
+) -> Option<Arc<IngressAccessRules>> {
+    let keys_of_kind = |kind: AnnotationCategory| {
+        let found =
+            ingress.annotations().iter().filter(|(key, value)| classify_annotation(key, value) == kind);
+        Some(found.map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(", "))
+            .filter(|keys| !keys.is_empty())
+    };
+    problems.extend(keys_of_kind(AnnotationCategory::Ignored).map(|keys| {
+        WarningEvent::new("IgnoredAnnotation", format!("annotations that have no effect here: {keys}"))
+    }));
+    let guard = match keys_of_kind(AnnotationCategory::UnsupportedAccess) {
+        Some(keys) => {
+            Err(WarningEvent::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
+        }
+        None => parse_access_annotations(ingress, lookups.users, problems)
+            .and_then(|guard| with_external(guard, ingress, lookups, problems))
+            .and_then(|guard| {
+                let client_auth =
+                    ClientAuth::from_annotations(ingress, lookups.client_ca, patterns, problems)?;
+                Ok(IngressAccessRules { client_auth, ..guard })
+            }),
+    };
+    let mut guard = guard.unwrap_or_else(|cause| {
+        problems.push(WarningEvent::new(cause.reason, format!("not served: {}", cause.message)));
+        IngressAccessRules { deny_all: true, ..IngressAccessRules::default() }
+    });
+    guard.namespace = ingress.namespace().unwrap_or_default();
+    guard.limiter = limiter;
+    if keys_of_kind(AnnotationCategory::Redirect).is_some() {
+        guard.https_only = vec![String::new()];
+    } else if keys_of_kind(AnnotationCategory::RedirectWithTls).is_some() || redirects_by_default(ingress) {
+        guard.https_only = tls_hosts(ingress);
+    }
+    (!guard.is_open()).then(|| Arc::new(guard))
+}
+
+/// Whether TLS hosts redirect to HTTPS by default, as ingress-nginx does. Applies only to the class `nginx`.
+fn redirects_by_default(ingress: &Ingress) -> bool {
+    ingress_class(ingress) == Some("nginx") && nginx_annotation(ingress, "ssl-redirect").is_none()
+}
+
+fn with_external(
+    guard: IngressAccessRules,
+    ingress: &Ingress,
+    lookups: &IngressReferenceLookups<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Result<IngressAccessRules, WarningEvent> {
+    let external = ExternalAuth::from_annotations(ingress, &lookups.services, problems)?;
+    if external.is_some() && guard.basic.is_some() && guard.satisfy_any {
+        return Err(invalid_annotation("satisfy", "any is not supported with both auth-url and auth-type"));
+    }
+    Ok(IngressAccessRules { external, ..guard })
+}
+
+/// Returns the key of the Ingress's `auth-secret`.
+pub(crate) fn auth_secret(ingress: &Ingress) -> Option<Key> {
+    secret_reference(ingress, "auth-secret")
+}
+
+fn parse_access_annotations(
+    ingress: &Ingress,
+    users: BasicAuthUsersLookup<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Result<IngressAccessRules, WarningEvent> {
+    let satisfy_any = match nginx_annotation(ingress, "satisfy") {
+        None | Some("all") => false,
+        Some("any") => true,
+        Some(other) => {
+            return Err(invalid_annotation("satisfy", format_args!("{other:?} is neither all nor any")));
+        }
+    };
+    let allow = parse_source_ranges(ingress, "allowlist-source-range")?;
+    let whitelist = parse_source_ranges(ingress, "whitelist-source-range")?;
+    let deny = parse_source_ranges(ingress, "denylist-source-range")?.unwrap_or_default();
+    // Charts leave both empty when no password is configured.
+    let is_set = |name: &&str| nginx_annotation(ingress, name).is_some_and(|value| !value.is_empty());
+    let has_auth = ["auth-type", "auth-secret"].iter().any(is_set);
+    let basic = has_auth.then(|| parse_basic_auth(ingress, users, problems)).transpose()?;
+    Ok(IngressAccessRules {
+        allow: allow.or(whitelist),
+        deny,
+        basic,
+        satisfy_any,
+        ..IngressAccessRules::default()
+    })
+}
+
+fn parse_source_ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet>>, WarningEvent> {
+    let ranges = nginx_annotation(ingress, name).map(parse_ranges).transpose();
+    ranges.map_err(|cause| invalid_annotation(name, cause))
+}
+
+fn parse_basic_auth(
+    ingress: &Ingress,
+    users: BasicAuthUsersLookup<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Result<BasicAuth, WarningEvent> {
+    if nginx_annotation(ingress, "auth-type") != Some("basic") {
+        return Err(invalid_annotation("auth-type", "only basic is supported"));
+    }
+    let layout = match nginx_annotation(ingress, "auth-secret-type") {
+        None | Some("auth-file") => AuthSecretFormat::File,
+        Some("auth-map") => AuthSecretFormat::Map,
+        Some(_) => return Err(invalid_annotation("auth-secret-type", "must be auth-file or auth-map")),
+    };
+    let key = auth_secret(ingress)
+        .ok_or_else(|| invalid_annotation("auth-secret", "must name a Secret of this namespace"))?;
+    let describe = |detail: &str| format!("{NGINX_PREFIX}auth-secret: Secret {key} {detail}");
+    let users =
+        users(&key, layout).ok_or_else(|| WarningEvent::new("SecretNotFound", describe("not found")))?;
+    if users.is_empty() {
+        let detail = "has no user with a supported hash (an auth-file is under the key auth)";
+        return Err(WarningEvent::new("InvalidSecret", describe(detail)));
+    }
+    if users.unusable > 0 {
+        let detail = format!("has {} entries with an unsupported hash, which are locked out", users.unusable);
+        problems.push(WarningEvent::new("InvalidSecret", describe(&detail)));
+    }
+    let realm = nginx_annotation(ingress, "auth-realm")
+        .unwrap_or_default()
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"");
+    let challenge = HeaderValue::from_bytes(format!("Basic realm=\"{realm}\"").as_bytes());
+    Ok(BasicAuth { challenge: challenge.map_err(|error| invalid_annotation("auth-realm", error))?, users })
+}
+
+/// Returns the hosts in `spec.tls`. An entry without hosts covers all hosts.
+fn tls_hosts(ingress: &Ingress) -> Vec<String> {
+    let entries = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
+    let hosts = entries.flat_map(|tls| match tls.hosts.as_deref() {
+        None | Some([]) => vec![String::new()],
+        Some(hosts) => hosts.iter().map(|host| host_key(host)).collect(),
+    });
+    hosts.collect()
+}

@@ -1,0 +1,112 @@
+//! Access control for the routes of one Ingress.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use ipnet::IpNet;
+
+use super::external::ExternalAuth;
+use super::users::BasicAuthUsers;
+use crate::annotations::client_auth::ClientAuth;
+use crate::forwarding::client_limiter::ClientLimiter;
+use crate::protocol::host::matching_host_keys;
+
+/// The access rules from an Ingress's annotations.
+#[derive(Debug, Default)]
+pub(crate) struct IngressAccessRules {
+    /// The namespace of the Ingress.
+    pub(crate) namespace: String,
+    /// Whether all requests are denied, because an access annotation is unsupported or invalid (fail closed).
+    pub(crate) deny_all: bool,
+    /// Hosts for which HTTP is redirected to HTTPS, in the routing table's key format.
+    pub(super) https_only: Vec<String>,
+    pub(super) allow: Option<Vec<IpNet>>,
+    pub(super) deny: Vec<IpNet>,
+    pub(super) basic: Option<BasicAuth>,
+    pub(crate) external: Option<ExternalAuth>,
+    /// The client certificate check, for which `satisfy: any` offers no alternative.
+    pub(crate) client_auth: Option<ClientAuth>,
+    /// The limits per client. They are here so that they cover the same paths as the checks do.
+    pub(crate) limiter: Option<Arc<ClientLimiter>>,
+    /// `satisfy: any`: either an allowed source address or successful authentication is sufficient.
+    pub(super) satisfy_any: bool,
+}
+
+/// HTTP Basic authentication settings.
+#[derive(Debug)]
+pub(super) struct BasicAuth {
+    /// The value of the `WWW-Authenticate` header.
+    pub(super) challenge: HeaderValue,
+    pub(super) users: Arc<BasicAuthUsers>,
+}
+
+/// The parts of a request that access control checks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AccessRequest<'r> {
+    /// The connection's peer address, or the address that a trusted proxy states.
+    pub(crate) client: IpAddr,
+    pub(crate) host: &'r str,
+    pub(crate) is_encrypted: bool,
+    pub(crate) authorization: Option<&'r HeaderValue>,
+}
+
+/// The reason why access control denies a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum AccessDenied {
+    Misconfigured,
+    HttpsRequired,
+    Forbidden,
+    /// Basic authentication failed. Holds the `WWW-Authenticate` challenge.
+    Unauthorized(HeaderValue),
+}
+
+impl IngressAccessRules {
+    pub(crate) fn is_open(&self) -> bool {
+        !self.is_restricted() && self.https_only.is_empty() && self.limiter.is_none()
+    }
+
+    /// Whether these rules restrict access, apart from redirecting to HTTPS and limiting clients.
+    pub(crate) fn is_restricted(&self) -> bool {
+        let has_ranges = self.allow.is_some() || !self.deny.is_empty();
+        self.deny_all || has_ranges || self.requires_auth() || self.client_auth.is_some()
+    }
+
+    pub(crate) fn is_https_only(&self, host: &str) -> bool {
+        matching_host_keys(host).any(|name| self.https_only.iter().any(|listed| listed == name))
+    }
+
+    fn requires_auth(&self) -> bool {
+        self.basic.is_some() || self.external.is_some()
+    }
+
+    /// Whether a client that was [admitted](Self::admit) may skip external authentication.
+    pub(crate) fn skips_external_auth(&self, client: IpAddr) -> bool {
+        self.satisfy_any && self.allow.iter().flatten().any(|range| range.contains(&client.to_canonical()))
+    }
+
+    /// Whether the proxy consumes the `Authorization` header, which is then not meant for the backend.
+    pub(crate) fn has_basic_auth(&self) -> bool {
+        self.basic.is_some()
+    }
+
+    /// Checks a request against the access rules. The HTTPS redirect comes first, so that passwords are never
+    /// requested over plain HTTP. Client certificates and external authentication are left to the caller.
+    pub(crate) async fn admit(&self, request: AccessRequest<'_>) -> Result<(), AccessDenied> {
+        let client = request.client.to_canonical();
+        let is_in = |ranges: &[IpNet]| ranges.iter().any(|range| range.contains(&client));
+        match (self.allow.as_deref().map(is_in), &self.basic) {
+            _ if self.deny_all => Err(AccessDenied::Misconfigured),
+            _ if !request.is_encrypted && self.is_https_only(request.host) => {
+                Err(AccessDenied::HttpsRequired)
+            }
+            _ if is_in(&self.deny) => Err(AccessDenied::Forbidden),
+            (Some(true), _) if self.satisfy_any => Ok(()),
+            (Some(false), _) if !self.requires_auth() || !self.satisfy_any => Err(AccessDenied::Forbidden),
+            (_, Some(basic)) if !basic.users.authenticate(request.authorization).await => {
+                Err(AccessDenied::Unauthorized(basic.challenge.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+}

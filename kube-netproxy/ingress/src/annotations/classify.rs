@@ -1,0 +1,215 @@
+//! Classifies the annotations of known ingress controllers.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use super::reader::NGINX_PREFIX;
+use crate::annotations::client_auth;
+use crate::annotations::options::ANNOTATIONS as OPTIONS;
+
+/// The ingress-nginx annotations that an [`IngressAccessRules`](crate::annotations::access::IngressAccessRules) implements.
+const SUPPORTED_ACCESS: [&str; 14] = [
+    "auth-url",
+    "auth-method",
+    "auth-signin",
+    "auth-signin-redirect-param",
+    "auth-request-redirect",
+    "auth-response-headers",
+    "auth-type",
+    "auth-secret",
+    "auth-secret-type",
+    "auth-realm",
+    "satisfy",
+    "whitelist-source-range",
+    "allowlist-source-range",
+    "denylist-source-range",
+];
+
+/// The ingress-nginx annotations that ask for what the proxy does anyway, with the values for which that holds. An
+/// empty list stands for any value.
+const ALWAYS_SATISFIED: [(&str, &[&str]); 9] = [
+    ("affinity-mode", &["persistent"]),
+    ("proxy-buffer-size", &[]),
+    ("proxy-buffering", &["on", "off"]),
+    ("proxy-buffers-number", &[]),
+    ("proxy-http-version", &["1.1"]),
+    ("proxy-max-temp-file-size", &[]),
+    ("proxy-request-buffering", &["off"]),
+    ("service-upstream", &[]),
+    // ingress-nginx itself has dropped this one.
+    ("session-cookie-hash", &[]),
+];
+
+/// Substrings that identify the annotation prefix of an ingress controller.
+const CONTROLLER_KEYWORDS: [&str; 22] = [
+    "ingress",
+    "nginx",
+    "traefik",
+    "haproxy",
+    "konghq",
+    "contour",
+    "apisix",
+    "skipper",
+    "zalando.org",
+    "higress",
+    "ambassador",
+    "gloo",
+    "solo.io",
+    "envoy",
+    "caddy",
+    "ngrok",
+    "bunkerweb",
+    "f5.com",
+    "citrix",
+    "tyk.io",
+    "route.openshift.io",
+    "networking.gke.io",
+];
+
+/// Substrings of annotation names that control access, or can: snippets, middlewares and plugins may run
+/// arbitrary code.
+const ACCESS_KEYWORDS: [&str; 49] = [
+    "auth",
+    "jwt",
+    "oidc",
+    "saml",
+    "ldap",
+    "api-key",
+    "apikey",
+    "satisfy",
+    "allowed",
+    "restrict",
+    "whitelist",
+    "white-list",
+    "allowlist",
+    "allow-list",
+    "blacklist",
+    "black-list",
+    "blocklist",
+    "block-",
+    "deny",
+    "source-range",
+    "cidr",
+    "acl",
+    "access-control",
+    "security-group",
+    "mtls",
+    "verify-client",
+    "proxy-ssl-verify",
+    "client-c",
+    "clientcert",
+    "tls.options",
+    "passthrough",
+    "snippet",
+    "config-backend",
+    "config-frontend",
+    "middleware",
+    "plugin",
+    "policies",
+    "filter",
+    "predicate",
+    "skipper-routes",
+    "modsec",
+    "owasp",
+    "waf",
+    "protect",
+    "override",
+    "methods",
+    "headers.",
+    "entrypoints",
+    "entry-points",
+];
+
+/// Prefixes of annotation names that match `ACCESS_KEYWORDS` but do not control access.
+const NON_ACCESS_PREFIXES: [&str; 6] =
+    ["cors-", "limit-", "enable-global-auth", "auth-cache-", "auth-keepalive", "proxy-ssl-verify-depth"];
+
+/// Annotation prefixes under which every annotation controls access.
+const ACCESS_PREFIXES: [&str; 3] = ["ingress.pomerium.io", "plugins.konghq.com", "configuration.konghq.com"];
+
+/// The classification of an Ingress annotation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AnnotationCategory {
+    /// An annotation that belongs to no ingress controller, or whose value changes nothing.
+    Irrelevant,
+    /// An implemented access annotation, one of [`SUPPORTED_ACCESS`] or [`client_auth::ANNOTATIONS`].
+    SupportedAccess,
+    /// An implemented annotation that is unrelated to access, one of [`OPTIONS`].
+    ProxyOption,
+    /// Redirects HTTP to HTTPS for the hosts listed in `spec.tls`.
+    RedirectWithTls,
+    /// Redirects HTTP to HTTPS for all hosts.
+    Redirect,
+    /// An annotation that restricts access in a way that is not implemented.
+    UnsupportedAccess,
+    /// An annotation that is unrelated to access and not implemented.
+    Ignored,
+}
+
+pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationCategory {
+    let key = key.to_ascii_lowercase();
+    let value = value.trim().to_ascii_lowercase();
+    // Traefik 1 used annotation keys without a slash.
+    let (prefix, name) = key.split_once('/').or_else(|| key.split_once('.')).unwrap_or(("", &key));
+    let is_nginx = key.starts_with(NGINX_PREFIX);
+    let is_off = matches!(value.as_str(), "false" | "off");
+    match (name, value.as_str()) {
+        ("ingress.allow-http", _) if is_off => AnnotationCategory::Redirect,
+        _ if !CONTROLLER_KEYWORDS.iter().any(|part| prefix.contains(part)) => AnnotationCategory::Irrelevant,
+        _ if is_nginx && SUPPORTED_ACCESS.contains(&name) => AnnotationCategory::SupportedAccess,
+        _ if is_nginx && client_auth::ANNOTATIONS.contains(&name) => match client_auth::is_unset(&value) {
+            true => AnnotationCategory::Irrelevant,
+            false => AnnotationCategory::SupportedAccess,
+        },
+        // A canary inherits the access rules of another Ingress.
+        ("canary", "true") if is_nginx => AnnotationCategory::SupportedAccess,
+        _ if is_nginx && OPTIONS.contains(&name) => AnnotationCategory::ProxyOption,
+        _ if is_nginx && is_always_satisfied(name, &value) => AnnotationCategory::Irrelevant,
+        ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _) if is_off => {
+            AnnotationCategory::Irrelevant
+        }
+        ("ssl-redirect", _) if !prefix.starts_with("alb.") => AnnotationCategory::RedirectWithTls,
+        ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _)
+        | ("router.entrypoints", "websecure")
+        | ("protocols", "https" | "grpcs")
+        | ("force-https", "true" | "enabled") => AnnotationCategory::Redirect,
+        ("router.entrypoints", ports) if ports.split(',').any(|port| port.trim() == "web") => {
+            AnnotationCategory::Irrelevant
+        }
+        // An internal load balancer restricts access, and another controller's canary inherits unknown access rules.
+        ("scheme", "internal") | ("canary" | "use-private-ip", "true") => {
+            AnnotationCategory::UnsupportedAccess
+        }
+        _ if ACCESS_PREFIXES.contains(&prefix) => AnnotationCategory::UnsupportedAccess,
+        _ if is_off
+            || value.is_empty()
+            || NON_ACCESS_PREFIXES.iter().any(|start| name.starts_with(start)) =>
+        {
+            AnnotationCategory::Ignored
+        }
+        _ if ACCESS_KEYWORDS.iter().any(|part| name.contains(part)) => AnnotationCategory::UnsupportedAccess,
+        _ => AnnotationCategory::Ignored,
+    }
+}
+
+fn is_always_satisfied(name: &str, value: &str) -> bool {
+    ALWAYS_SATISFIED
+        .iter()
+        .any(|(known, values)| *known == name && (values.is_empty() || values.contains(&value)))
+}
+
+/// Returns the first access-restricting annotation of a Gateway API object, where such annotations are not
+/// supported.
+pub(crate) fn find_access_annotation(metadata: &ObjectMeta) -> Option<&str> {
+    access_annotations(metadata).next()
+}
+
+/// Returns the keys of an object's access-restricting annotations, supported or not.
+pub(crate) fn access_annotations(metadata: &ObjectMeta) -> impl Iterator<Item = &str> {
+    let found = metadata.annotations.iter().flatten().filter(|(key, value)| {
+        matches!(
+            classify_annotation(key, value),
+            AnnotationCategory::SupportedAccess | AnnotationCategory::UnsupportedAccess
+        )
+    });
+    found.map(|(key, _)| key.as_str())
+}

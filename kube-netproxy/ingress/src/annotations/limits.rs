@@ -1,0 +1,29 @@
+//! Reads the limits per client: `limit-rps`, `limit-rpm`, `limit-connections` and their options.
+
+use std::num::NonZeroU32;
+
+use k8s_openapi::api::networking::v1::Ingress;
+
+use super::reader::{AnnotationReader, parse_ranges};
+use crate::forwarding::client_limiter::{ClientLimits, Rates};
+use crate::resources::events::WarningEvent;
+
+const DEFAULT_BURST_MULTIPLIER: u32 = 5;
+
+/// Returns `None` if the Ingress sets no limit.
+pub(crate) fn parse_limits(ingress: &Ingress, problems: &mut Vec<WarningEvent>) -> Option<ClientLimits> {
+    let mut reader = AnnotationReader::new(ingress, problems);
+    let [per_second, per_minute, connections] = ["limit-rps", "limit-rpm", "limit-connections"]
+        .map(|name| reader.get(name, str::parse).and_then(NonZeroU32::new));
+    per_second.or(per_minute).or(connections)?;
+
+    let burst_multiplier =
+        reader.get("limit-burst-multiplier", str::parse).unwrap_or(DEFAULT_BURST_MULTIPLIER);
+    let exempt =
+        ["limit-allowlist", "limit-whitelist"].into_iter().find_map(|name| reader.get(name, parse_ranges));
+    Some(ClientLimits {
+        rates: Rates { per_second, per_minute, burst_multiplier },
+        connections,
+        exempt: exempt.unwrap_or_default(),
+    })
+}

@@ -1,0 +1,73 @@
+//! The regular expressions of Ingresses, in paths and in `canary-by-header-pattern`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+/// Size limit of a compiled regex, in bytes. The same limit applies again to its DFA cache.
+const REGEX_SIZE_LIMIT: usize = 256 * 1024;
+
+pub(crate) type PathRegex = Arc<Regex>;
+
+/// Caches the compiled regexes in use by their source, since routes are rebuilt on every change.
+#[derive(Debug, Default)]
+pub(crate) struct PathRegexCache {
+    paths: HashMap<String, PathRegex>,
+    plain: HashMap<String, PathRegex>,
+}
+
+impl PathRegexCache {
+    /// Compiles a path: case-insensitive, and anchored at the start only.
+    pub(crate) fn get(&mut self, path: &str) -> Result<PathRegex, String> {
+        // Compile the bare path first: an unbalanced parenthesis could otherwise close the anchoring group.
+        let anchored = || compile(path).and_then(|_| compile(&format!("(?i)^(?:{path})")));
+        cached(&mut self.paths, path, anchored).map_err(|error| format!("{path} is taken literally: {error}"))
+    }
+
+    /// Compiles a regex as it is written.
+    pub(crate) fn get_plain(&mut self, source: &str) -> Result<PathRegex, regex::Error> {
+        cached(&mut self.plain, source, || compile(source))
+    }
+
+    pub(crate) fn evict_unused(&mut self) {
+        for cache in [&mut self.paths, &mut self.plain] {
+            cache.retain(|_, pattern| Arc::strong_count(pattern) > 1);
+        }
+    }
+}
+
+/// Returns the literal prefix of all paths that an ingress-nginx `use-regex` path matches, or `None` if the
+/// path is not a regex.
+pub(crate) fn regex_literal_prefix(path: &str) -> Option<&str> {
+    let index = path.find(['(', '[', '{', '*', '+', '?', '|', '^', '$', '\\'])?;
+    let (literal, rest) = path.split_at(index);
+    let is_alternative = rest.contains('|') && !rest.contains('(');
+    let literal = literal.split('.').next().unwrap_or_default();
+    // The quantifiers `*`, `?` and `{` can make the preceding character optional.
+    let is_optional = literal.len() == index && rest.starts_with(['*', '?', '{']);
+    let length = if is_alternative { 0 } else { literal.len().saturating_sub(usize::from(is_optional)) };
+    literal.get(..literal.floor_char_boundary(length))
+}
+
+fn cached(
+    cache: &mut HashMap<String, PathRegex>,
+    source: &str,
+    build: impl FnOnce() -> Result<Regex, regex::Error>,
+) -> Result<PathRegex, regex::Error> {
+    if let Some(cached) = cache.get(source) {
+        return Ok(cached.clone());
+    }
+
+    let compiled = Arc::new(build()?);
+    cache.insert(source.to_owned(), compiled.clone());
+    Ok(compiled)
+}
+
+fn compile(source: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(source)
+        .unicode(false)
+        .size_limit(REGEX_SIZE_LIMIT)
+        .dfa_size_limit(REGEX_SIZE_LIMIT)
+        .build()
+}

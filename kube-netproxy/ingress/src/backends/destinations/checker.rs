@@ -1,0 +1,376 @@
+//! Decides whether a namespace may direct the proxy to an address.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::{ObjectReference, Service};
+use k8s_openapi::api::discovery::v1::EndpointPort;
+use kube::{Resource, ResourceExt};
+use kube_ctrl_informer::{Field, Key};
+use parking_lot::Mutex;
+
+use super::DestinationInformers;
+use super::address::{is_forbidden_endpoint, is_local, is_special};
+use super::index::{ServicesByIp, cluster_ips, endpoint_ip, endpoint_ips, follows_selector, has_selector};
+use super::pods::{host_port_targets, policy_target};
+use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
+use crate::config::Config;
+use crate::protocol::listener_key::SharedListenerPorts;
+use crate::resources::events::WarningEvent;
+use crate::resources::service::ServiceWithSlices;
+
+/// The namespace and labels that NetworkPolicies use to select the proxy, as in egress rules.
+const PROXY_NAMESPACE: &str = "kube-system";
+const PROXY_LABELS: [(&str, &str); 3] = [
+    ("k8s-app", "ingress"),
+    ("app.kubernetes.io/name", "ingress-nginx"),
+    ("app.kubernetes.io/component", "controller"),
+];
+
+/// The reason why the proxy may not connect to an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum BackendAddressDenied {
+    #[error("it is a loopback, link-local, multicast or metadata address")]
+    Special,
+    #[error("it is an address of a node")]
+    Node,
+    #[error("it is an address in the cluster's network that belongs to no Service with a selector")]
+    Internal,
+    #[error("its NetworkPolicies admit neither this namespace nor the ingress proxy")]
+    Isolated,
+    #[error(
+        "it is a pod of another namespace, and neither its NetworkPolicies nor a ReferenceGrant admit this one"
+    )]
+    NotGranted,
+    #[error("its pod is unknown, since the ingress proxy could not list pods; check its RBAC permissions")]
+    PodsUnavailable,
+}
+
+/// The use of a destination, which decides the rule for pods of other namespaces.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Purpose {
+    Authentication,
+    /// A backend or a mirror.
+    #[default]
+    Backend,
+}
+
+/// Decides whether a namespace may make the proxy connect to a backend or `auth-url` address. One instance is
+/// created per route rebuild, and has the rule for backends. Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct BackendAddressAuthorizer {
+    purpose: Purpose,
+    caches: DestinationInformers,
+    checks_policies: bool,
+    cluster_networks: Vec<IpNet>,
+    cluster_domain: String,
+    own_addresses: Vec<IpAddr>,
+    own_ports: SharedListenerPorts,
+    nodes: Arc<HashSet<IpAddr>>,
+    cluster_ips: Arc<HashSet<IpAddr>>,
+    /// The index of Services by IP address. It is built on first use, since most clusters have no address to check.
+    index: Arc<OnceLock<ServicesByIp>>,
+    /// One refused endpoint of each Service.
+    refusals: Arc<Mutex<BTreeMap<Key, (ObjectReference, WarningEvent)>>>,
+}
+
+impl BackendAddressAuthorizer {
+    pub(crate) fn new(caches: DestinationInformers, config: &Config, own_ports: SharedListenerPorts) -> Self {
+        let own_addresses: Vec<_> = config.addresses.iter().copied().chain(config.gateway_endpoint).collect();
+        let nodes = caches.node_ips(config);
+        let checks_policies = config.network_policies;
+        let cluster_networks = config.cluster_networks.clone();
+        Self {
+            cluster_ips: Arc::new(
+                caches.services.list().iter().flat_map(|service| cluster_ips(service)).collect(),
+            ),
+            caches,
+            checks_policies,
+            cluster_networks,
+            cluster_domain: config.cluster_domain.trim_end_matches('.').to_ascii_lowercase(),
+            own_addresses,
+            own_ports,
+            nodes: Arc::new(nodes),
+            ..Self::default()
+        }
+    }
+
+    /// Returns an authorizer with the more permissive rule for `auth-url`.
+    pub(crate) fn for_authentication(&self) -> Self {
+        Self { purpose: Purpose::Authentication, ..self.clone() }
+    }
+
+    /// Looks up a Service, omitting the manually managed endpoints that its namespace may not reach.
+    pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
+        let (service, mut slices) = self.caches.find(namespace, name);
+        let Some(service) = service else { return (None, Vec::new()) };
+
+        for slice in &mut slices {
+            let is_generated = follows_selector(&service, slice);
+            let is_trusted =
+                |ip| is_generated && !self.is_forged(namespace, ip) && !self.caches.pods.awaits_list(ip);
+            if endpoint_ips(slice).all(is_trusted) {
+                continue;
+            }
+            let slice = Arc::make_mut(slice);
+            let ports = slice.ports.as_deref().unwrap_or_default();
+            let is_allowed = |ip| is_trusted(ip) || self.admit_endpoint(&service, ip, ports);
+            slice.endpoints.given_mut().retain(|endpoint| endpoint_ip(endpoint).is_none_or(is_allowed));
+        }
+        (Some(service), slices)
+    }
+
+    /// Returns an Event for each Service of which [`find`](Self::find) has omitted endpoints.
+    pub(crate) fn take_refusals(&self) -> impl Iterator<Item = (ObjectReference, WarningEvent)> + use<> {
+        std::mem::take(&mut *self.refusals.lock()).into_values()
+    }
+
+    /// Whether an address cannot be a pod of `namespace`. Other slices and external IPs are no evidence, since a
+    /// tenant could then have genuine endpoints refused.
+    fn is_forged(&self, namespace: &str, ip: IpAddr) -> bool {
+        is_forbidden_endpoint(ip)
+            || self.cluster_ips.contains(&ip)
+            || self.caches.pods.is_foreign(namespace, ip)
+    }
+
+    /// Checks a manually managed endpoint on all ports of its slice, and records a refusal.
+    fn admit_endpoint(&self, service: &Service, ip: IpAddr, ports: &[EndpointPort]) -> bool {
+        let key = Key::from(&service.metadata);
+        let refusal = |port: &EndpointPort| {
+            let address = SocketAddr::new(ip.to_canonical(), port.port?.try_into().ok()?);
+            self.check_destination(&key.namespace, address, port.protocol.as_deref().unwrap_or("TCP")).err()
+        };
+        let Some(cause) = ports.iter().find_map(refusal) else { return true };
+
+        let event = WarningEvent::new(
+            "DestinationRefused",
+            format!("the ingress proxy omits endpoint {ip}: {cause}"),
+        );
+        self.refusals.lock().entry(key).or_insert((service.object_ref(&()), event));
+        false
+    }
+
+    /// Checks an endpoint of a Service that an object in `namespace` refers to.
+    pub(crate) fn check_endpoint(
+        &self,
+        namespace: &str,
+        service: &Service,
+        endpoint: SocketAddr,
+    ) -> Result<(), BackendAddressDenied> {
+        match () {
+            () if service.metadata.namespace.as_deref() == Some(namespace) => Ok(()),
+            () if !has_selector(service) => self.check_address(namespace, endpoint),
+            () if !self.may_isolate() => Ok(()),
+            () => {
+                let views = self.index().pods(endpoint, "TCP");
+                let mut views =
+                    views.filter(|pods| service.metadata.namespace.as_deref() == Some(pods.namespace));
+                views
+                    .any(|pods| self.is_admitted(namespace, &pods))
+                    .then_some(())
+                    .ok_or(self.isolation_error())
+            }
+        }
+    }
+
+    /// Checks an arbitrary address chosen by an object in `namespace`. On a node, only the proxy's own ports
+    /// are allowed.
+    pub(crate) fn check_address(
+        &self,
+        namespace: &str,
+        mut address: SocketAddr,
+    ) -> Result<(), BackendAddressDenied> {
+        address.set_ip(address.ip().to_canonical());
+        let ip = address.ip();
+        let SharedListenerPorts { http, https } = self.own_ports;
+        match () {
+            () if is_special(ip) => Err(BackendAddressDenied::Special),
+            () if self.nodes.contains(&ip) || is_local(ip) => {
+                [http, https]
+                    .contains(&Some(address.port()))
+                    .then_some(())
+                    .ok_or(BackendAddressDenied::Node)?;
+                let services = self.index().resolve_external(address, "TCP");
+                services.into_iter().try_for_each(|service| self.check_forwarded(namespace, service, "TCP"))
+            }
+            () if self.is_internal(ip) && self.index().pods(address, "TCP").next().is_none() => {
+                Err(BackendAddressDenied::Internal)
+            }
+            () => self.check_destination(namespace, address, "TCP"),
+        }
+    }
+
+    /// Refuses the proxy's own ports on any node, where a backend's request would be routed again.
+    pub(crate) fn check_not_proxy(&self, address: SocketAddr) -> Result<(), BackendAddressDenied> {
+        let ip = address.ip().to_canonical();
+        let SharedListenerPorts { http, https } = self.own_ports;
+        let is_proxy =
+            [http, https].contains(&Some(address.port())) && (self.nodes.contains(&ip) || is_local(ip));
+        if is_proxy { Err(BackendAddressDenied::Node) } else { Ok(()) }
+    }
+
+    /// Returns the part of a host before `.svc`, `.svc.cluster.local` or `.svc.` and the cluster's domain.
+    pub(crate) fn strip_service_domain<'h>(&self, host: &'h str) -> Option<&'h str> {
+        let in_domain = |domain: &str| host.strip_suffix(domain)?.strip_suffix(".svc.");
+        in_domain(&self.cluster_domain).or(in_domain("cluster.local")).or(host.strip_suffix(".svc"))
+    }
+
+    /// Checks an address, and the endpoints to which the node forwards it if it is a Service's or a node port.
+    fn check_destination(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
+        if is_forbidden_endpoint(address.ip()) {
+            return Err(BackendAddressDenied::Special);
+        }
+        self.check_host_port(namespace, address, protocol)?;
+
+        let targets = self.behind_node(address, protocol);
+        targets.into_iter().try_for_each(|target| self.check_forwarded(namespace, target, protocol))
+    }
+
+    /// Checks the selected pods and the manually managed endpoints behind an address.
+    fn check_forwarded(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
+        let forwarded = self.index().manual_endpoints(address, protocol);
+        if forwarded.is_empty() || self.index().pods(address, protocol).next().is_some() {
+            self.check_pods(namespace, address, protocol)?;
+        }
+        for endpoint in forwarded {
+            if is_forbidden_endpoint(endpoint.ip()) {
+                return Err(BackendAddressDenied::Special);
+            }
+            self.check_host_port(namespace, endpoint, protocol)?;
+            for endpoint in self.behind_node(endpoint, protocol) {
+                self.check_pods(namespace, endpoint, protocol)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the pods to which a node forwards one of its ports.
+    fn check_host_port(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
+        if !self.may_isolate() || self.is_internal(address.ip()) {
+            return Ok(());
+        }
+        if self.caches.pods.awaits_list(address.ip()) {
+            return Err(BackendAddressDenied::PodsUnavailable);
+        }
+
+        let pods = self.caches.pods.with_host_port(address);
+        let mut targets = pods.iter().flat_map(|pod| host_port_targets(pod, address.port(), protocol));
+        targets.all(|pod| self.is_admitted(namespace, &pod)).then_some(()).ok_or(self.isolation_error())
+    }
+
+    /// Replaces a port of a node with the cluster addresses of the Services that take its traffic, if any.
+    fn behind_node(&self, address: SocketAddr, protocol: &str) -> Vec<SocketAddr> {
+        let by_node_port = self.index().resolve_node_port(address.port(), protocol);
+        let is_node =
+            self.nodes.contains(&address.ip()) || (by_node_port.is_some() && is_local(address.ip()));
+        if !is_node {
+            return vec![address];
+        }
+
+        let mut services = self.index().resolve_external(address, protocol);
+        services.extend(by_node_port);
+        services
+    }
+
+    /// Checks the pods behind an address. The evaluation per Service is conservative, so one Service that admits
+    /// the client is sufficient. It speaks only for its own namespace, since any Service can claim an address.
+    fn check_pods(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
+        if !self.may_isolate() {
+            return Ok(());
+        }
+        let is_backend = self.purpose == Purpose::Backend;
+        let watched = if is_backend { self.caches.pods.get(address.ip()) } else { Vec::new() };
+        let watched = watched.iter().map(|pod| policy_target(pod, address, protocol));
+
+        let mut verdicts = HashMap::<&str, bool>::new();
+        for pods in self.index().pods(address, protocol).chain(watched) {
+            *verdicts.entry(pods.namespace).or_default() |= self.is_admitted(namespace, &pods);
+        }
+        if is_backend {
+            verdicts.retain(|claimant, _| !self.caches.pods.is_foreign(claimant, address.ip()));
+        }
+
+        if verdicts.is_empty() && is_backend && self.is_internal(address.ip()) {
+            return Err(match self.caches.pods.awaits_list(address.ip()) {
+                true => BackendAddressDenied::PodsUnavailable,
+                false => BackendAddressDenied::Internal,
+            });
+        }
+        verdicts.values().all(|is_admitted| *is_admitted).then_some(()).ok_or(self.isolation_error())
+    }
+
+    fn is_admitted(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
+        let policies = self.caches.policies.in_namespace(pods.namespace);
+        let admits = |client| self.caches.policies.is_synced() && policies_admit(&policies, pods, &client);
+        if pods.namespace == namespace || admits(self.policy_client(namespace)) {
+            return true;
+        }
+
+        match self.purpose {
+            Purpose::Authentication => admits(NetworkPolicySource {
+                labels: Some(PROXY_LABELS.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+                addresses: &self.own_addresses,
+                ..self.policy_client(PROXY_NAMESPACE)
+            }),
+            Purpose::Backend => {
+                let grants = self.caches.grants.in_namespace(pods.namespace);
+                pods.service.is_some_and(|service| {
+                    grants.iter().any(|grant| grant.spec.permits_backend(namespace, service))
+                })
+            }
+        }
+    }
+
+    fn isolation_error(&self) -> BackendAddressDenied {
+        match self.purpose {
+            Purpose::Authentication => BackendAddressDenied::Isolated,
+            Purpose::Backend => BackendAddressDenied::NotGranted,
+        }
+    }
+
+    fn is_internal(&self, ip: IpAddr) -> bool {
+        self.cluster_networks.iter().any(|range| range.contains(&ip))
+    }
+
+    fn policy_client<'a>(&self, namespace: &'a str) -> NetworkPolicySource<'a> {
+        let cached = self.caches.namespaces.get(&Key::cluster(namespace));
+        let namespace_labels = cached.map(|namespace| namespace.labels().clone()).unwrap_or_default();
+        NetworkPolicySource { namespace, namespace_labels, labels: None, addresses: &[] }
+    }
+
+    /// Whether NetworkPolicies may isolate any pod. This is assumed until the policies have synced.
+    fn may_isolate(&self) -> bool {
+        self.checks_policies && (!self.caches.policies.is_synced() || self.caches.policies.count() > 0)
+    }
+
+    fn index(&self) -> &ServicesByIp {
+        let find = |service: Arc<Service>| {
+            self.caches.find(&service.namespace().unwrap_or_default(), &service.name_any())
+        };
+        let is_forged = |namespace: &str, ip| self.is_forged(namespace, ip);
+        self.index
+            .get_or_init(|| ServicesByIp::new(self.caches.services.list().into_iter().map(find), is_forged))
+    }
+}

@@ -1,0 +1,231 @@
+//! The ingress controller's entry point: keeps routes and certificates in sync with the cluster, and serves
+//! traffic.
+
+mod rebuild;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::future::BoxFuture;
+use kube::Client;
+use kube_ctrl_informer::events::Recorder;
+use kube_ctrl_informer::{Clock, Key};
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::cluster_state::IngressInformers;
+use crate::config::{Config, ForwardedPort, Peers};
+use crate::error::Error;
+use crate::metrics::Metrics;
+use crate::protocol::listener_key::{ListenerKey, SharedListenerPorts, SocketProtocol};
+use crate::resources::events::WarningEventReporter;
+use crate::routing::certificates::{CertificateResolver, parse_certified_key};
+use crate::server::listen::ProxyServer;
+
+/// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
+///
+/// # Example
+/// A replica that is not the leader, in a cluster without Ingresses:
+///
+/// ```
+/// use kube_netproxy_ingress::{Config, IngressProxy, Peers};
+/// use tokio::io::{AsyncReadExt, AsyncWriteExt};
+/// use tokio::net::{TcpListener, TcpStream};
+/// use tokio_util::sync::CancellationToken;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let list = r#"{"metadata": {"resourceVersion": "1"}, "items": []}"#;
+/// # let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+/// #     if request.uri().to_string().contains("watch=") { std::future::pending::<()>().await; }
+/// #     http::Response::builder().body(kube::client::Body::from(list.as_bytes().to_vec()))
+/// # });
+/// # let client = kube::Client::new(server, "default");
+/// let peers = tokio::sync::watch::Sender::new(Peers::default());
+/// let proxy = IngressProxy::new(client, Config::default())?.with_peers(peers.subscribe());
+/// let listener = TcpListener::bind("127.0.0.1:0").await?;
+/// let address = listener.local_addr()?;
+/// # let mut ready = proxy.ready();
+/// tokio::spawn(proxy.run(Some(listener), None, CancellationToken::new()));
+/// # tokio::time::timeout(std::time::Duration::from_secs(60), ready.wait_for(|ready| *ready)).await??;
+///
+/// let mut stream = TcpStream::connect(address).await?;
+/// stream.write_all(b"GET / HTTP/1.1\r\nHost: shop.example\r\nConnection: close\r\n\r\n").await?;
+/// let mut response = String::new();
+/// stream.read_to_string(&mut response).await?;
+/// assert!(response.starts_with("HTTP/1.1 404"));
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "IngressController")]
+pub struct IngressProxy {
+    client: Client,
+    config: Config,
+    certificates: Arc<CertificateResolver>,
+    ready: watch::Sender<bool>,
+    metrics: Metrics,
+    runtimes: Vec<Handle>,
+    peers: Option<watch::Receiver<Peers>>,
+    forwarded_ports: Option<watch::Receiver<BTreeSet<ForwardedPort>>>,
+    confirmed_listeners: watch::Sender<BTreeSet<String>>,
+    secrets: watch::Sender<BTreeSet<Key>>,
+    config_maps: watch::Sender<BTreeSet<Key>>,
+}
+
+impl fmt::Debug for IngressProxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IngressProxy").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+impl IngressProxy {
+    /// Creates a proxy, which does nothing until it is run. The client needs permission to read Ingresses,
+    /// IngressClasses, Services, EndpointSlices and Secrets (those of type `kubernetes.io/tls` and those named in
+    /// annotations), and to write Events and Ingress status.
+    ///
+    /// # Errors
+    /// Returns [`Error::Certificate`] if [`Config::fallback`] is invalid.
+    pub fn new(client: Client, config: Config) -> Result<Self, Error> {
+        let fallback = config.fallback.as_ref();
+        let fallback = fallback
+            .map(|identity| parse_certified_key(identity.cert_pem.as_bytes(), identity.key_pem.as_bytes()))
+            .transpose()?;
+        let certificates = Arc::new(CertificateResolver::new(fallback));
+        Ok(Self {
+            client,
+            config,
+            certificates,
+            ready: watch::Sender::default(),
+            metrics: Metrics::default(),
+            runtimes: Vec::new(),
+            peers: None,
+            forwarded_ports: None,
+            confirmed_listeners: watch::Sender::default(),
+            secrets: watch::Sender::default(),
+            config_maps: watch::Sender::default(),
+        })
+    }
+
+    /// Distributes connections round-robin over these runtimes. Each connection stays on one runtime, which has its own
+    /// upstream connection pool. One single-threaded runtime per CPU works best: a request then never waits for another
+    /// thread. The runtimes must outlive the proxy. Default: all connections use the runtime that runs the proxy.
+    #[must_use]
+    pub fn with_runtimes(mut self, runtimes: Vec<Handle>) -> Self {
+        self.runtimes = runtimes;
+        self
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_runtimes`")]
+    pub fn on(self, runtimes: Vec<Handle>) -> Self {
+        self.with_runtimes(runtimes)
+    }
+
+    /// Runs this proxy as one of several replicas, one per node. Only the leader writes to the API server,
+    /// and it publishes the addresses of all replicas instead of [`Config::addresses`].
+    #[must_use]
+    pub fn with_peers(mut self, peers: watch::Receiver<Peers>) -> Self {
+        self.peers = Some(peers);
+        self
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_peers`")]
+    pub fn among(self, peers: watch::Receiver<Peers>) -> Self {
+        self.with_peers(peers)
+    }
+
+    /// Makes a Gateway wait to be `Programmed` until `ports` shows that this node forwards its dedicated address.
+    /// Default: it waits only for its sockets, its address and its EndpointSlice.
+    #[must_use]
+    pub fn with_forwarded_ports(mut self, ports: watch::Receiver<BTreeSet<ForwardedPort>>) -> Self {
+        self.forwarded_ports = Some(ports);
+        self
+    }
+
+    /// Returns a receiver for the IDs of up to 1,024 Gateway listeners that this replica serves, and that are not
+    /// `Programmed` yet. Pass them to the leader as [`Peer::confirmed_listeners`](crate::Peer::confirmed_listeners)
+    /// if both have a [`Config::gateway_endpoint`]. An ID is 12 hexadecimal digits. The leader's own set is empty.
+    #[must_use]
+    pub fn confirmed_listeners(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.confirmed_listeners.subscribe()
+    }
+
+    /// Takes the default certificate from `resolver` instead of [`Config::fallback`], so that it can be renewed while the proxy runs.
+    #[must_use]
+    pub fn default_certificate(self, resolver: Arc<dyn rustls::server::ResolvesServerCert>) -> Self {
+        *self.certificates.default.write() = Some(resolver);
+        self
+    }
+
+    /// Returns a receiver for the Secrets currently in use: TLS certificates and basic auth users.
+    #[must_use]
+    pub fn secrets(&self) -> watch::Receiver<BTreeSet<Key>> {
+        self.secrets.subscribe()
+    }
+
+    /// Returns a receiver for the ConfigMaps currently in use: the CA certificates of BackendTLSPolicies.
+    #[must_use]
+    pub fn config_maps(&self) -> watch::Receiver<BTreeSet<Key>> {
+        self.config_maps.subscribe()
+    }
+
+    /// Returns the proxy's metrics.
+    #[must_use]
+    pub fn metrics(&self) -> Metrics {
+        self.metrics.clone()
+    }
+
+    /// Returns a receiver that becomes true once all existing Ingresses can be served.
+    #[must_use]
+    pub fn ready(&self) -> watch::Receiver<bool> {
+        self.ready.subscribe()
+    }
+
+    /// Serves HTTP on one listener and HTTPS on the other, each optional, until `shutdown`; then drains in-flight
+    /// requests for up to [`Config::drain`].
+    pub fn run(
+        self,
+        http: Option<TcpListener>,
+        https: Option<TcpListener>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        // Boxing the future compiles it once, in this crate, instead of in every crate that polls it.
+        Box::pin(self.serve(http, https, shutdown))
+    }
+
+    async fn serve(self, http: Option<TcpListener>, https: Option<TcpListener>, shutdown: CancellationToken) {
+        let server = Arc::new(ProxyServer::new(&self.config, self.metrics.clone(), &self.runtimes));
+        // The drop guard also closes the listeners if this future is dropped.
+        let stop = shutdown.child_token();
+        let _stop_guard = stop.clone().drop_guard();
+        let open = |listener: TcpListener, protocol| {
+            let port = listener.local_addr().map_or(0, |address| address.port());
+            server.spawn_listener(
+                listener,
+                ListenerKey { gateway: None, port, protocol },
+                &self.certificates,
+                stop.clone(),
+            );
+            port
+        };
+        let ports = SharedListenerPorts {
+            http: http.map(|socket| open(socket, SocketProtocol::Http)),
+            https: https.map(|socket| open(socket, SocketProtocol::Tls)),
+        };
+        let state = IngressInformers::default();
+        let changed = Arc::new(Notify::new());
+        let watches = state.run_informers(&self.client, &self.config, &changed);
+        ports.https.inspect(|port| server.forwarder.https_port.store(*port, Ordering::Relaxed));
+        let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
+        let rebuilds = self.rebuild(&state, &changed, &server, ports, WarningEventReporter::new(recorder));
+        let work = futures::future::join4(watches, rebuilds, server.sweep_pools(), events.run(stop.clone()));
+        shutdown.run_until_cancelled(work).await;
+        server.tasks.close();
+        let _ = tokio::time::timeout(self.config.drain, server.tasks.wait()).await;
+    }
+}

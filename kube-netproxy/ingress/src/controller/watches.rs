@@ -1,0 +1,147 @@
+//! Watches individual Secrets and ConfigMaps by name. Basic auth Secrets and CA bundles have no dedicated
+//! type, so a single watch would cache all of the cluster's. Also, a proxy on a worker node may read only the
+//! objects that it uses.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::ListParams;
+use kube::core::Request;
+use kube::{Client, Resource};
+use kube_ctrl_informer::{Cached, Informer, Key, Source, decode, seed_for};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::annotations::access::{AuthSecretFormat, BasicAuthUsers};
+use crate::backends::validation::CaBundle;
+use crate::protocol::client_ca::ClientCa;
+
+/// How long a route rebuild waits for a new watch to sync. Until it has synced, its object counts as missing.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// The first and the longest delay before an object that the proxy may not read is requested again.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+pub(crate) type SecretWatches = NamedWatches<Secret, ParsedAuthSecret>;
+pub(crate) type ConfigMapWatches = NamedWatches<ConfigMap, Option<CaBundle>>;
+
+/// The parts of a Secret that access checks have asked for.
+#[derive(Default)]
+pub(crate) struct ParsedAuthSecret {
+    users: HashMap<AuthSecretFormat, Arc<BasicAuthUsers>>,
+    client_ca: Option<Result<Arc<ClientCa>, &'static str>>,
+}
+
+/// One watch per object of kind `K`, each with a cache `P` of what was parsed from the object.
+#[derive(Default)]
+pub(crate) struct NamedWatches<K, P>(HashMap<Key, NamedWatch<K, P>>);
+
+struct NamedWatch<K, P> {
+    informer: Informer<K>,
+    parsed: Mutex<Option<(Arc<K>, P)>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> NamedWatches<K, P> {
+    /// Starts watches for the `desired` objects and stops all others.
+    pub(crate) async fn watch(&mut self, desired: BTreeSet<Key>, client: &Client, changed: &Arc<Notify>) {
+        self.0.retain(|key, _| desired.contains(key));
+        let mut fresh = Vec::new();
+        for key in desired {
+            self.0.entry(key).or_insert_with_key(|key| {
+                let watch = Self::start(key, client, changed.clone());
+                fresh.push(watch.informer.clone());
+                watch
+            });
+        }
+        let listed = futures::future::join_all(fresh.iter().map(Informer::settled));
+        let _ = tokio::time::timeout(SYNC_TIMEOUT, listed).await;
+    }
+
+    pub(crate) fn get(&self, key: &Key) -> Option<Arc<K>> {
+        self.0.get(key)?.informer.get(key)
+    }
+
+    /// Calls `read` with an object and its cache, which is reset whenever the object changes.
+    fn with_parsed<T>(&self, key: &Key, read: impl FnOnce(&K, &mut P) -> T) -> Option<T> {
+        let object = self.get(key)?;
+        let mut parsed = self.0.get(key)?.parsed.lock();
+        parsed.take_if(|(source, _)| !Arc::ptr_eq(source, &object));
+        Some(read(&object, &mut parsed.get_or_insert_with(|| (object.clone(), P::default())).1))
+    }
+
+    fn start(key: &Key, client: &Client, changed: Arc<Notify>) -> NamedWatch<K, P> {
+        let source = Source::new(client.clone(), K::url_path(&(), Some(&key.namespace)), seed_for(&key.name));
+        let source = source.fields(format!("metadata.name={}", key.name));
+        let informer = Informer::<K>::default();
+        informer.on_change(move |_| changed.notify_one());
+        let followed = informer.clone();
+        let permitted = wait_for_permission::<K>(client.clone(), key.clone());
+        let task = tokio::spawn(async move {
+            permitted.await;
+            followed.follow(source, decode::<K>).await;
+        });
+        NamedWatch { informer, parsed: Mutex::new(None), _task: AbortOnDropHandle::new(task) }
+    }
+}
+
+impl SecretWatches {
+    /// Returns the Secret's users. They are cached, along with their verified credentials, until the Secret
+    /// changes.
+    pub(crate) fn users(&self, key: &Key, format: AuthSecretFormat) -> Option<Arc<BasicAuthUsers>> {
+        self.with_parsed(key, |secret, parsed| {
+            parsed
+                .users
+                .entry(format)
+                .or_insert_with(|| Arc::new(BasicAuthUsers::from_secret(secret, format)))
+                .clone()
+        })
+    }
+
+    /// Returns the Secret's CA for client certificates, or the reason why it is invalid.
+    pub(crate) fn client_ca(&self, key: &Key) -> Option<Result<Arc<ClientCa>, &'static str>> {
+        self.with_parsed(key, |secret, parsed| {
+            parsed.client_ca.get_or_insert_with(|| ClientCa::from_secret(secret).map(Arc::new)).clone()
+        })
+    }
+}
+
+impl ConfigMapWatches {
+    /// Returns the certificates under the ConfigMap's key `ca.crt`.
+    pub(crate) fn ca_bundle(&self, key: &Key) -> Option<CaBundle> {
+        self.with_parsed(key, |config_map, parsed| {
+            if parsed.is_none() {
+                *parsed = CaBundle::parse(config_map.data.as_ref()?.get("ca.crt")?.as_bytes());
+            }
+            parsed.clone()
+        })?
+    }
+}
+
+/// Waits until the proxy may read an object. A worker is refused one that does not exist, which an informer would
+/// report as a fault of its permissions.
+async fn wait_for_permission<K: Resource<DynamicType = ()>>(client: Client, key: Key) {
+    let path = K::url_path(&(), Some(&key.namespace));
+    let by_name = ListParams::default().fields(&format!("metadata.name={}", key.name));
+    let mut delay = INITIAL_BACKOFF;
+
+    while is_list_forbidden(&client, path.clone(), by_name.clone()).await {
+        if delay < MAX_BACKOFF && delay * 2 >= MAX_BACKOFF {
+            tracing::warn!(
+                "waiting for {} {key}, which is missing, unusable or not shared with this proxy",
+                K::kind(&())
+            );
+        }
+        tokio::time::sleep(delay).await;
+        delay = MAX_BACKOFF.min(delay * 2);
+    }
+}
+
+pub(crate) async fn is_list_forbidden(client: &Client, path: String, params: ListParams) -> bool {
+    let Ok(request) = Request::new(path).list(&params.limit(1)) else { return false };
+    matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
+}

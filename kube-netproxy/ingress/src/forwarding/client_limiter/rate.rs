@@ -1,0 +1,71 @@
+//! Leaky buckets by client address, which admit what nginx's `limit_req` does with `nodelay`.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::LimitExceeded;
+
+/// The maximum number of clients that one Ingress remembers. Refusing further ones instead would let a client with
+/// many addresses lock out all new clients.
+pub(super) const MAX_CLIENTS: usize = 28_000;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Rates {
+    pub(crate) per_second: Option<NonZeroU32>,
+    pub(crate) per_minute: Option<NonZeroU32>,
+    /// A client may be ahead of a rate by this many of its periods.
+    pub(crate) burst_multiplier: u32,
+}
+
+/// The times at which a client's two buckets will be empty.
+type Buckets = [Instant; 2];
+
+/// The buckets of recent clients. Dropping a whole generation forgets the least recent ones without a search.
+#[derive(Debug, Default)]
+pub(super) struct RateLimiter {
+    current: HashMap<IpAddr, Buckets>,
+    previous: HashMap<IpAddr, Buckets>,
+}
+
+impl Rates {
+    pub(super) fn is_limited(self) -> bool {
+        self.per_second.or(self.per_minute).is_some()
+    }
+
+    /// Returns the buckets with one more request, unless either would overflow.
+    fn add_request(self, mut buckets: Buckets, now: Instant) -> Result<Buckets, LimitExceeded> {
+        let rates = [(self.per_second, Duration::from_secs(1)), (self.per_minute, Duration::from_secs(60))];
+        for (empty_at, (rate, period)) in buckets.iter_mut().zip(rates) {
+            let Some(rate) = rate else { continue };
+            let backlog = empty_at.saturating_duration_since(now);
+            if backlog > period.saturating_mul(self.burst_multiplier) {
+                return Err(LimitExceeded);
+            }
+            *empty_at = now + backlog + period / rate.get();
+        }
+        Ok(buckets)
+    }
+}
+
+impl RateLimiter {
+    /// Counts a request, unless it is refused.
+    pub(super) fn admit(&mut self, rates: Rates, client: IpAddr, now: Instant) -> Result<(), LimitExceeded> {
+        let known = self.current.remove(&client).or_else(|| self.previous.remove(&client));
+        if self.current.len() >= MAX_CLIENTS / 2 {
+            self.previous = std::mem::take(&mut self.current);
+        }
+
+        let buckets = self.current.entry(client).or_insert(known.unwrap_or([now; 2]));
+        *buckets = rates.add_request(*buckets, now)?;
+        Ok(())
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.current.len() + self.previous.len()
+    }
+}

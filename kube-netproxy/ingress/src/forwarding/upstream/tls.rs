@@ -1,0 +1,30 @@
+//! TLS connections to endpoints. As in ingress-nginx, their certificates are not verified by default, since
+//! pods rarely have a verifiable one.
+
+use std::sync::Arc;
+
+use kube_api_dial::Verifier;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::BoxError;
+use crate::backends::validation::ServerValidation;
+
+/// Performs the TLS handshake with an endpoint. An empty `name` sends no SNI.
+pub(super) async fn connect(
+    stream: TcpStream,
+    name: &str,
+    validation: Option<&Arc<ServerValidation>>,
+    alpn: Option<&str>,
+) -> Result<TlsStream<TcpStream>, BoxError> {
+    let mut config = Verifier::insecure().client_config()?.with_no_client_auth();
+    if let Some(validation) = validation {
+        config.dangerous().set_certificate_verifier(validation.clone());
+    }
+    config.alpn_protocols = alpn.into_iter().map(Vec::from).collect();
+    let address = stream.peer_addr()?.ip();
+    let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| address.into());
+    Ok(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)
+}

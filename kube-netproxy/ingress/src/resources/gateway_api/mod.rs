@@ -1,0 +1,245 @@
+//! Gateway API types, limited to the fields that this proxy reads.
+
+mod policy;
+mod route;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::Resource;
+use kube_ctrl_informer::Key;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+pub(crate) use policy::{BackendTlsPolicySpec, SubjectAltName};
+pub(crate) use route::{
+    BackendRef, Cors, Fraction, GrpcMatch, GrpcRouteSpec, GrpcRule, HeaderModifier, HttpMatch,
+    HttpRouteFilter, HttpRouteSpec, HttpRule, NameValueMatch, PathModifier, RequestMirror, RequestRedirect,
+    TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
+};
+
+/// The Gateway API's API group.
+pub(crate) const GROUP: &str = "gateway.networking.k8s.io";
+
+/// The `spec` of a Gateway API kind, with the kind's names.
+pub(crate) trait GatewayApiSpec:
+    Debug + Clone + Default + DeserializeOwned + Send + Sync + 'static
+{
+    const KIND: &'static str;
+    const PLURAL: &'static str;
+    const SHORT_NAMES: &'static [&'static str];
+    /// The versions of the standard channel, beginning with [`Self::VERSION`].
+    const SERVED_VERSIONS: &'static [&'static str];
+    /// The version that is stored, and that the proxy reads.
+    const VERSION: &'static str = Self::SERVED_VERSIONS[0];
+}
+
+/// A Gateway API object with a typed `spec` and an untyped `status`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(bound = "S: GatewayApiSpec")]
+pub(crate) struct GatewayApiObject<S> {
+    #[serde(default)]
+    pub(crate) metadata: ObjectMeta,
+    #[serde(default)]
+    pub(crate) spec: S,
+    #[serde(default)]
+    pub(crate) status: Value,
+}
+
+pub(crate) type BackendTlsPolicy = GatewayApiObject<BackendTlsPolicySpec>;
+pub(crate) type ListenerSet = GatewayApiObject<ListenerSetSpec>;
+
+impl<S: GatewayApiSpec> Resource for GatewayApiObject<S> {
+    type DynamicType = ();
+    type Scope = NamespaceResourceScope;
+
+    fn kind((): &()) -> Cow<'_, str> {
+        S::KIND.into()
+    }
+
+    fn group((): &()) -> Cow<'_, str> {
+        GROUP.into()
+    }
+
+    fn version((): &()) -> Cow<'_, str> {
+        S::VERSION.into()
+    }
+
+    fn plural((): &()) -> Cow<'_, str> {
+        S::PLURAL.into()
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
+
+/// Implements `GatewayApiSpec` for each spec type, with its kind, plural, versions and short names.
+macro_rules! kinds {
+    ($($spec:ident: $kind:literal, $plural:literal, $versions:expr, $short:expr;)*) => {
+        $(impl GatewayApiSpec for $spec {
+            const KIND: &'static str = $kind;
+            const PLURAL: &'static str = $plural;
+            const SHORT_NAMES: &'static [&'static str] = &$short;
+            const SERVED_VERSIONS: &'static [&'static str] = &$versions;
+        })*
+    };
+}
+
+kinds! {
+    GatewayClassSpec: "GatewayClass", "gatewayclasses", ["v1", "v1beta1"], ["gc"];
+    GatewaySpec: "Gateway", "gateways", ["v1", "v1beta1"], ["gtw"];
+    ListenerSetSpec: "ListenerSet", "listenersets", ["v1"], ["lset"];
+    HttpRouteSpec: "HTTPRoute", "httproutes", ["v1", "v1beta1"], [];
+    GrpcRouteSpec: "GRPCRoute", "grpcroutes", ["v1"], [];
+    TlsRouteSpec: "TLSRoute", "tlsroutes", ["v1"], [];
+    TcpRouteSpec: "TCPRoute", "tcproutes", ["v1"], [];
+    UdpRouteSpec: "UDPRoute", "udproutes", ["v1"], [];
+    ReferenceGrantSpec: "ReferenceGrant", "referencegrants", ["v1beta1", "v1"], ["refgrant"];
+    BackendTlsPolicySpec: "BackendTLSPolicy", "backendtlspolicies", ["v1"], ["btlspolicy"];
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct GatewayClassSpec {
+    pub(crate) controller_name: String,
+    pub(crate) parameters_ref: Option<Value>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct GatewaySpec {
+    pub(crate) gateway_class_name: String,
+    pub(crate) listeners: Vec<Listener>,
+    pub(crate) addresses: Vec<GatewayAddress>,
+    pub(crate) infrastructure: Infrastructure,
+    tls: Value,
+}
+
+impl GatewaySpec {
+    /// Whether `tls.frontend` requires client certificates on `port`.
+    pub(crate) fn validates_clients(&self, port: u32) -> bool {
+        let frontend = &self.tls["frontend"];
+        let per_port =
+            frontend["perPort"].as_array().into_iter().flatten().find(|entry| entry["port"] == port);
+        !per_port.map_or(&frontend["default"], |per_port| &per_port["tls"])["validation"].is_null()
+    }
+
+    pub(crate) fn has_parameters(&self) -> bool {
+        self.infrastructure.parameters_ref.is_some()
+    }
+
+    pub(crate) fn has_client_certificate(&self) -> bool {
+        !self.tls["backend"]["clientCertificateRef"].is_null()
+    }
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Infrastructure {
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) annotations: BTreeMap<String, String>,
+    parameters_ref: Option<Value>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct ListenerSetSpec {
+    pub(crate) parent_ref: GatewayObjectReference,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct GatewayAddress {
+    #[serde(rename = "type")]
+    pub(crate) kind: Option<String>,
+    pub(crate) value: String,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Listener {
+    pub(crate) name: String,
+    pub(crate) hostname: Option<String>,
+    pub(crate) port: u32,
+    pub(crate) protocol: String,
+    pub(crate) tls: Option<ListenerTlsConfig>,
+    pub(crate) allowed_routes: AllowedRoutes,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct ListenerTlsConfig {
+    pub(crate) mode: Option<String>,
+    pub(crate) certificate_refs: Vec<GatewayObjectReference>,
+    pub(crate) frontend_validation: Value,
+    pub(crate) options: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct AllowedRoutes {
+    pub(crate) namespaces: AllowedNamespaces,
+    pub(crate) kinds: Vec<RouteGroupKind>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct AllowedNamespaces {
+    pub(crate) from: Option<String>,
+    pub(crate) selector: Option<LabelSelector>,
+}
+
+/// An entry of a listener's `allowedRoutes.kinds`.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct RouteGroupKind {
+    pub(crate) group: Option<String>,
+    pub(crate) kind: String,
+}
+
+/// A reference to another object, by group, kind, namespace and name.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct GatewayObjectReference {
+    pub(crate) group: Option<String>,
+    pub(crate) kind: Option<String>,
+    pub(crate) name: String,
+    pub(crate) namespace: Option<String>,
+}
+
+impl GatewayObjectReference {
+    /// Returns the key of a parent, if it has this Gateway API kind. `namespace` is the referrer's.
+    pub(crate) fn gateway_api_key(&self, kind: &str, namespace: &str) -> Option<Key> {
+        let is_kind = self.group.as_deref().unwrap_or(GROUP) == GROUP
+            && self.kind.as_deref().unwrap_or(GatewaySpec::KIND) == kind;
+        is_kind.then(|| Key::new(self.namespace.as_deref().unwrap_or(namespace), &self.name))
+    }
+}
+
+/// A reference to an object or one of its sections: a route's parent, or a policy's target.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct ParentReference {
+    pub(crate) section_name: Option<String>,
+    pub(crate) port: Option<u32>,
+    #[serde(flatten)]
+    pub(crate) object: GatewayObjectReference,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReferenceGrantSpec {
+    /// The kinds and namespaces whose objects this ReferenceGrant allows to refer to `to`.
+    pub(crate) from: Vec<GatewayObjectReference>,
+    /// The objects that may be referenced. An empty name means all objects of the kind.
+    pub(crate) to: Vec<GatewayObjectReference>,
+}

@@ -1,0 +1,21 @@
+//! The result of compiling the Gateway API objects.
+
+use super::readiness::PendingListener;
+use super::service::GatewayService;
+use super::status::StatusUpdate;
+use super::table::GatewayRoutingTables;
+use crate::routing::ownership::{HostClaim, HostClaimCertificate};
+
+/// The state computed from the Gateway API objects: routing tables, claims on host names, certificates,
+/// status updates and Gateway Services.
+#[derive(Debug, Default)]
+pub(crate) struct GatewayDesiredState {
+    pub(crate) tables: GatewayRoutingTables,
+    /// The host names that listeners and routes claim on the sockets shared by all Gateways and Ingresses.
+    pub(crate) claims: Vec<HostClaim>,
+    /// The certificates of listeners on the shared HTTPS socket.
+    pub(crate) certificates: Vec<HostClaimCertificate>,
+    pub(crate) statuses: Vec<StatusUpdate>,
+    pub(crate) services: Vec<GatewayService>,
+    pub(crate) pending: Vec<PendingListener>,
+}

@@ -1,0 +1,136 @@
+//! The Gateway routing tables, which find the rule that matches a request.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use super::rule::{RequestAttributes, RouteRule, RulePrecedence};
+use super::stream_table::{StreamListener, StreamRoute};
+use crate::protocol::host::matching_host_keys;
+use crate::protocol::listener_key::ListenerKey;
+use crate::protocol::path::path_interpretations;
+
+/// The rules of all Gateways, keyed by socket and by Gateway namespace.
+#[derive(Debug, Default)]
+pub(crate) struct GatewayRoutingTables(BTreeMap<ListenerKey, HashMap<String, RulesByListenerHostname>>);
+
+/// Rules keyed by listener hostname. A wildcard is stored without its `*`, and a missing hostname as the
+/// empty string.
+#[derive(Debug, Default)]
+pub(super) struct RulesByListenerHostname {
+    /// All listeners, with their HTTP rules.
+    listeners: HashMap<String, RulesByHost>,
+    /// The TLS, TCP and UDP listeners among them.
+    streams: HashMap<String, StreamListener>,
+}
+
+/// Rules keyed by route hostname, in order of precedence.
+type RulesByHost = HashMap<String, Vec<(RulePrecedence, Arc<RouteRule>)>>;
+
+/// Returns the intersection of a listener's and a route's hostname. An empty hostname matches all hosts.
+pub(super) fn intersect_hostnames(listener: &str, route: &str) -> Option<String> {
+    let covers = |wide: &str, narrow: &str| {
+        wide.is_empty() || wide == narrow || (wide.starts_with('.') && narrow.ends_with(wide))
+    };
+    match () {
+        () if covers(listener, route) => Some(route.to_owned()),
+        () if covers(route, listener) => Some(listener.to_owned()),
+        () => None,
+    }
+}
+
+impl RulesByListenerHostname {
+    /// Registers a listener, so that less specific listeners do not serve its hosts.
+    pub(super) fn add_listener(&mut self, listener: &str) {
+        self.listeners.entry(listener.to_owned()).or_default();
+    }
+
+    /// Registers a listener that fails all of its requests.
+    pub(super) fn add_failing_listener(&mut self, listener: &str) {
+        let rule = RouteRule::fail_closed();
+        self.add(listener, listener, rule.precedence(None, String::new()), Arc::new(rule));
+    }
+
+    pub(super) fn add(
+        &mut self,
+        listener: &str,
+        host: &str,
+        precedence: RulePrecedence,
+        rule: Arc<RouteRule>,
+    ) {
+        let rules =
+            self.listeners.entry(listener.to_owned()).or_default().entry(host.to_owned()).or_default();
+        // Rules with equal precedence keep their order within the route.
+        let index = rules.partition_point(|(other, _)| *other <= precedence);
+        rules.insert(index, (precedence, rule));
+    }
+
+    pub(super) fn stream_listener(&mut self, listener: &str) -> &mut StreamListener {
+        self.streams.entry(listener.to_owned()).or_default()
+    }
+
+    /// Returns the hostname of the most specific listener for a host.
+    fn listener_for<'h>(&self, host: &'h str) -> Option<&'h str> {
+        matching_host_keys(host).find(|name| self.listeners.contains_key(*name))
+    }
+
+    /// Whether a request's host belongs to another listener than the server name of its connection.
+    fn is_misdirected(&self, request: &RequestAttributes<'_>) -> bool {
+        let Some(server_name) = request.server_name.filter(|name| *name != request.host) else {
+            return false;
+        };
+        self.listener_for(request.host)
+            .is_some_and(|listener| Some(listener) != self.listener_for(server_name))
+    }
+
+    fn find(&self, request: &RequestAttributes<'_>) -> Option<Arc<RouteRule>> {
+        let hosts = matching_host_keys(request.host).find_map(|name| self.listeners.get(name))?;
+        let mut rules = matching_host_keys(request.host).filter_map(|name| hosts.get(name)).flatten();
+        rules.find(|(_, rule)| rule.matches(request)).map(|(_, rule)| rule.clone())
+    }
+}
+
+impl GatewayRoutingTables {
+    pub(super) fn table_mut(
+        &mut self,
+        listener_key: &ListenerKey,
+        namespace: &str,
+    ) -> &mut RulesByListenerHostname {
+        self.0.entry(listener_key.clone()).or_default().entry(namespace.to_owned()).or_default()
+    }
+
+    /// Finds the route rule for a request. A rule with unsupported features rejects its requests, so it also
+    /// matches the normalized request path: an unusual spelling must not bypass it.
+    pub(crate) fn find(
+        &self,
+        listener_key: &ListenerKey,
+        namespace: &str,
+        request: &RequestAttributes<'_>,
+    ) -> Option<Arc<RouteRule>> {
+        let table = self.0.get(listener_key)?.get(namespace)?;
+        let closed = |path: &String| {
+            table.find(&RequestAttributes { path, ..*request }).filter(|rule| rule.action.fails_closed)
+        };
+        let rule = path_interpretations(request.path).iter().find_map(closed).or_else(|| table.find(request));
+        // On the shared socket, a request that no rule matches may still be meant for an Ingress.
+        if table.is_misdirected(request) && (rule.is_some() || listener_key.gateway.is_some()) {
+            return Some(Arc::new(RouteRule::misdirected()));
+        }
+        rule
+    }
+
+    /// Whether a dedicated socket has TLS, TCP or UDP listeners.
+    pub(crate) fn has_stream_listeners(&self, listener_key: &ListenerKey) -> bool {
+        self.dedicated_table(listener_key).is_some_and(|table| !table.streams.is_empty())
+    }
+
+    /// Finds the route for a connection or UDP flow on a dedicated socket. `server_name` is empty without SNI.
+    pub(crate) fn find_stream(&self, listener_key: &ListenerKey, server_name: &str) -> StreamRoute {
+        let Some(table) = self.dedicated_table(listener_key) else { return StreamRoute::Refused };
+        let Some(listener) = table.listener_for(server_name) else { return StreamRoute::Refused };
+        table.streams.get(listener).map_or(StreamRoute::Http, |listener| listener.find(server_name))
+    }
+
+    fn dedicated_table(&self, listener_key: &ListenerKey) -> Option<&RulesByListenerHostname> {
+        self.0.get(listener_key)?.get(&listener_key.gateway.as_ref()?.namespace)
+    }
+}

@@ -1,0 +1,94 @@
+//! Finds the Ingress or Gateway rule for a request.
+
+use std::sync::Arc;
+
+use super::gateway::{GatewayRoutingTables, RequestAttributes, RouteRule};
+use super::ownership::{AliasKind, NamespaceRouteSet};
+use super::routes::{IngressRuleBackend, Routes};
+use crate::annotations::access::IngressAccessRules;
+use crate::protocol::listener_key::ListenerKey;
+use crate::protocol::request_target::RequestTarget;
+
+/// The Gateway rule or Ingress target that matches a request.
+pub(crate) enum RouteMatch {
+    Gateway(Arc<RouteRule>),
+    Ingress(IngressMatch),
+    /// A redirect to this host (`from-to-www-redirect`).
+    Redirect(Arc<str>),
+}
+
+/// An Ingress rule, with all access rules that the request must pass.
+pub(crate) struct IngressMatch {
+    pub(crate) target: IngressRuleBackend,
+    pub(crate) guards: Vec<Arc<IngressAccessRules>>,
+    /// The rule's host, if the request names an alias of it.
+    aliased_host: Option<Arc<str>>,
+}
+
+impl RouteMatch {
+    /// Finds the route for a request. On a Gateway's dedicated address only its own routes apply; on the
+    /// shared address the routes of the namespace that owns the host name come first.
+    pub(crate) fn find(
+        gateways: &GatewayRoutingTables,
+        ingresses: &Routes,
+        listener_key: &ListenerKey,
+        attributes: &RequestAttributes<'_>,
+    ) -> Option<Self> {
+        if let Some(gateway) = &listener_key.gateway {
+            return gateways.find(listener_key, &gateway.namespace, attributes).map(Self::Gateway);
+        }
+        let Some(alias) = ingresses.alias(attributes.host) else {
+            return Self::find_shared(gateways, ingresses, listener_key, attributes);
+        };
+        if alias.kind == AliasKind::Redirect {
+            return Some(Self::Redirect(alias.host.clone()));
+        }
+
+        // A Gateway's routes keep their precedence, but are served only under the names that it allows.
+        let attributes = RequestAttributes { host: &alias.host, ..*attributes };
+        let Self::Ingress(matched) = Self::find_shared(gateways, ingresses, listener_key, &attributes)?
+        else {
+            return None;
+        };
+        Some(Self::Ingress(IngressMatch { aliased_host: Some(alias.host.clone()), ..matched }))
+    }
+
+    fn find_shared(
+        gateways: &GatewayRoutingTables,
+        ingresses: &Routes,
+        listener_key: &ListenerKey,
+        attributes: &RequestAttributes<'_>,
+    ) -> Option<Self> {
+        let RequestAttributes { host, path, .. } = *attributes;
+        let with_guards = |target| Self::Ingress(IngressMatch::new(target, ingresses.guards(host, path)));
+        let matched = ingresses.candidates(host).find_map(|candidate| match candidate {
+            NamespaceRouteSet::Gateways(namespace) => {
+                gateways.find(listener_key, namespace, attributes).map(Self::Gateway)
+            }
+            NamespaceRouteSet::Ingresses(namespaces) => {
+                let app_root = ingresses.app_root(namespaces, host, path);
+                app_root.or_else(|| ingresses.target(namespaces, host, path)).map(with_guards)
+            }
+        });
+        matched.or_else(|| ingresses.fallback(host).map(with_guards))
+    }
+}
+
+impl IngressMatch {
+    /// Adds the target's own access rules to `guards`, if it is a fallback whose host the request does not name.
+    fn new(target: &IngressRuleBackend, mut guards: Vec<Arc<IngressAccessRules>>) -> Self {
+        let missing = target.guard.as_ref().filter(|own| !guards.iter().any(|guard| Arc::ptr_eq(guard, own)));
+        guards.extend(missing.cloned());
+        Self { target: target.clone(), guards, aliased_host: None }
+    }
+
+    /// Whether the request can go straight to the rule's backend.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.guards.is_empty() && self.target.options.is_none() && self.target.canary.is_none()
+    }
+
+    /// Returns the host that the access rules were written for.
+    pub(crate) fn host<'m>(&'m self, requested: &'m RequestTarget) -> &'m str {
+        self.aliased_host.as_deref().unwrap_or(requested.authority.host())
+    }
+}

@@ -1,0 +1,52 @@
+//! Resolves the Services that an Ingress names.
+
+use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
+
+use crate::backends::backend::Backend;
+use crate::backends::external_name::external_name_backend;
+use crate::backends::lookups::ServiceLookups;
+use crate::resources::events::WarningEvent;
+use crate::resources::service::is_tcp;
+
+/// Resolves Services of one namespace to backends, and records the problems.
+pub(super) struct ServiceResolver<'r> {
+    pub(super) namespace: &'r str,
+    pub(super) lookups: &'r ServiceLookups<'r>,
+    pub(super) problems: &'r mut Vec<WarningEvent>,
+}
+
+impl ServiceResolver<'_> {
+    pub(super) fn resolve_first_port(&mut self, name: &str) -> Backend {
+        let (service, _) = (self.lookups.find)(self.namespace, name);
+        let mut ports =
+            service.iter().flat_map(|service| &service.spec).flat_map(|spec| spec.ports.iter().flatten());
+        let port = ports
+            .find(|port| is_tcp(port))
+            .map(|port| ServiceBackendPort { number: Some(port.port), name: None });
+        self.resolve(&IngressServiceBackend { name: name.to_owned(), port })
+    }
+
+    pub(super) fn resolve(&mut self, reference: &IngressServiceBackend) -> Backend {
+        let (service, slices) = (self.lookups.find)(self.namespace, &reference.name);
+        let mut backend = Backend::from_service(self.namespace, reference, service.as_deref(), &slices);
+        let mut cause = "it has no such TCP port";
+        if let Some((external, refused)) =
+            service.as_ref().and_then(|service| external_name_backend(service, reference, self.lookups))
+        {
+            let name = std::mem::replace(&mut backend, external).name;
+            let describe = |cause| format!("the external name of Service {name} is not called: {cause}");
+            self.problems
+                .extend(refused.map(|cause| WarningEvent::new("DestinationRefused", describe(cause))));
+            backend.name = name;
+            cause = "its external name is no Service with that TCP port";
+        }
+        if !backend.has_port {
+            let message = match service {
+                Some(_) => format!("Service {} not found: {cause}", backend.name),
+                None => format!("Service {}/{} not found", self.namespace, reference.name),
+            };
+            self.problems.push(WarningEvent::new("ServiceNotFound", message));
+        }
+        backend
+    }
+}

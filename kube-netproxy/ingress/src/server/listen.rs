@@ -1,0 +1,160 @@
+//! Accepts client connections and distributes them over the runtimes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::client_connection::ClientConnection;
+use super::forward::RequestForwarder;
+use super::relay::{RelayLimits, TcpRelay, UdpRelay};
+use super::tls_acceptor::TlsAcceptor;
+use crate::config::Config;
+use crate::forwarding::client_info::ClientConnectionState;
+use crate::forwarding::connection_limiter::ConnectionLimiter;
+use crate::forwarding::upstream::ConnectionPool;
+use crate::metrics::Metrics;
+use crate::protocol::listener_key::{ListenerKey, SocketProtocol};
+use crate::routing::certificates::CertificateResolver;
+use crate::server::connection::detect_dead_clients;
+
+/// The state shared by all listeners and client connections.
+pub(crate) struct ProxyServer {
+    pub(crate) forwarder: Arc<RequestForwarder>,
+    pub(crate) tasks: TaskTracker,
+    metrics: Metrics,
+    limiter: Arc<ConnectionLimiter>,
+    /// Relayed connections cannot be evicted, so they get only half of the connection limit.
+    relayed_connections: RelayLimits,
+    udp_flows: RelayLimits,
+    /// The runtimes that serve connections, each with its own upstream connection pool. Never empty.
+    workers: Vec<(Handle, Arc<ConnectionPool>)>,
+    /// Number of accepted connections, used to pick the next runtime round-robin.
+    accepted: AtomicUsize,
+}
+
+impl ProxyServer {
+    /// Creates a server. If `runtimes` is empty, connections run on the caller's runtime.
+    pub(crate) fn new(config: &Config, metrics: Metrics, runtimes: &[Handle]) -> Self {
+        let pools = ConnectionPool::with_shared_limit(config, runtimes.len().max(1));
+        let runtimes = runtimes.iter().cloned().chain(runtimes.is_empty().then(Handle::current));
+        Self {
+            forwarder: Arc::new(RequestForwarder::new(config.clone())),
+            tasks: TaskTracker::new(),
+            metrics,
+            limiter: ConnectionLimiter::new(config.connections),
+            relayed_connections: RelayLimits::new(config.connections / 2),
+            udp_flows: RelayLimits::new(config.connections / 4),
+            workers: runtimes.zip(pools).collect(),
+            accepted: AtomicUsize::new(0),
+        }
+    }
+
+    /// Accepts connections on `listener` until `shutdown`, after which its connections take no further requests.
+    pub(crate) fn spawn_listener(
+        self: &Arc<Self>,
+        listener: TcpListener,
+        listener_key: ListenerKey,
+        certificates: &Arc<CertificateResolver>,
+        shutdown: CancellationToken,
+    ) {
+        let tls = match (listener_key.protocol == SocketProtocol::Tls)
+            .then(|| TlsAcceptor::new(certificates.clone()))
+            .transpose()
+        {
+            Ok(tls) => tls,
+            Err(error) => {
+                tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
+                return;
+            }
+        };
+        if let Err(error) = detect_dead_clients(&listener, self.forwarder.config.idle_timeout) {
+            tracing::warn!(%error, "failed to enable TCP keepalive for the ingress's clients");
+        }
+        let may_relay = listener_key.gateway.is_some() && listener_key.protocol != SocketProtocol::Http;
+        let relay = may_relay.then(|| {
+            Arc::new(TcpRelay::new(self.relayed_connections.for_socket(), tls.as_ref(), shutdown.clone()))
+        });
+        let server = self.clone();
+        self.tasks.spawn(async move {
+            while let Some(accepted) = shutdown
+                .run_until_cancelled(server.accept(
+                    &listener,
+                    &listener_key,
+                    tls.clone(),
+                    relay.clone(),
+                    &shutdown,
+                ))
+                .await
+            {
+                if let Err(error) = accepted {
+                    // `accept` usually fails because of the file descriptor limit, so back off until other
+                    // connections have closed.
+                    tracing::debug!(%error, "failed to accept connection");
+                    sleep(Duration::from_millis(50)).await;
+                }
+            }
+        });
+    }
+
+    /// Relays the datagrams of `socket` on the next runtime until `shutdown`.
+    pub(crate) fn spawn_udp_listener(
+        &self,
+        socket: UdpSocket,
+        listener_key: ListenerKey,
+        shutdown: CancellationToken,
+    ) -> std::io::Result<()> {
+        let _runtime_guard = self.next_worker().0.enter();
+        let socket = UdpSocket::from_std(socket.into_std()?)?;
+        let relay = UdpRelay::new(socket, listener_key, self.forwarder.clone(), self.udp_flows.for_socket());
+        self.tasks.spawn(shutdown.run_until_cancelled_owned(relay.run()));
+        Ok(())
+    }
+
+    fn next_worker(&self) -> &(Handle, Arc<ConnectionPool>) {
+        &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()]
+    }
+
+    /// Accepts one connection and spawns it on the next runtime, round-robin.
+    async fn accept(
+        &self,
+        listener: &TcpListener,
+        listener_key: &ListenerKey,
+        tls: Option<TlsAcceptor>,
+        relay: Option<Arc<TcpRelay>>,
+        shutdown: &CancellationToken,
+    ) -> std::io::Result<()> {
+        let (stream, peer) = listener.accept().await?;
+        let shutdown = shutdown.child_token();
+        // Wait for a permit under the connection limit; further connections stay in the listen backlog
+        // meanwhile. The permit is acquired after accepting, since otherwise every idle listener would hold
+        // one.
+        let permit = self.limiter.acquire(shutdown.clone()).await;
+        let (runtime, pool) = self.next_worker();
+        let client_info = Arc::new(ClientConnectionState::new(
+            peer,
+            listener_key.clone(),
+            pool.clone(),
+            &self.metrics,
+            permit,
+        ));
+        let connection = ClientConnection { forwarder: self.forwarder.clone(), client_info, shutdown };
+        // Enter the target runtime, so that the socket is registered with its I/O driver.
+        let _runtime_guard = runtime.enter();
+        self.tasks.spawn(connection.serve(TcpStream::from_std(stream.into_std()?)?, tls, relay));
+        Ok(())
+    }
+
+    /// Periodically closes idle upstream connections. Never returns.
+    pub(crate) async fn sweep_pools(&self) {
+        loop {
+            sleep(ConnectionPool::SWEEP_INTERVAL).await;
+            self.workers.iter().for_each(|(_, pool)| pool.sweep());
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Relays the datagrams of a UDP listener.
+
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube_api_dial::host_network;
+use tokio::net::UdpSocket;
+use tokio::time::interval;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::RelayLimits;
+use super::activity::LastActivity;
+use super::limits::RelayPermit;
+use crate::forwarding::upstream::BoxError;
+use crate::protocol::listener_key::ListenerKey;
+use crate::routing::gateway::{StreamRoute, StreamRule};
+use crate::server::forward::RequestForwarder;
+
+const MAX_DATAGRAM: usize = 65_535;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// At the limit, one in this many flows is evicted at once, so that a flood does not sort them for each datagram.
+const EVICTED_SHARE: usize = 8;
+
+/// A UDP listener's socket, and the flow of each client address.
+pub(crate) struct UdpRelay {
+    socket: Arc<UdpSocket>,
+    key: ListenerKey,
+    forwarder: Arc<RequestForwarder>,
+    limits: RelayLimits,
+    flows: HashMap<SocketAddr, Flow>,
+}
+
+/// The datagrams between one client address and one endpoint.
+struct Flow {
+    endpoint: SocketAddr,
+    upstream: Arc<UdpSocket>,
+    activity: Arc<LastActivity>,
+    replies: AbortOnDropHandle<()>,
+    _permit: RelayPermit,
+}
+
+impl UdpRelay {
+    pub(crate) fn new(
+        socket: UdpSocket,
+        key: ListenerKey,
+        forwarder: Arc<RequestForwarder>,
+        limits: RelayLimits,
+    ) -> Self {
+        Self { socket: Arc::new(socket), key, forwarder, limits, flows: HashMap::new() }
+    }
+
+    /// Relays datagrams. Never returns.
+    pub(crate) async fn run(mut self) {
+        let mut buffer = vec![0; MAX_DATAGRAM];
+        let mut sweeps = interval(SWEEP_INTERVAL);
+        loop {
+            tokio::select! {
+                received = self.socket.recv_from(&mut buffer) => {
+                    let Ok((length, client)) = received else { continue };
+                    if let Err(error) = self.forward(client, &buffer[..length]).await {
+                        tracing::debug!(%client, %error, "dropped a datagram");
+                        self.flows.remove(&client);
+                    }
+                }
+                _ = sweeps.tick() => self.flows.retain(|_, flow| !flow.replies.is_finished()),
+            }
+        }
+    }
+
+    async fn forward(&mut self, client: SocketAddr, datagram: &[u8]) -> Result<(), BoxError> {
+        let route = self.forwarder.rules.read().0.find_stream(&self.key, "");
+        let StreamRoute::Relay(rule) = route else { return Err("no route matches".into()) };
+        let is_current = |flow: &Flow| !flow.replies.is_finished() && rule.has_endpoint(flow.endpoint);
+        let flow = match self.flows.remove(&client).filter(is_current) {
+            Some(flow) => flow,
+            None => self.open_flow(client, &rule).await?,
+        };
+        flow.activity.touch();
+        flow.upstream.send(datagram).await?;
+        self.flows.insert(client, flow);
+        Ok(())
+    }
+
+    async fn open_flow(&mut self, client: SocketAddr, rule: &StreamRule) -> Result<Flow, BoxError> {
+        let backend = rule.pick_backend().ok_or("the route has no valid backend")?;
+        let endpoint = backend.endpoints_from(None).next().ok_or("the service has no endpoints")?;
+        let permit = self.limits.try_acquire().or_else(|| {
+            self.evict_least_recently_used();
+            self.limits.try_acquire()
+        });
+        let permit = permit.ok_or("too many UDP flows")?;
+        let upstream = Arc::new(host_network::run_for(endpoint.ip(), connect(endpoint)).await?);
+        let activity = Arc::new(LastActivity::now());
+        let idle_timeout = self.forwarder.config.udp_idle_timeout;
+        let from = upstream.clone();
+        let to = self.socket.clone();
+        let tracked = activity.clone();
+        let replies = tokio::spawn(async move {
+            tokio::select! {
+                () = relay_replies(&from, &to, client, &tracked) => {}
+                () = tracked.idle_for(idle_timeout) => {}
+            }
+        });
+        Ok(Flow { endpoint, upstream, activity, replies: AbortOnDropHandle::new(replies), _permit: permit })
+    }
+
+    fn evict_least_recently_used(&mut self) {
+        let mut flows: Vec<_> =
+            self.flows.iter().map(|(client, flow)| (flow.activity.get(), *client)).collect();
+        flows.sort_unstable();
+        for (_, client) in &flows[..flows.len().div_ceil(EVICTED_SHARE)] {
+            self.flows.remove(client);
+        }
+    }
+}
+
+async fn connect(endpoint: SocketAddr) -> std::io::Result<UdpSocket> {
+    let any: IpAddr =
+        if endpoint.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(endpoint).await?;
+    Ok(socket)
+}
+
+/// Sends an endpoint's datagrams to the client, until receiving fails.
+async fn relay_replies(
+    upstream: &UdpSocket,
+    listener: &UdpSocket,
+    client: SocketAddr,
+    activity: &LastActivity,
+) {
+    while upstream.readable().await.is_ok() {
+        // Allocated for each datagram, since most flows are idle.
+        let mut datagram = Vec::with_capacity(MAX_DATAGRAM);
+        match upstream.try_recv_buf(&mut datagram) {
+            Ok(_) => {
+                activity.touch();
+                _ = listener.send_to(&datagram, client).await;
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            Err(_) => return,
+        }
+    }
+}
