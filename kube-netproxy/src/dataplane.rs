@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use async_trait::async_trait;
 use ipnet::IpNet;
 
-use crate::policy::PolicyRules;
+use crate::ruleset::PolicyRules;
 use crate::{Error, Result, Ruleset};
 
 /// Statistics of one dataplane sync.

@@ -15,7 +15,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{HealthCheck, ProxySyncStatus};
+use crate::compile::HealthCheck;
+use crate::status::ProxySyncStatus;
 
 /// Maximum number of concurrent connections, per Service and address.
 const MAX_CONNECTIONS: usize = 64;

@@ -1,12 +1,16 @@
 //! The Service proxy (kube-proxy), NetworkPolicy enforcement and cluster DNS for Kubernetes.
 //!
-//! Services and EndpointSlices are compiled to a [`Ruleset`], a plain value; a [`Dataplane`] applies the difference
-//! from the previous one in a single transaction. [`Proxy`] watches a cluster and does both continuously, and
-//! [`policy::Enforcer`] does the same for network policies.
-//!
 //! This crate does not allocate cluster IPs or node ports, create EndpointSlices, or connect pods to each
 //! other: that is the job of the API server, the controllers and the pod network. Ingresses and Gateways are
 //! in a separate crate, `kube-netproxy-ingress`.
+//!
+//! # Start here
+//! - [`Proxy`] watches a cluster and keeps a dataplane in sync with its Services, as a [`Config`] specifies.
+//! - A [`Dataplane`] applies the difference from the previous rules in a single transaction. Use [`Nftables`] or
+//!   [`Userspace`], or implement your own.
+//! - [`policy::Enforcer`] does for NetworkPolicies what the proxy does for Services.
+//! - [`dns::Dns`] serves cluster DNS.
+//! - [`compile()`] turns Services and EndpointSlices into a [`Ruleset`], a plain value, without a cluster:
 //!
 //! ```
 //! use kube_netproxy::{Config, compile};
@@ -26,15 +30,22 @@
 //! ```
 //!
 //! # Modules
-//! - `ruleset`: the rules for each Service address, and the journal of changes.
-//! - `compile`: pure compilation of Services and EndpointSlices to rules; [`Compiler`] does it incrementally.
-//! - `dataplane`: the backend trait. `nftables`: [`Nftables`], nftables over netlink. `userspace`: [`Userspace`], an
-//!   unprivileged socket proxy, which does not enforce network policies. `testing` (feature): an in-memory dataplane
-//!   and the conformance suite.
-//! - `driver`: [`Proxy`], the watch and sync loop; `health`: [`HealthPorts`]; `metrics`: [`Metrics`].
-//! - `settings`: [`Settings`], a `KubeProxyConfiguration`.
-//! - [`dns`]: cluster DNS; [`policy`]: NetworkPolicy evaluation and enforcement. Each is usable on its own.
-//! - `announce` (Linux): virtual IPs that move between the machines of a LAN, by ARP and NDP.
+//! Each module uses only those above it in this table, or beside it.
+//!
+//! | module | what belongs there |
+//! |---|---|
+//! | `error`, `config`, `settings` | [`Error`], [`Config`], and [`Settings`], a `KubeProxyConfiguration` |
+//! | `ruleset` | the compiled rules of Services and NetworkPolicies as plain values, and the journal of changes |
+//! | `compile` | pure compilation of Services and EndpointSlices to rules; [`Compiler`] does it incrementally |
+//! | `dataplane` | the backend trait |
+//! | `netlink`, `nftables` | [`Nftables`]: nftables over netlink, and clearing stale conntrack entries |
+//! | `userspace` | [`Userspace`]: an unprivileged socket proxy, which does not enforce network policies |
+//! | `testing` (feature) | an in-memory dataplane and the conformance suite |
+//! | `metrics`, `status`, `health` | [`Metrics`], [`ProxySyncStatus`], and [`HealthPorts`] for load balancers |
+//! | `service_watcher`, `trackers` | the watches of Services, EndpointSlices, the Node and ServiceCIDRs |
+//! | `driver` | [`Proxy`], the sync loop |
+//! | [`policy`], [`dns`] | NetworkPolicy evaluation and enforcement, and cluster DNS; each is usable on its own |
+//! | `announce` (Linux) | virtual IPs that move between the machines of a LAN, by ARP and NDP |
 
 #[cfg(target_os = "linux")]
 pub mod announce;
@@ -54,6 +65,7 @@ pub mod policy;
 mod ruleset;
 mod service_watcher;
 mod settings;
+mod status;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod trackers;
@@ -65,7 +77,7 @@ pub use self::FrontendAction as Target;
 pub use compile::{Compiler, HealthCheck, compile, compile_service};
 pub use config::Config;
 pub use dataplane::{Dataplane, SyncStats};
-pub use driver::{Proxy, ProxySyncStatus};
+pub use driver::Proxy;
 pub use error::{Error, Result};
 pub use health::HealthPorts;
 pub use metrics::Metrics;
@@ -76,6 +88,7 @@ pub use ruleset::{
     Protocol, Ruleset, ServiceRules, SourceRangeFilter, Version,
 };
 pub use settings::{ConntrackSettings, LocalTraffic, Mode, NodePorts, Settings};
+pub use status::ProxySyncStatus;
 pub use userspace::{Userspace, UserspaceConfig};
 
 // Dependencies whose types appear in the API.

@@ -9,26 +9,6 @@ use k8s_openapi::api::core::v1::Pod;
 use super::forward::{DnsForwarder, UpstreamQuery};
 use super::{Answer, Records};
 
-/// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
-///
-/// A pod in `shop` that resolves `db.other` first queries `db.other.shop.svc.cluster.local`. The response is a CNAME to
-/// the name at which its search would end, with that name's addresses. If it has none of the queried family, the response
-/// is empty. Names below a Service in the pod's own namespace are always taken literally.
-#[doc(alias = "autopath")]
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum AutopathMode {
-    /// Disables server-side search path resolution.
-    None,
-    /// Resolves the search path server-side only if it ends at a name in the cluster domain.
-    #[default]
-    Cluster,
-    /// Resolves the search path server-side for both cluster names and external names. A pod that queries
-    /// `db-0.app.shop.svc.cluster.local` while there is no Service `app` then gets the public `db-0.app`,
-    /// since the query looks like the first step of a search for that name.
-    All,
-}
-
 /// The result of walking a pod's search path through the cluster's domains.
 pub(super) enum SearchPathResult {
     Cluster(Name),

@@ -46,8 +46,7 @@ mod watches;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AutopathMode`")]
 pub use self::AutopathMode as Shortcuts;
-pub use autopath::AutopathMode;
-pub use config::Config;
+pub use config::{AutopathMode, Config};
 pub use driver::Dns;
 pub use metrics::Metrics;
 pub use records::{Answer, Records};

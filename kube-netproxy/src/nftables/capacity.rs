@@ -4,8 +4,7 @@
 //! takes two thirds of the kernel's time for 250,000 endpoints. A map with a declared size never grows: when
 //! it is full the kernel rejects the transaction, and the table is rebuilt.
 
-use super::diff::ServiceTableChange;
-use super::layout::map;
+use super::map;
 
 /// Minimum number of frontends (Service addresses and ports) for which the nftables maps get a fixed size.
 const MIN_FRONTENDS: usize = 4096;
@@ -20,17 +19,8 @@ pub(super) struct MapCapacity {
 }
 
 impl MapCapacity {
-    /// Computes the map sizes for a new table with the given contents. Returns `None` if the table has too
-    /// few Service addresses and ports to need fixed sizes.
-    pub(super) fn for_changes(changes: &[ServiceTableChange]) -> Option<Self> {
-        let mut frontends = 0;
-        let mut endpoints = 0;
-        for change in changes {
-            let ServiceTableChange::Frontend(_, Some(desired)) = change else { continue };
-            let targets = std::iter::once(&desired.frontend.target).chain(&desired.frontend.local);
-            frontends += 1;
-            endpoints += targets.map(|target| target.backends().len().max(1)).sum::<usize>();
-        }
+    /// Computes the map sizes for a new table. Returns `None` if it has too few frontends to need fixed sizes.
+    pub(super) fn new(frontends: usize, endpoints: usize) -> Option<Self> {
         (frontends >= MIN_FRONTENDS)
             .then_some(Self { frontends: frontends * GROWTH_FACTOR, endpoints: endpoints * GROWTH_FACTOR })
     }

@@ -4,7 +4,8 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::expr::{DynsetOp, Expr, as_mark, lookup_number};
-use super::layout::{TableLayout, map};
+use super::layout::TableLayout;
+use super::map;
 
 /// The index in the `endpoints` map at which a Service's node-local endpoints start, for external traffic.
 /// The endpoints for in-cluster traffic start at zero.

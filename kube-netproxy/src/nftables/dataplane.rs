@@ -15,7 +15,7 @@ use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTabl
 use super::object::{POLICY_TABLE, TABLE};
 use super::policy::PolicyTable;
 use crate::netlink::{NetfilterSocket, NftablesMonitor};
-use crate::policy::PolicyRules;
+use crate::ruleset::PolicyRules;
 use crate::{
     Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, SyncStats, Version,
 };

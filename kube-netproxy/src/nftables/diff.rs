@@ -13,7 +13,8 @@ use super::element::{
     DispatchTarget, EncodedElements, MapElement, encode_address, encode_chain, encode_hairpin,
 };
 use super::expr::Verdict;
-use super::layout::{TableLayout, map};
+use super::layout::TableLayout;
+use super::map;
 use super::object::{NftMessageType, TABLE, TableWriter};
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade};
 
@@ -166,7 +167,7 @@ impl ServiceTable {
         // A table without Service chains or hairpin entries only blocks the Service CIDRs, so it can be
         // recreated without losing state.
         let is_unused = self.chains.is_empty() && self.hairpin.is_empty();
-        let capacity = is_unused.then(|| MapCapacity::for_changes(desired)).flatten();
+        let capacity = is_unused.then(|| map_capacity(desired)).flatten();
         if !self.exists || capacity.is_some() {
             if desired.is_empty() && !self.layout.has_service_cidrs() {
                 return ElementChangeCount::default();
@@ -468,4 +469,17 @@ impl TransactionPlan {
             self.added(map).push(|out| encode_chain(number, Some(&target), out));
         }
     }
+}
+
+/// Computes the map sizes for a new table with the given contents.
+fn map_capacity(changes: &[ServiceTableChange]) -> Option<MapCapacity> {
+    let mut frontends = 0;
+    let mut endpoints = 0;
+    for change in changes {
+        let ServiceTableChange::Frontend(_, Some(desired)) = change else { continue };
+        let targets = std::iter::once(&desired.frontend.target).chain(&desired.frontend.local);
+        frontends += 1;
+        endpoints += targets.map(|target| target.backends().len().max(1)).sum::<usize>();
+    }
+    MapCapacity::new(frontends, endpoints)
 }

@@ -5,7 +5,8 @@ use kube_netproxy_netlink::attribute::AttributeWriter;
 use kube_netproxy_netlink::expr::{Verdict, encode_data, encode_verdict};
 
 use super::chain::ServiceChain;
-use super::layout::{address_bytes, map};
+use super::layout::address_bytes;
+use super::map;
 use super::object::{NftMessageType, TableWriter};
 use crate::{Backend, FrontendKey};
 

@@ -5,25 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use super::expr::{AddressField, Expr, Register, Verdict, lookup_number};
+use super::map;
 use super::object::{BaseChainHook, MapSpec, hooks};
 use crate::{Config, Family};
-
-/// Names of the maps and sets. Like chain names, they avoid `nft` keywords, since `nft` could not list them
-/// otherwise.
-pub(super) mod map {
-    pub(in crate::nftables) const SERVICES: &str = "services";
-    pub(in crate::nftables) const CHAINS: &str = "steps";
-    pub(in crate::nftables) const TARGETS: &str = "targets";
-    pub(in crate::nftables) const INSIDE: &str = "inside";
-    pub(in crate::nftables) const OUTSIDE: &str = "outside";
-    pub(in crate::nftables) const ENDPOINTS: &str = "endpoints";
-    pub(in crate::nftables) const MEMBERS: &str = "members";
-    pub(in crate::nftables) const AFFINITY: &str = "affinity";
-    pub(in crate::nftables) const HAIRPIN: &str = "hairpin";
-    pub(in crate::nftables) const ADDRESSES: &str = "addresses";
-    pub(in crate::nftables) const GUARDED: &str = "guarded";
-    pub(in crate::nftables) const SOURCES: &str = "sources";
-}
 
 /// `RTN_LOCAL`: the address belongs to this host.
 const RTN_LOCAL: u32 = 2;

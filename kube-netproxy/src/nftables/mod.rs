@@ -39,6 +39,7 @@ mod diff;
 mod element;
 mod expr;
 mod layout;
+mod map;
 mod object;
 mod policy;
 

@@ -7,7 +7,7 @@ pub(super) use kube_netproxy_netlink::table::{BaseChainHook, NftMessageType};
 
 use super::capacity::MapCapacity;
 use super::expr::{Expr, nfproto};
-use super::layout::map;
+use super::map;
 use crate::Family;
 
 /// Name of the Service table.

@@ -23,7 +23,7 @@ use super::expr::{AddressField, Expr, Verdict};
 use super::layout::{host_order_bytes, match_cidr};
 use super::object::{MapSpec, NftMessageType, POLICY_TABLE, TableWriter, hooks};
 use crate::Family;
-use crate::policy::{AllowRule, Peers, PolicyRules, PortRange};
+use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange};
 
 const RECEIVERS: &str = "receivers";
 const SENDERS: &str = "senders";

@@ -8,8 +8,7 @@ use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
 use super::rule::{ParsedRule, PodPeer, RulePeer, RulePort};
-use super::rules::{AllowRule, Peers, PolicyRules, PortRange};
-use crate::Protocol;
+use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange, Protocol};
 
 type NamedPeerIpSet = (Arc<str>, BTreeSet<IpAddr>);
 

@@ -45,20 +45,20 @@
 mod builtin;
 mod compile;
 mod enforcer;
-mod flow;
 mod gate;
 mod pod_info;
 mod policies;
 mod rule;
-mod rules;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use enforcer::{Enforcer, EnforcerConfig};
-pub use flow::{Decision, Flow, Verdict};
 pub use gate::{NewPod, PodStartGate};
 pub use policies::Policies;
-pub use rules::{AllowRule, Peers, PolicyRules, PortRange};
+pub use verdict::{Decision, Verdict};
+
+pub use crate::ruleset::{AllowRule, Flow, Peers, PolicyRules, PortRange};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AllowRule`")]

@@ -9,11 +9,12 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 
 use super::builtin::{BuiltinComponent, NAMESPACE};
-use super::flow::{Decision, Flow, Verdict};
 use super::gate::NewPod;
 use super::pod_info::PodInfo;
 use super::rule::{Labels, ParsedPolicy, ParsedRule};
+use super::verdict::{Decision, Verdict};
 use crate::compile::key;
+use crate::ruleset::Flow;
 
 /// The traffic direction that a policy applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -1,13 +1,17 @@
-//! Compiled Service rules, which a [`crate::Dataplane`] applies.
+//! The compiled rules of Services and NetworkPolicies, which a [`crate::Dataplane`] applies.
 
 mod changes;
+mod flow;
 mod frontend;
+mod policy_rules;
 mod set;
 mod source_ranges;
 
 pub use changes::{Change, Changes, Version};
+pub use flow::Flow;
 pub use frontend::{
     Backend, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol,
 };
+pub use policy_rules::{AllowRule, Peers, PolicyRules, PortRange};
 pub use set::{Ruleset, ServiceRules};
 pub use source_ranges::SourceRangeFilter;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::Flow;
-use crate::Protocol;
+use super::{Flow, Protocol};
 
 /// The compiled network policy rules for the pods of one node. A pod without an entry is non-isolated in that
 /// direction.
