@@ -4,7 +4,10 @@
 //! It follows version 1.1.0 of the specification and supports plugins of versions 0.3.0 to 1.1.0. It does not create
 //! network namespaces, and leaves configuring interfaces to the plugins.
 //!
-//! # Example
+//! # Start here
+//!
+//! Load a [`NetworkList`], describe the container's interface as an [`Attachment`], and pass both to a [`Client`].
+//! [`Client::add`] returns the addresses in an [`AddResult`], and [`Client::del`] releases them.
 //!
 //! ```no_run
 //! use cni_client::{Attachment, Client, Config, NetworkList};

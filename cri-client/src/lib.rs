@@ -1,13 +1,14 @@
 //! A client for the [Container Runtime Interface][cri] (CRI v1): talks to a container runtime (containerd, CRI-O) over
 //! its Unix socket.
 //!
-//! A [`Client`] has one method for each RPC of the runtime and image services, with the kubelet's timeout for it and an
-//! [`Error`] that says what the caller can do. [`streaming`] implements exec, attach and port-forward over the
-//! streaming URLs that a runtime returns. The protocol's messages are in [`v1`], under the specification's names.
-//!
 //! This crate contains no policy: it starts no pods of its own, never retries and uses no Kubernetes types.
 //!
-//! # Example
+//! # Start here
+//!
+//! - [`Client`] has one method for each RPC of the runtime and image services, with the kubelet's timeout for it and an
+//!   [`Error`] that says what the caller can do.
+//! - [`v1`] has the protocol's messages, under the specification's names.
+//! - [`streaming`] implements exec, attach and port-forward over the streaming URLs that a runtime returns.
 //!
 //! ```no_run
 //! use cri_client::{Client, v1};
