@@ -6,8 +6,10 @@
 //! CIDR is in that range.
 
 mod balancer;
+mod config;
 mod dataplane;
 mod tcp;
 mod udp;
 
-pub use dataplane::{Userspace, UserspaceConfig};
+pub use config::UserspaceConfig;
+pub use dataplane::Userspace;
