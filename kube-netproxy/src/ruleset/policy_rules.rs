@@ -1,0 +1,104 @@
+//! Compiled NetworkPolicy rules, which a [`crate::Dataplane`] enforces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ipnet::IpNet;
+
+use super::{Flow, Protocol};
+
+/// The compiled network policy rules for the pods of one node. A pod without an entry is non-isolated in that
+/// direction.
+///
+/// Traffic from a pod to itself, traffic from its node, and established connections are always allowed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PolicyRules {
+    /// The allowed ingress traffic, by pod IP.
+    pub ingress: BTreeMap<IpAddr, Arc<[AllowRule]>>,
+    /// The allowed egress traffic, by pod IP.
+    pub egress: BTreeMap<IpAddr, Arc<[AllowRule]>>,
+    /// Whether `egress` also applies to traffic from a pod to its own node; see
+    /// [`Dataplane::honours_egress_to_node`](crate::Dataplane::honours_egress_to_node).
+    pub egress_to_node: bool,
+    /// The addresses of each [`Peers::Group`].
+    pub groups: BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
+}
+
+/// One allow rule: the peers and ports that a policy permits.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct AllowRule {
+    /// The policy that this rule comes from, as `namespace/name`.
+    pub policy: Arc<str>,
+    /// The allowed peers.
+    pub peers: Peers,
+    /// The destination ports; `None` allows all traffic, including protocols without ports.
+    pub ports: Option<PortRange>,
+}
+
+/// The peers that a rule allows.
+#[doc(alias = "NetworkPolicyPeer")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Peers {
+    /// Any address.
+    Anybody,
+    /// A group of pods, by its key in [`PolicyRules::groups`].
+    Group(Arc<str>),
+    /// An `ipBlock`.
+    #[doc(alias = "ipBlock")]
+    Range {
+        /// The CIDR.
+        range: IpNet,
+        /// The excluded CIDRs.
+        except: Arc<[IpNet]>,
+    },
+}
+
+/// An inclusive range of ports of one protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct PortRange {
+    /// The protocol.
+    pub protocol: Protocol,
+    /// The first port.
+    pub first: u16,
+    /// The last port.
+    pub last: u16,
+}
+
+impl PolicyRules {
+    /// Whether no pod is isolated.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.ingress.is_empty() && self.egress.is_empty()
+    }
+
+    /// Whether these rules allow a new connection. Only the policies of pods on this node are considered.
+    #[must_use]
+    pub fn allows(&self, flow: &Flow) -> bool {
+        let side = |pods: &BTreeMap<IpAddr, Arc<[AllowRule]>>, pod, other| {
+            let allows = |allowance: &AllowRule| {
+                self.peers_contain(&allowance.peers, other)
+                    && allowance.ports.is_none_or(|ports| {
+                        ports.protocol == flow.protocol && (ports.first..=ports.last).contains(&flow.port)
+                    })
+            };
+            pods.get(&pod).is_none_or(|allowances| allowances.iter().any(allows))
+        };
+        flow.from == flow.to
+            || (side(&self.egress, flow.from, flow.to) && side(&self.ingress, flow.to, flow.from))
+    }
+
+    fn peers_contain(&self, peers: &Peers, address: IpAddr) -> bool {
+        match peers {
+            Peers::Anybody => true,
+            Peers::Group(name) => self.groups.get(name).is_some_and(|group| group.contains(&address)),
+            Peers::Range { range, except } => {
+                range.contains(&address) && !except.iter().any(|part| part.contains(&address))
+            }
+        }
+    }
+}
