@@ -1,11 +1,14 @@
 //! Classifies a [`Failure`] by what its caller can do about it.
 
 mod sources;
+mod unreachable;
 
 use std::error::Error;
 use std::{fmt, io};
 
 use kube_cluster_compose::Failure;
+
+pub(crate) use unreachable::UnreachableError;
 
 /// The class of an error, for a program that decides what to do next. The error's text names the details.
 ///
@@ -50,18 +53,30 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    /// Returns a failure of this kind, with the text and the sources of `cause`. A kind that was given to `cause`
-    /// earlier stays, and so does a full disk, which can interrupt any step. Data that may not be read is not lost.
+    /// Gives this kind to a `cause` that is only a message, alone or in an [`io::Error`]. Any other error is returned
+    /// unchanged, so that callers can downcast it, and has the kind that its type has in `sources`.
+    ///
+    /// A kind that was given to `cause` earlier stays, and so does a full disk, which can interrupt any step. Data that
+    /// may not be read is not lost.
     #[doc(hidden)]
     pub fn because(self, cause: impl Into<Failure>) -> Failure {
         let cause = cause.into();
-        let keeps_kind = match (self, Self::of(&*cause)) {
-            (Self::Other, _) | (_, Self::StorageFull) | (Self::DataLoss, Self::PermissionDenied) => true,
-            // Without a wrapper, the caller can still downcast the cause.
-            (wanted, found) => wanted == found || cause.is::<ClassifiedError>(),
-        };
+        let keeps_kind = matches!(
+            (self, Self::of(&*cause)),
+            (Self::Other, _) | (_, Self::StorageFull) | (Self::DataLoss, Self::PermissionDenied)
+        );
+        if keeps_kind {
+            return cause;
+        }
 
-        if keeps_kind { cause } else { Box::new(ClassifiedError { kind: self, cause }) }
+        let classified = ClassifiedError { kind: self, message: cause.to_string() };
+        match cause.downcast_ref::<io::Error>() {
+            Some(error) if error.get_ref().is_some_and(|payload| is_plain_message(payload)) => {
+                io::Error::new(error.kind(), classified).into()
+            }
+            None if is_plain_message(&*cause) => classified.into(),
+            _ => cause,
+        }
     }
 
     /// Returns the kind of the first error that has one, among `error` and its sources.
@@ -89,32 +104,31 @@ pub fn about(subject: impl fmt::Display, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{subject}: {error}"))
 }
 
+/// Whether `error` was made from a string. The standard library keeps that type private, but shows it as the string.
+fn is_plain_message(error: &(dyn Error + 'static)) -> bool {
+    !error.is::<ClassifiedError>()
+        && error.source().is_none()
+        && format!("{error:?}") == format!("{:?}", error.to_string())
+}
+
+#[derive(thiserror::Error)]
+#[error("{message}")]
 struct ClassifiedError {
     kind: ErrorKind,
-    cause: Failure,
+    message: String,
 }
 
-impl fmt::Display for ClassifiedError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.cause, f)
-    }
-}
-
-/// Shows only the cause, because a `main` that returns the error prints it with `Debug`.
+/// Shows only the message, because a `main` that returns the error prints it with `Debug`.
 impl fmt::Debug for ClassifiedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.cause, f)
-    }
-}
-
-impl Error for ClassifiedError {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.cause.source()
+        fmt::Debug::fmt(&self.message, f)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use kube_api::pki::{Pki, PkiError};
+
     use super::*;
 
     #[test]
@@ -134,6 +148,47 @@ mod tests {
         assert_eq!(ErrorKind::of(&*denied), ErrorKind::PermissionDenied);
         assert!(busy.is::<io::Error>());
         assert_eq!(ErrorKind::of(&*later), ErrorKind::InvalidConfig);
+    }
+
+    #[test]
+    fn error_kind_leaves_io_error_downcastable() {
+        let missing = || about("/sys/fs/cgroup", &io::ErrorKind::NotFound.into());
+        let failure = ErrorKind::InvalidConfig.because(ErrorKind::UnsupportedHost.because(missing()));
+        let raw = ErrorKind::InvalidConfig.because(io::Error::from_raw_os_error(2));
+
+        assert_eq!(ErrorKind::of(&*failure), ErrorKind::UnsupportedHost);
+        assert_eq!(failure.downcast_ref().map(io::Error::kind), Some(io::ErrorKind::NotFound));
+        assert_eq!(format!("{failure} {failure:?}"), format!("{0} {0:?}", missing()));
+        assert_eq!(raw.downcast_ref().and_then(io::Error::raw_os_error), Some(2));
+    }
+
+    #[test]
+    fn error_kind_leaves_typed_error_and_its_source_downcastable() {
+        let unreadable = PkiError::File { path: "ca.key".into(), source: io::ErrorKind::IsADirectory.into() };
+        let failure = ErrorKind::DataLoss.because(unreadable);
+
+        assert!(failure.is::<PkiError>() && failure.source().unwrap().is::<io::Error>());
+        assert_eq!(ErrorKind::of(&*failure), ErrorKind::DataLoss);
+    }
+
+    #[test]
+    fn error_kind_of_damaged_ca_is_data_loss() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Pki::open(dir.path(), jiff::Timestamp::now());
+        open().unwrap();
+        std::fs::write(dir.path().join("ca.key"), "damaged").unwrap();
+
+        let failure = open().map(drop).with_kind(ErrorKind::DataLoss).unwrap_err();
+        assert!(failure.is::<PkiError>());
+        assert_eq!(ErrorKind::of(&*failure), ErrorKind::DataLoss);
+    }
+
+    #[test]
+    fn error_kind_of_unknown_authorization_mode_is_invalid_config() {
+        let parsed = "NoSuchMode".parse::<kube_api::auth::AuthorizationMode>();
+        let failure = parsed.with_kind(ErrorKind::InvalidConfig).unwrap_err();
+
+        assert_eq!(ErrorKind::of(&*failure), ErrorKind::InvalidConfig);
     }
 
     #[test]

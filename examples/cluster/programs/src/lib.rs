@@ -1,69 +1,92 @@
-//! Internal crate: use `kube-cluster` instead.
-//! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and
-//! `etcdctl` as functions that accept upstream's flags. Linux only.
+//! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and `etcdctl` as
+//! functions that accept upstream's flags. Linux only.
 //!
-//! Each binary's `main` calls an entry point in [`binaries`]. The other modules hold shared code: flags,
-//! clients, health endpoints and the state directory. Hidden items exist for `kube-cluster-machine` and are
-//! not public API.
+//! This is an internal crate: use `kube-cluster`, which re-exports it as `cli`. It turns flags into the configuration
+//! of the component crates, and holds none of their logic.
+//!
+//! # Start here
+//! | goal | item |
+//! |---|---|
+//! | run a component under its upstream name | its `main` in [`binaries`] |
+//! | build a `kube-scheduler` with your own plugins | [`scheduler::main`] |
+//! | write a program of your own, with logging, signals and leader election | [`roles::main`], [`roles::lead_with`] |
+//! | connect it to a cluster, and serve its health | [`client::connect`], [`health::Health`] |
+//!
+//! # Layers
+//! Each layer uses only earlier ones. The crate root re-exports their public modules.
+//!
+//! | layer | holds |
+//! |---|---|
+//! | `failure` | the kinds of errors, and which error has which kind |
+//! | `output` | the log and its format, the components' log files, and progress on the terminal |
+//! | `system` | the host and the process: users, host name, node IP, systemd, the allocator and other global state |
+//! | `storage` | kubeconfig files, the data and state directories and their locks, and the etcd client and member |
+//! | `network` | API clients and their proxies, a node's client certificate, and the health and metrics endpoints |
+//! | `flags` | flags that several programs accept: feature gates, TLS, authentication, authorization, audit and encryption |
+//! | `node` | the kubelet's surroundings: the choice of runtime and pod network, image import and the demo image |
+//! | [`roles`] | a program's `main`: the tokio runtime, signals, the exit code and leader election |
+//! | [`binaries`] | one module for each binary, with its own flags, its configuration file and its startup |
 
-pub mod accounts;
-#[doc(hidden)]
-pub mod activity;
-mod allocator;
-pub mod audit_flags;
-pub mod authorizers;
 pub mod binaries;
-pub mod client;
-mod component_gates;
-#[doc(hidden)]
-pub mod containerd;
-#[doc(hidden)]
-pub mod corruption;
-#[doc(hidden)]
-pub mod data_dir;
-pub mod demo;
-pub mod demo_image;
-pub mod encryption;
-pub mod etcd;
-pub mod etcd_member;
-pub mod etcdctl;
 #[doc(hidden)]
 pub mod failure;
-pub mod health;
-#[doc(hidden)]
-pub mod home;
-pub mod host;
-#[doc(hidden)]
-pub mod json_file;
-pub mod kubeconfig;
-pub mod logging;
-pub mod node_identity;
-pub mod node_role;
-pub mod pod_validation;
-#[doc(hidden)]
-pub mod process_state;
-pub mod progress;
-pub mod reach;
-#[doc(hidden)]
-pub mod role_arguments;
-pub mod role_logs;
+mod flags;
+mod network;
+mod node;
+mod output;
 pub mod roles;
-pub mod scheduler;
-pub mod served;
-pub mod serving_flags;
-#[doc(hidden)]
-pub mod shell;
-pub mod state_dir;
-mod stock_defaults;
-pub mod stock_flags;
-#[doc(hidden)]
-pub mod systemd;
-pub mod tls_flags;
-mod tls_provider;
-pub mod users;
+mod storage;
+mod system;
 
-pub use allocator::Allocator;
+pub use binaries::etcdctl;
 #[doc(hidden)]
-pub use allocator::collect_periodically;
+pub use binaries::role_arguments;
+pub use binaries::scheduler;
+pub use flags::audit_flags;
+pub use flags::authorizers;
+pub use flags::encryption;
+pub use flags::serving_flags;
+pub use flags::stock_flags;
+pub use flags::tls_flags;
+pub use flags::users;
+pub use network::accounts;
+pub use network::client;
+pub use network::health;
+pub use network::node_identity;
+pub use network::reach;
+pub use network::served;
 #[doc(hidden)]
-pub use tls_provider::install_tls_provider;
+pub use node::containerd;
+pub use node::demo;
+pub use node::demo_image;
+pub use node::node_role;
+pub use node::pod_validation;
+#[doc(hidden)]
+pub use output::activity;
+pub use output::logging;
+pub use output::progress;
+pub use output::role_logs;
+#[doc(hidden)]
+pub use output::shell;
+#[doc(hidden)]
+pub use storage::corruption;
+#[doc(hidden)]
+pub use storage::data_dir;
+pub use storage::etcd;
+pub use storage::etcd_member;
+#[doc(hidden)]
+pub use storage::json_file;
+pub use storage::kubeconfig;
+pub use storage::state_dir;
+pub use system::allocator::Allocator;
+#[doc(hidden)]
+pub use system::allocator::collect_periodically;
+#[doc(hidden)]
+pub use system::home;
+pub use system::host;
+#[doc(hidden)]
+pub use system::process_state;
+#[doc(hidden)]
+pub use system::systemd;
+#[doc(hidden)]
+pub use system::tls_provider::install_tls_provider;

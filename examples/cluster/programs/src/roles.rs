@@ -15,8 +15,11 @@ use kube_ctrl_informer::leader::LeadershipEnd;
 use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
-use crate::logging::{LogFlags, LogSetup};
-use crate::{allocator, host, reach, state_dir, stock_flags};
+use crate::flags::stock_flags;
+use crate::network::reach;
+use crate::output::logging::{LogFlags, LogSetup};
+use crate::storage::dir_lock;
+use crate::system::{allocator, host};
 
 /// How long the exit waits for blocked threads. A call on a share that does not answer may never return.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -71,7 +74,7 @@ where
     W: Future<Output = Result<(), Failure>>,
 {
     allocator::set_purge_delay();
-    state_dir::enable_hold_until_exit();
+    dir_lock::enable_hold_until_exit();
     log.install();
     host::raise_open_files();
     reach::proxy::install();
@@ -142,10 +145,9 @@ pub async fn beside(
     }
 }
 
-/// Runs `role` while this process holds the lease `name` in `kube-system`, or immediately if `elect` is false.
-///
-/// # Errors
-/// Fails if leader election or `role` fails.
+/// Calls [`lead_with`] for the lease `name` in `kube-system`, or without a lease if `elect` is false.
+#[doc(hidden)]
+#[deprecated(note = "use `lead_with`")]
 pub async fn lead<F, W>(
     client: Client,
     name: &str,
@@ -161,7 +163,7 @@ where
     lead_with(client, config, shutdown, role).await
 }
 
-/// Like [`lead`], but with a full lease config, whose identity is replaced by this process's. Runs
+/// Runs `role` while this process holds the lease of `config`, whose identity is replaced by this process's. Runs
 /// immediately if `config` is `None`.
 ///
 /// # Errors

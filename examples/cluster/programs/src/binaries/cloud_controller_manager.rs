@@ -7,12 +7,14 @@ use std::sync::Arc;
 use clap::{Parser, ValueEnum};
 use ipnet::IpNet;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
+use kube_ctrl::leader::LeaderConfig;
 use kube_ctrl::{Config, ControllerManager};
 
-use crate::accounts::ServiceAccountClients;
-use crate::logging::{LogFlags, LogSetup};
-use crate::stock_defaults::StockDefaults;
-use crate::{client, roles};
+use crate::flags::stock_defaults::StockDefaults;
+use crate::network::accounts::ServiceAccountClients;
+use crate::network::client;
+use crate::output::logging::{LogFlags, LogSetup};
+use crate::roles;
 
 /// Runs the cloud controllers. To use your own cloud provider, call `kube_ctrl::cloud::attach` instead.
 #[derive(Parser)]
@@ -59,7 +61,9 @@ pub fn main() -> ExitCode {
                 ServiceController::new(informers, Arc::new(balancers))
             }),
         };
-        roles::lead(client, "cloud-controller-manager", flags.leader_elect, shutdown, |token| async {
+
+        let lease = LeaderConfig { name: "cloud-controller-manager".into(), ..LeaderConfig::default() };
+        roles::lead_with(client, flags.leader_elect.then_some(lease), shutdown, |token| async {
             Ok(manager.run(token).await?)
         })
         .await

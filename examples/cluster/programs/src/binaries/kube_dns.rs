@@ -10,9 +10,10 @@ use kube_netproxy::dns::{Config, Dns, Upstreams};
 use tokio::net::UdpSocket;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::{TEXT, plain};
-use crate::node_role::{bind, wildcard_address};
-use crate::{client, roles};
+use crate::network::client;
+use crate::network::health::{TEXT, plain};
+use crate::node::node_role::{bind, wildcard_address};
+use crate::roles;
 
 /// The port of the readiness probe, as in CoreDNS.
 pub const READY_PORT: u16 = 8181;

@@ -3,19 +3,21 @@
 
 pub mod cloud_controller_manager;
 pub mod etcd;
+pub mod etcdctl;
 pub mod kube_apiserver;
 pub mod kube_controller_manager;
 #[doc(hidden)]
 pub mod kube_dns;
 pub mod kube_proxy;
 pub mod kubelet;
+#[doc(hidden)]
+pub mod role_arguments;
+pub mod scheduler;
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use kube_sched::framework::Registry;
-
-use crate::{etcdctl, scheduler};
 
 /// A binary's `main` function, which parses the command line and runs to completion.
 pub type Program = fn() -> ExitCode;
@@ -33,7 +35,7 @@ const PROGRAMS: [(&str, Program); 6] = [
 /// Calls [`kube_node::shim::maybe_run`], with shims that release the allocator's free memory.
 #[doc(hidden)]
 pub fn maybe_run_shim() {
-    kube_node::shim::maybe_run_with(crate::allocator::collect_free_memory);
+    kube_node::shim::maybe_run_with(crate::system::allocator::collect_free_memory);
 }
 
 /// Returns the names under which the executable is installed.
@@ -46,4 +48,14 @@ pub fn started_as() -> Option<Program> {
     let started_as = std::env::args_os().next()?;
     let name = Path::new(&started_as).file_name()?.to_str()?;
     PROGRAMS.iter().find(|(known, _)| *known == name).map(|(_, program)| *program)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node::demo_image::ROLE_COMMANDS;
+
+    #[test]
+    fn control_plane_image_has_a_command_for_each_entry_point() {
+        assert_eq!(Vec::from_iter(super::names()), ROLE_COMMANDS);
+    }
 }

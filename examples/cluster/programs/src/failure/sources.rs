@@ -3,8 +3,11 @@
 use std::error::Error;
 use std::io;
 
-use super::{ClassifiedError, ErrorKind};
-use crate::reach::UnreachableError;
+use kube_api::audit::AuditError;
+use kube_api::auth::{ConfigurationError, UnknownMode};
+use kube_api::pki::PkiError;
+
+use super::{ClassifiedError, ErrorKind, UnreachableError};
 
 /// Returns the kind of `error` itself, without looking at its sources.
 pub(super) fn own_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
@@ -14,6 +17,7 @@ pub(super) fn own_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
         .or_else(|| error.is::<UnreachableError>().then_some(ErrorKind::Unreachable))
         .or_else(|| io_kind(error.downcast_ref()?))
         .or_else(|| store_kind(error.downcast_ref()?))
+        .or_else(|| pki_kind(error.downcast_ref()?))
         .or_else(|| client_kind(error.downcast_ref()?))
         .or_else(|| node_kind(error.downcast_ref()?))
         .or_else(|| proxy_kind(error.downcast_ref()?))
@@ -23,6 +27,10 @@ pub(super) fn own_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
 
 fn io_kind(error: &io::Error) -> Option<ErrorKind> {
     use io::ErrorKind as Io;
+
+    if let Some(classified) = error.get_ref().and_then(|payload| payload.downcast_ref::<ClassifiedError>()) {
+        return Some(classified.kind);
+    }
 
     match error.kind() {
         Io::AddrInUse => Some(ErrorKind::AddressInUse),
@@ -42,6 +50,14 @@ fn store_kind(error: &kube_store::Error) -> Option<ErrorKind> {
         Store::NoSpace { .. } => Some(ErrorKind::StorageFull),
         Store::Corrupt { .. } => Some(ErrorKind::DataLoss),
         Store::Storage(source) => io_kind(source),
+        _ => None,
+    }
+}
+
+fn pki_kind(error: &PkiError) -> Option<ErrorKind> {
+    match error {
+        PkiError::File { source, .. } => io_kind(source).or(Some(ErrorKind::DataLoss)),
+        PkiError::Malformed { .. } | PkiError::NoKey { .. } => Some(ErrorKind::DataLoss),
         _ => None,
     }
 }
@@ -74,11 +90,14 @@ fn proxy_kind(error: &kube_netproxy::Error) -> Option<ErrorKind> {
 
 /// Whether a control plane component has rejected its configuration as it started.
 fn is_rejected_config(error: &(dyn Error + 'static)) -> bool {
-    use kube_sched::Error::{Config, PluginArgs, UnknownPlugin};
+    use kube_sched::Error::{Config, Decode, PluginArgs, UnknownPlugin};
 
     matches!(error.downcast_ref(), Some(kube_api::Error::BadRequest(_) | kube_api::Error::Invalid { .. }))
+        || error.is::<ConfigurationError>()
+        || error.is::<UnknownMode>()
+        || error.is::<AuditError>()
         || matches!(error.downcast_ref(), Some(kube_ctrl::Error::Config(_)))
-        || matches!(error.downcast_ref(), Some(Config(_) | PluginArgs { .. } | UnknownPlugin(_)))
+        || matches!(error.downcast_ref(), Some(Config(_) | Decode(_) | PluginArgs { .. } | UnknownPlugin(_)))
 }
 
 fn cluster_kind(error: &kube_cluster_compose::Error) -> Option<ErrorKind> {

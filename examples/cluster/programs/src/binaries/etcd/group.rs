@@ -12,8 +12,8 @@ use super::flags::EtcdSettings;
 use super::listen::ListenerWithTls;
 use super::server::Listeners;
 use super::{listen, server, tls};
-use crate::corruption;
-use crate::etcd_member::{BoundListener, GroupMember, MemberRemovedError};
+use crate::storage::corruption;
+use crate::storage::etcd_member::{BoundListener, GroupMember, MemberRemovedError};
 
 /// The peer listen URL used when `--listen-peer-urls` is not set.
 const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";

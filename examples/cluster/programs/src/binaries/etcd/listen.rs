@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::flags::{BindAddress, EtcdSettings};
 use super::{flags, tls};
-use crate::etcd_member::bind_unix;
+use crate::storage::etcd_member::bind_unix;
 
 /// The listen backlog: the maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use kube_store::EtcdServer;
 
-use crate::logging::{LogFlags, LogSetup};
+use crate::output::logging::{LogFlags, LogSetup};
 use crate::roles;
 use flags::{EtcdCliAction, EtcdSettings, FlagError, ParsedSettings};
 
@@ -21,7 +21,7 @@ const USAGE_EXIT_CODE: u8 = 2;
 
 /// Runs `etcd` with default limits sized for a control plane, and with Unix sockets accessible only to their owner.
 pub fn main() -> ExitCode {
-    let max_request_bytes = crate::etcd_member::MAX_REQUEST_BYTES;
+    let max_request_bytes = crate::storage::etcd_member::MAX_REQUEST_BYTES;
     let quota_backend_bytes = 8 << 30;
     run(EtcdSettings {
         max_request_bytes,

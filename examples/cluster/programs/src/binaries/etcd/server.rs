@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 use super::flags::{EtcdSettings, JwtFlags, StorageEngineKind as EngineKind};
 use super::listen::{ListenerWithTls, listen};
 use super::{group, tls};
-use crate::corruption;
-use crate::etcd_member::MemberRemovedError;
-use crate::state_dir::make_private;
+use crate::storage::corruption;
+use crate::storage::etcd_member::MemberRemovedError;
+use crate::storage::state_dir::make_private;
 
 /// Paths whose presence identifies a data directory written by upstream etcd.
 const ETCD_DATA_PATHS: [&str; 2] = ["member/wal", "member/snap/db"];

@@ -14,7 +14,7 @@ pub(super) struct ServingCertFlags {
         long,
         value_name = "FILE",
         requires = "tls_private_key_file",
-        required_unless_present_any = ["cert_dir", crate::stock_defaults::ID]
+        required_unless_present_any = ["cert_dir", crate::flags::stock_defaults::ID]
     )]
     tls_cert_file: Option<PathBuf>,
     /// The private key for --tls-cert-file, PEM.

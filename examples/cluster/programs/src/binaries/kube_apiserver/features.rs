@@ -7,8 +7,8 @@ use kube_api::kinds::Kinds;
 use kube_api::{Builder, Config, FeatureGates, Level};
 use kube_cluster_compose::Failure;
 
-use crate::component_gates::CBOR;
-use crate::stock_flags;
+use crate::flags::component_gates::CBOR;
+use crate::flags::stock_flags;
 
 /// Flags for the emulated version, the enabled APIs and feature gates.
 #[derive(Args)]

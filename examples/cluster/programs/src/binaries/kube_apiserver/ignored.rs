@@ -1,6 +1,6 @@
 //! Upstream kube-apiserver flags that are accepted but ignored, so that existing manifests work unchanged.
 
-use crate::stock_flags::IgnoredFlag;
+use crate::flags::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason. Every other flag in `upstream.txt` is supported.
 pub(crate) const FLAGS: &[IgnoredFlag] = &[

@@ -2,7 +2,6 @@
 
 mod admission;
 mod certificate;
-mod egress;
 mod endpoints;
 mod features;
 mod flags;
@@ -24,12 +23,12 @@ use kube_cluster_compose::{Failure, rbac};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::{authorizers, roles};
+use crate::flags::authorizers;
+use crate::roles;
 use flags::ApiServerFlags;
 
 #[doc(hidden)]
-pub use egress::install_egress_selector;
-pub(crate) use egress::uninstall_egress_selector;
+pub use crate::system::egress::install_egress_selector;
 #[doc(hidden)]
 pub use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
@@ -65,7 +64,7 @@ async fn grant_controllers(api: &ApiServer) {
 pub fn main() -> ExitCode {
     let flags = match ApiServerFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::ended(&error),
     };
     roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
 }

@@ -16,11 +16,11 @@ use kube_cluster_compose::Failure;
 use super::admission::AdmissionFlags;
 use super::features::ApiEnablementFlags;
 use super::peers::PeerFlags;
-use crate::audit_flags::AuditFlags;
-use crate::authorizers::AuthorizationFlags;
-use crate::encryption::EncryptionFlags;
-use crate::health::zpages;
-use crate::users::UserFlags;
+use crate::flags::audit_flags::AuditFlags;
+use crate::flags::authorizers::AuthorizationFlags;
+use crate::flags::encryption::EncryptionFlags;
+use crate::flags::users::UserFlags;
+use crate::network::health::zpages;
 
 #[derive(Parser)]
 #[doc(hidden)]
@@ -118,7 +118,7 @@ impl ApiServerOptions {
     pub async fn apply(&self, builder: Builder) -> Result<AppliedOptions, Failure> {
         super::install_egress_selector(self.egress_selector_config_file.as_deref())?;
         let mut builder =
-            builder.flags(zpages::flags("kube-apiserver")).identity_lease(crate::host::host_name());
+            builder.flags(zpages::flags("kube-apiserver")).identity_lease(crate::system::host::host_name());
         if let Some(file) = &self.tracing_config_file {
             let config = ApiServer::parse_tracing_config(&super::flags::read(file)?);
             builder = builder.tracing(config.map_err(|error| format!("{}: {error}", file.display()))?);

@@ -13,10 +13,11 @@ use super::election::LeaderElectionFlags;
 use super::settings::ControllerTuningFlags;
 use super::signers::SignerFlags;
 use super::{ignored, multiplex};
-use crate::accounts::ServiceAccountClients;
-use crate::serving_flags::ServingFlags;
-use crate::stock_defaults::StockDefaults;
-use crate::{client, stock_flags};
+use crate::flags::serving_flags::ServingFlags;
+use crate::flags::stock_defaults::StockDefaults;
+use crate::flags::stock_flags;
+use crate::network::accounts::ServiceAccountClients;
+use crate::network::client;
 
 /// Runs the controllers that reconcile the cluster's actual state with its desired state.
 #[derive(Parser)]
@@ -124,7 +125,7 @@ fn certificate_pem(der: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stock_defaults::comparison::{assert_matches_stock, parse};
+    use crate::flags::stock_defaults::fixture::{assert_matches_stock, parse};
 
     /// The flags in kubeadm 1.35's static pod manifest.
     const KUBEADM: &str = "--allocate-node-cidrs=true --authentication-kubeconfig=/k/controller-manager.conf

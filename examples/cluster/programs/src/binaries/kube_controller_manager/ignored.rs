@@ -1,7 +1,7 @@
 //! Upstream kube-controller-manager flags that are accepted but ignored, so that existing manifests work unchanged.
 
-use crate::serving_flags::IGNORED;
-use crate::stock_flags::IgnoredFlag;
+use crate::flags::serving_flags::IGNORED;
+use crate::flags::stock_flags::IgnoredFlag;
 
 /// Returns all ignored flags, each with a reason.
 pub(crate) fn flags() -> Vec<IgnoredFlag> {

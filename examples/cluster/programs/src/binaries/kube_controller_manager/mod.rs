@@ -19,8 +19,9 @@ use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::{Check, Health, master};
-use crate::{reach, roles};
+use crate::network::health::{Check, Health, master};
+use crate::network::reach;
+use crate::roles;
 use flags::ControllerManagerFlags;
 
 pub(crate) use ignored::flags as ignored_flags;
@@ -46,7 +47,7 @@ pub struct ControllerManagerOptions {
 pub fn main() -> ExitCode {
     let flags = match ControllerManagerFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::ended(&error),
     };
     roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
 }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::reach;
+use crate::network::reach;
 
 /// The connect timeout, the delay between connection attempts, and the keepalive ping interval.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,8 +117,9 @@ mod tests {
         });
         let dir = tempfile::tempdir().unwrap();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let path = crate::served::on(listener, "user", version, dir.path(), Default::default()).unwrap();
-        let mut config = crate::client::config(Kubeconfig::read_from(path).unwrap()).await.unwrap();
+        let path =
+            crate::network::served::on(listener, "user", version, dir.path(), Default::default()).unwrap();
+        let mut config = crate::network::client::config(Kubeconfig::read_from(path).unwrap()).await.unwrap();
         config.proxy_url = None;
         let client = client(config).unwrap();
         for (path, expected) in [("/api", "HTTP/2.0"), ("/api?watch=true", "HTTP/1.1")] {

@@ -10,7 +10,7 @@ use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
 use kube_ctrl::nodelifecycle::EvictionRates;
 
 use super::volumes::VolumeFlags;
-use crate::component_gates::Component;
+use crate::flags::component_gates::Component;
 
 #[derive(clap::Args)]
 #[doc(hidden)]

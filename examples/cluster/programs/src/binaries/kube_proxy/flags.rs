@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::conntrack::ConntrackFlags;
 use super::ignored;
-use crate::stock_defaults::StockDefaults;
-use crate::{component_gates, stock_flags};
+use crate::flags::stock_defaults::StockDefaults;
+use crate::flags::{component_gates, stock_flags};
 
 /// Forwards Service traffic to endpoints.
 #[derive(Parser)]
@@ -180,7 +180,7 @@ impl ConfigFileFlags {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stock_defaults::comparison::{assert_matches_stock, parse};
+    use crate::flags::stock_defaults::fixture::{assert_matches_stock, parse};
 
     fn settings(args: &str) -> Result<Settings, String> {
         let args = std::iter::once("kube-proxy").chain(args.split_whitespace());

@@ -1,6 +1,6 @@
 //! Upstream kube-proxy flags that are accepted but ignored, so that existing manifests work unchanged.
 
-use crate::stock_flags::IgnoredFlag;
+use crate::flags::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason.
 pub(crate) const FLAGS: &[IgnoredFlag] = &[

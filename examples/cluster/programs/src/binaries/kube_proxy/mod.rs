@@ -17,7 +17,8 @@ use kube_netproxy::{
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
-use crate::{client, roles};
+use crate::network::client;
+use crate::roles;
 use flags::KubeProxyFlags;
 
 #[doc(hidden)]
@@ -27,7 +28,7 @@ pub use serving::HealthAndMetricsServers;
 pub fn main() -> ExitCode {
     let flags = match KubeProxyFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::ended(&error),
     };
     roles::main_logging(flags.log_level(), |shutdown| async move {
         let settings = flags.settings()?;
@@ -58,7 +59,10 @@ async fn run(flags: &KubeProxyFlags, settings: Settings, shutdown: CancellationT
     let proxy = Proxy::new(client, dataplane, config)
         .with_node()
         .with_service_cidrs()
-        .with_excluded_networks(crate::host::networks_within(vec!["0.0.0.0/0".parse()?, "::/0".parse()?]))
+        .with_excluded_networks(crate::system::host::networks_within(vec![
+            "0.0.0.0/0".parse()?,
+            "::/0".parse()?,
+        ]))
         .with_health_checks(HealthPorts::new(health_addresses, health_timeout));
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);

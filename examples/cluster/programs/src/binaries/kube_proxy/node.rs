@@ -10,7 +10,7 @@ use kube_cluster_compose::Failure;
 use kube_netproxy::{Config, LocalTraffic, NodePorts, Settings};
 use tokio_util::sync::CancellationToken;
 
-use crate::host;
+use crate::system::host;
 
 /// Returns the proxy config with the node IPs and pod CIDRs from the Node. Waits for the Node if a setting
 /// depends on it.

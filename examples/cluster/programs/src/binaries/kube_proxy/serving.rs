@@ -19,8 +19,8 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::plain::{self, not_found, respond};
-use crate::health::{metrics, zpages};
+use crate::network::health::plain::{self, not_found, respond};
+use crate::network::health::{metrics, zpages};
 
 type StatusCodeCounters = Family<[(&'static str, &'static str); 1], Counter>;
 

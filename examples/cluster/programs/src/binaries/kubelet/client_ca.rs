@@ -65,7 +65,7 @@ mod tests {
         std::fs::write(&path, ca("old")).unwrap();
         let document = "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, tlsCurvePreferences: [24]}";
         let limits =
-            crate::tls_flags::kubelet_limits(&kube_node::Settings::from_yaml(document).unwrap().agent);
+            crate::flags::tls_flags::kubelet_limits(&kube_node::Settings::from_yaml(document).unwrap().agent);
         let first = follow(&path, Arc::new(ResolvesServerCertUsingSni::new()), limits, &mut config).unwrap();
         for (pem, is_kept) in [(String::new(), true), (ca("new"), false)] {
             std::fs::write(&path, pem).unwrap();

@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 
 use super::fields::KubeletConfigOverrides;
 use super::ignored;
-use crate::logging::{LogFlags, LogSetup};
-use crate::node_role::{CniFlags, ImageFlags};
-use crate::stock_defaults::StockDefaults;
-use crate::{host, stock_flags};
+use crate::flags::stock_defaults::StockDefaults;
+use crate::flags::stock_flags;
+use crate::node::node_role::{CniFlags, ImageFlags};
+use crate::output::logging::{LogFlags, LogSetup};
+use crate::system::host;
 
 /// Runs the pods of one node.
 #[derive(Parser)]
@@ -110,7 +111,7 @@ impl KubeletFlags {
     pub(crate) fn settings(&self, mut document: Value) -> Result<Settings, Failure> {
         self.fields.write(&mut document);
         self.stock_defaults.fill("kubelet", &mut document);
-        crate::component_gates::apply_to_kubelet(&mut document)?;
+        crate::flags::component_gates::apply_to_kubelet(&mut document)?;
         let mut settings = Settings::from_yaml(&document.to_string())
             .map_err(|error| self.with_source_line(&error.to_string()))?;
         let kubelet = &mut settings.agent;
@@ -182,7 +183,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::stock_defaults::comparison::assert_matches_stock;
+    use crate::flags::stock_defaults::fixture::assert_matches_stock;
 
     fn settings(given: &str) -> Result<Settings, String> {
         let given = ["kubelet", "--kubeconfig", "/k"].into_iter().chain(given.split_whitespace());
@@ -218,7 +219,7 @@ mod tests {
 
     #[test]
     fn kubelet_config_file_sets_log_format_and_verbosity_unless_flag_does() {
-        let json = LogFlags { log_level: None, log_format: Some(crate::logging::LogFormat::Json) };
+        let json = LogFlags { log_level: None, log_format: Some(crate::output::logging::LogFormat::Json) };
         for (given, level) in [("--fake-runtime", "debug"), ("--v=2", "info")] {
             let flags = KubeletFlags::try_parse_from(["kubelet", "--kubeconfig", "/k", given]).unwrap();
             let mut document = flags.config_document().unwrap();

@@ -11,8 +11,8 @@ use kube_node::identity::{IdentityConfig, ServingIdentity};
 
 use super::client_ca;
 use super::flags::KubeletFlags;
-use crate::node_role::bind;
-use crate::{client, node_identity};
+use crate::network::{client, node_identity};
+use crate::node::node_role::bind;
 
 fn cert_dir(flags: &KubeletFlags) -> PathBuf {
     flags.cert_dir.clone().unwrap_or_else(|| flags.root_dir.join("pki"))
@@ -56,12 +56,12 @@ pub(crate) async fn listen(
     let Some(mut address) = settings.address else { return Ok(node) };
     address.set_ip(flags.stock_defaults.listen_address(address.ip(), &settings.agent.node_ips));
 
-    let node = node.host_pages(crate::node_role::kubelet_pages());
+    let node = node.host_pages(crate::node::node_role::kubelet_pages());
     let ca = required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let cert = settings.tls_cert_file.as_deref();
     let key = settings.tls_private_key_file.as_deref();
     let mut config = ServeConfig::default();
-    let limits = crate::tls_flags::kubelet_limits(&settings.agent);
+    let limits = crate::flags::tls_flags::kubelet_limits(&settings.agent);
     let tls = if cert.or(key).is_some() || !settings.rotate_server_certificates {
         let mut files = if cert.or(key).is_none() && flags.stock_defaults.is_enabled {
             self_signed(&cert_dir(flags), settings, ca)?

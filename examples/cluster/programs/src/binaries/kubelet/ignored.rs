@@ -2,7 +2,7 @@
 //! with a config file equivalent are in [fields](crate::binaries::kubelet::fields) instead, and `kube-node`
 //! decides whether they have an effect.
 
-use crate::stock_flags::IgnoredFlag;
+use crate::flags::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason.
 pub(crate) const FLAGS: &[IgnoredFlag] = &[

@@ -17,8 +17,9 @@ use kube_node::adapter::logind::Logind;
 use kube_node::{Kubelet, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
-use crate::state_dir::StateDir;
-use crate::{demo, pod_validation, roles};
+use crate::node::{demo, pod_validation};
+use crate::roles;
+use crate::storage::state_dir::StateDir;
 use flags::KubeletFlags;
 
 pub use flags::cloud_provider_taint;
@@ -33,7 +34,7 @@ pub fn main() -> ExitCode {
     demo::maybe_run();
     let flags = match KubeletFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::ended(&error),
     };
     let mut document = flags.config_document();
     let log = flags.log_setup(document.as_mut().unwrap_or(&mut serde_json::Value::Null));
@@ -54,7 +55,7 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
         .then(|| StateDir::open(&flags.root_dir).map(StateDir::hold_until_exit))
         .transpose()?;
     let supervisor = TaskSupervisor::new(&shutdown);
-    supervisor.spawn_until_shutdown("systemd watchdog", crate::systemd::feed_watchdog());
+    supervisor.spawn_until_shutdown("systemd watchdog", crate::system::systemd::feed_watchdog());
     let client = identity::client(flags, &settings, &supervisor).await?;
     let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
     let node = network::mesh(flags, &settings, &client).await?.into_iter().fold(node, Node::routes);

@@ -11,8 +11,8 @@ use kube_node::network::mesh::{Mesh, MeshConfig, Router};
 use kube_node::seam::NetworkPlugin;
 
 use super::flags::KubeletFlags;
-use crate::client;
-use crate::node_role::pod_network_with;
+use crate::network::client;
+use crate::node::node_role::pod_network_with;
 
 /// Returns the config for routes to pods on other nodes, if this kubelet manages them.
 fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> {

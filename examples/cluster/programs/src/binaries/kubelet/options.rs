@@ -32,7 +32,7 @@ impl KubeletOptions {
     pub fn document(&self) -> Result<Value, Failure> {
         let mut document = self.config.as_deref().map_or(Ok(json!({})), super::flags::read_config_file)?;
         self.fields.write(&mut document);
-        crate::component_gates::apply_to_kubelet(&mut document)?;
+        crate::flags::component_gates::apply_to_kubelet(&mut document)?;
         Ok(document)
     }
 }

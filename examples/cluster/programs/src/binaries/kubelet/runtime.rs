@@ -10,7 +10,7 @@ use kube_node::{Clock, Settings};
 
 use super::flags::KubeletFlags;
 use super::network;
-use crate::node_role::open_cri;
+use crate::node::node_role::open_cri;
 
 /// Opens the configured container runtime: fake, CRI or embedded.
 pub(crate) async fn open(

@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
+use super::definition::{FlagDefinition, TlsSide};
 use super::table;
-use super::table::{FlagDefinition, TlsSide};
+use super::tls_table;
 use super::value::FlagValueKind;
 
 /// The sections of the file that hold TLS settings.
@@ -43,7 +44,7 @@ fn section(
 ) -> Result<(), String> {
     let Value::Object(section) = value else { return Err(format!("{name}: expected a section")) };
     for (key, value) in section {
-        add(table::find_tls(side, &key), &format!("{name}.{key}"), &value, values, notes)?;
+        add(tls_table::find(side, &key), &format!("{name}.{key}"), &value, values, notes)?;
     }
     Ok(())
 }

@@ -1,11 +1,14 @@
 //! Parses etcd's flags, environment variables and configuration file into settings.
 
+mod definition;
 mod file;
 mod read;
+mod setters;
 mod settings;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tls_table;
 mod tokens;
 mod value;
 

@@ -4,8 +4,8 @@
 
 use std::fmt::Write;
 
+use super::definition::{FlagAction, FlagDefinition, TlsSide};
 use super::settings::EtcdSettings;
-use super::table::{FlagAction, FlagDefinition, TlsSide};
 use super::{EtcdCliAction, file, table};
 
 /// The prefix of etcd's environment variables.

@@ -9,7 +9,7 @@ use kube_store::AutoCompaction;
 use super::tokens::JwtFlags;
 use super::value::{address, check_advertised, duration, host};
 use crate::binaries::etcd::tls::{TlsFiles, TlsPolicy, self_signed};
-use crate::etcd_member::InitialClusterConfig;
+use crate::storage::etcd_member::InitialClusterConfig;
 
 /// The subdirectory names for the self-signed client and peer certificates.
 const CLIENT_CERT_SUBDIR: &str = "client";
@@ -65,7 +65,7 @@ pub(crate) struct EtcdSettings {
     pub(crate) extensive_metrics: bool,
     pub(crate) json_gateway: bool,
     pub(crate) log_level: Option<&'static str>,
-    pub(crate) log_format: Option<crate::logging::LogFormat>,
+    pub(crate) log_format: Option<crate::output::logging::LogFormat>,
     pub(crate) log_outputs: Vec<String>,
 }
 

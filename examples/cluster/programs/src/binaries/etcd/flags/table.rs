@@ -1,162 +1,16 @@
 //! The flag table: the flags of etcd 3.4 to 3.6, plus three of our own.
 //!
 //! A flag either changes a setting, is ignored with a warning that explains why, or is rejected because
-//! accepting it would mislead. A TLS flag that etcd has for both clients and peers takes one row.
+//! accepting it would mislead.
 
-use std::path::PathBuf;
-
-use super::settings::{CompactionMode, EtcdSettings, InitialClusterState, StorageEngineKind, TlsFlags};
+use super::definition::{FlagDefinition, ignored, rejected, sets};
+use super::setters::{
+    bcrypt_cost, cluster_state, compaction_mode, engine, is_extensive, level, log_format, outputs, path, set,
+    string_list, text,
+};
+use super::tls_table;
 use super::tokens::parse_auth_token;
-use super::value::{FlagValueKind, duration_flag, list, number, parse_bool, urls, word};
-use crate::logging::LogFormat;
-
-type FlagSetter<S> = fn(&mut S, &str) -> Result<(), String>;
-
-/// The definition of a command-line flag.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct FlagDefinition {
-    pub(super) name: &'static str,
-    pub(super) kind: FlagValueKind,
-    pub(super) help: &'static str,
-    pub(super) action: FlagAction,
-}
-
-/// The effect of giving a flag.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum FlagAction {
-    /// Changes a setting.
-    Set(FlagSetter<EtcdSettings>),
-    /// Changes a client or peer TLS setting.
-    SetTls(TlsSide, FlagSetter<TlsFlags>),
-    /// The flag has no effect. A warning is logged unless the flag is set to this value, which matches the
-    /// server's actual behaviour.
-    Ignore(&'static str),
-    /// The flag is unsupported, and every value except this one is rejected.
-    Reject(&'static str),
-}
-
-/// Selects client TLS or peer TLS.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TlsSide {
-    Clients,
-    Peers,
-}
-
-/// A TLS flag with a client and a peer variant.
-struct TlsFlag {
-    /// The key in the config file's `client-transport-security` or `peer-transport-security` section.
-    key: &'static str,
-    /// The client and peer flag names. A name is empty if that variant does not exist.
-    names: [&'static str; 2],
-    kind: FlagValueKind,
-    help: &'static str,
-    set: FlagSetter<TlsFlags>,
-}
-
-const fn sets(
-    name: &'static str,
-    kind: FlagValueKind,
-    help: &'static str,
-    set: FlagSetter<EtcdSettings>,
-) -> FlagDefinition {
-    FlagDefinition { name, kind, help, action: FlagAction::Set(set) }
-}
-
-const fn ignored(
-    name: &'static str,
-    kind: FlagValueKind,
-    default: &'static str,
-    reason: &'static str,
-) -> FlagDefinition {
-    FlagDefinition { name, kind, help: reason, action: FlagAction::Ignore(default) }
-}
-
-const fn rejected(
-    name: &'static str,
-    kind: FlagValueKind,
-    allowed: &'static str,
-    reason: &'static str,
-) -> FlagDefinition {
-    FlagDefinition { name, kind, help: reason, action: FlagAction::Reject(allowed) }
-}
-
-/// Builds a setter that parses a flag value with the given function and assigns it to a field.
-macro_rules! set {
-    ($($field:ident).+ = $read:expr) => {
-        |settings, text| {
-            settings.$($field).+ = $read(text)?;
-            Ok(())
-        }
-    };
-}
-
-fn text(text: &str) -> Result<String, String> {
-    Ok(text.to_owned())
-}
-
-fn string_list(text: &str) -> Result<Vec<String>, String> {
-    Ok(list(text))
-}
-
-fn path(text: &str) -> Result<PathBuf, String> {
-    Ok(text.into())
-}
-
-fn file(text: &str) -> Result<Option<PathBuf>, String> {
-    Ok(if text.is_empty() { None } else { Some(text.into()) })
-}
-
-fn cluster_state(text: &str) -> Result<InitialClusterState, String> {
-    word(text, &[("new", InitialClusterState::New), ("existing", InitialClusterState::Existing)])
-}
-
-fn compaction_mode(text: &str) -> Result<CompactionMode, String> {
-    // etcd validates this flag later than other enum flags, with a different error message.
-    let modes = [("periodic", CompactionMode::Periodic), ("revision", CompactionMode::Revision)];
-    word(text, &modes).map_err(|_| format!("unknown auto-compaction-mode {text:?}"))
-}
-
-fn engine(text: &str) -> Result<StorageEngineKind, String> {
-    let engines = [
-        ("embedded", StorageEngineKind::Embedded),
-        #[cfg(feature = "rocksdb")]
-        ("rocksdb", StorageEngineKind::Rocksdb),
-        ("memory", StorageEngineKind::Memory),
-    ];
-    word(text, &engines)
-}
-
-fn bcrypt_cost(text: &str) -> Result<u32, String> {
-    let cost: u32 = number(text)?;
-    // etcd falls back to the default of 10 for an out-of-range bcrypt cost.
-    Ok(if (4..=31).contains(&cost) { cost } else { 10 })
-}
-
-fn log_format(text: &str) -> Result<Option<LogFormat>, String> {
-    word(text, &[("json", LogFormat::Json), ("console", LogFormat::Text)]).map(Some)
-}
-
-fn level(text: &str) -> Result<Option<&'static str>, String> {
-    let levels = [
-        ("debug", "debug"),
-        ("info", "info"),
-        ("warn", "warn"),
-        ("error", "error"),
-        ("dpanic", "error"),
-        ("panic", "error"),
-        ("fatal", "error"),
-    ];
-    word(text, &levels).map(Some).map_err(|_| format!("unrecognized level: {text:?}"))
-}
-
-fn is_extensive(text: &str) -> Result<bool, String> {
-    // etcd treats any `--metrics` value other than `extensive` as the default, `basic`.
-    Ok(text == "extensive")
-}
-
-fn outputs(text: &str) -> Result<Vec<String>, String> {
-    Ok(list(text).into_iter().map(|name| name.replace("systemd/journal", "default")).collect())
-}
+use super::value::{FlagValueKind, duration_flag, list, number, parse_bool, urls};
 
 const NO_WAL: &str = "There is no separate WAL: all data is in --data-dir.";
 const NO_BOLT: &str = "There is no bbolt file.";
@@ -545,109 +399,13 @@ const FLAGS: &[FlagDefinition] = &[
     ignored("unsafe-no-fsync", FlagValueKind::Bool, "false", "Writes are always synced."),
 ];
 
-/// The TLS flags that have client and peer variants.
-const TLS: &[TlsFlag] = &[
-    TlsFlag {
-        key: "cert-file",
-        names: ["cert-file", "peer-cert-file"],
-        kind: FlagValueKind::Text,
-        help: "The TLS certificate, PEM; reloaded when it changes.",
-        set: set!(certificate = file),
-    },
-    TlsFlag {
-        key: "key-file",
-        names: ["key-file", "peer-key-file"],
-        kind: FlagValueKind::Text,
-        help: "The certificate's private key, PEM.",
-        set: set!(key = file),
-    },
-    TlsFlag {
-        key: "client-cert-file",
-        names: ["client-cert-file", "peer-client-cert-file"],
-        kind: FlagValueKind::Text,
-        help: "The client certificate for connections to peers, if it differs from the serving certificate.",
-        set: set!(client_certificate = file),
-    },
-    TlsFlag {
-        key: "client-key-file",
-        names: ["client-key-file", "peer-client-key-file"],
-        kind: FlagValueKind::Text,
-        help: "The certificate's private key, PEM.",
-        set: set!(client_key = file),
-    },
-    TlsFlag {
-        key: "trusted-ca-file",
-        names: ["trusted-ca-file", "peer-trusted-ca-file"],
-        kind: FlagValueKind::Text,
-        help: "The trusted CA, PEM; as in etcd, setting it requires a client certificate signed by it.",
-        set: set!(trusted_ca = file),
-    },
-    TlsFlag {
-        key: "client-cert-auth",
-        names: ["client-cert-auth", "peer-client-cert-auth"],
-        kind: FlagValueKind::Bool,
-        help: "Require a client certificate, and use its common name as the username.",
-        set: set!(client_cert_auth = parse_bool),
-    },
-    TlsFlag {
-        key: "crl-file",
-        names: ["client-crl-file", "peer-crl-file"],
-        kind: FlagValueKind::Text,
-        help: "The certificate revocation list, PEM.",
-        set: set!(crl = file),
-    },
-    TlsFlag {
-        key: "allowed-cn",
-        names: ["", "peer-cert-allowed-cn"],
-        kind: FlagValueKind::Text,
-        help: "Accept only certificates with one of these common names.",
-        set: set!(allowed_names = string_list),
-    },
-    TlsFlag {
-        key: "allowed-hostname",
-        names: ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"],
-        kind: FlagValueKind::Text,
-        help: "Accept only certificates that are valid for one of these hosts.",
-        set: set!(allowed_hosts = string_list),
-    },
-    TlsFlag {
-        key: "auto-tls",
-        names: ["auto-tls", "peer-auto-tls"],
-        kind: FlagValueKind::Bool,
-        help: "Generate a self-signed certificate if none is given; it encrypts traffic but authenticates nobody.",
-        set: set!(auto_tls = parse_bool),
-    },
-];
-
-impl TlsFlag {
-    fn for_side(&self, side: TlsSide) -> Option<FlagDefinition> {
-        let [clients, peers] = self.names;
-        let name = if side == TlsSide::Clients { clients } else { peers };
-        let Self { kind, help, set, .. } = *self;
-        (!name.is_empty()).then_some(FlagDefinition {
-            name,
-            kind,
-            help,
-            action: FlagAction::SetTls(side, set),
-        })
-    }
-}
-
 /// Returns all flags, with the TLS flags last.
 pub(super) fn all() -> impl Iterator<Item = FlagDefinition> {
-    let tls = [TlsSide::Clients, TlsSide::Peers]
-        .into_iter()
-        .flat_map(|side| TLS.iter().filter_map(move |f| f.for_side(side)));
-    FLAGS.iter().copied().chain(tls)
+    FLAGS.iter().copied().chain(tls_table::all())
 }
 
 /// Looks up a flag by name. Also accepts names without the `experimental-` prefix, which etcd 3.6 dropped.
 pub(super) fn find(name: &str) -> Option<FlagDefinition> {
     let experimental = |flag: &FlagDefinition| flag.name.strip_prefix("experimental-") == Some(name);
     all().find(|flag| flag.name == name).or_else(|| all().find(experimental))
-}
-
-/// Looks up a client or peer TLS flag by its config file key.
-pub(super) fn find_tls(side: TlsSide, key: &str) -> Option<FlagDefinition> {
-    TLS.iter().find(|flag| flag.key == key)?.for_side(side)
 }

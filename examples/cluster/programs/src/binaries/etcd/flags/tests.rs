@@ -102,7 +102,7 @@ const SETTING_CASES: &[(&str, &str, SettingsMutator)] = &[
     ("enable-grpc-gateway", "false", |s| s.json_gateway = false),
     ("log-level", "panic", |s| s.log_level = Some("error")),
     ("debug", "true", |s| s.log_level = Some("debug")),
-    ("log-format", "json", |s| s.log_format = Some(crate::logging::LogFormat::Json)),
+    ("log-format", "json", |s| s.log_format = Some(crate::output::logging::LogFormat::Json)),
     ("log-outputs", "/l", |s| s.log_outputs = vec!["/l".into()]),
     ("logger", "zap", |_| {}),
     ("tls-min-version", "TLS1.3", |s| s.tls.set_min_version("TLS1.3").unwrap()),
@@ -154,7 +154,9 @@ fn flag_env_var_and_config_key_are_equivalent() {
 
 #[test]
 fn every_setting_flag_has_test_case() {
-    let sets = |flag: &super::table::FlagDefinition| matches!(flag.action, super::table::FlagAction::Set(_));
+    let sets = |flag: &super::definition::FlagDefinition| {
+        matches!(flag.action, super::definition::FlagAction::Set(_))
+    };
     for flag in super::table::all().filter(sets) {
         assert!(SETTING_CASES.iter().any(|(name, _, _)| *name == flag.name), "{} is not tested", flag.name);
     }

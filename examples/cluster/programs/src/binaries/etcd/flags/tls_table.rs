@@ -1,0 +1,116 @@
+//! The TLS flags that etcd has for both clients and peers, each in one row.
+
+use super::definition::{FlagAction, FlagDefinition, FlagSetter, TlsSide};
+use super::setters::{file, set, string_list};
+use super::settings::TlsFlags;
+use super::value::{FlagValueKind, parse_bool};
+
+/// A TLS flag with a client and a peer variant.
+struct TlsFlag {
+    /// The key in the config file's `client-transport-security` or `peer-transport-security` section.
+    key: &'static str,
+    /// The client and peer flag names. A name is empty if that variant does not exist.
+    names: [&'static str; 2],
+    kind: FlagValueKind,
+    help: &'static str,
+    set: FlagSetter<TlsFlags>,
+}
+
+/// The TLS flags that have client and peer variants.
+const TLS: &[TlsFlag] = &[
+    TlsFlag {
+        key: "cert-file",
+        names: ["cert-file", "peer-cert-file"],
+        kind: FlagValueKind::Text,
+        help: "The TLS certificate, PEM; reloaded when it changes.",
+        set: set!(certificate = file),
+    },
+    TlsFlag {
+        key: "key-file",
+        names: ["key-file", "peer-key-file"],
+        kind: FlagValueKind::Text,
+        help: "The certificate's private key, PEM.",
+        set: set!(key = file),
+    },
+    TlsFlag {
+        key: "client-cert-file",
+        names: ["client-cert-file", "peer-client-cert-file"],
+        kind: FlagValueKind::Text,
+        help: "The client certificate for connections to peers, if it differs from the serving certificate.",
+        set: set!(client_certificate = file),
+    },
+    TlsFlag {
+        key: "client-key-file",
+        names: ["client-key-file", "peer-client-key-file"],
+        kind: FlagValueKind::Text,
+        help: "The certificate's private key, PEM.",
+        set: set!(client_key = file),
+    },
+    TlsFlag {
+        key: "trusted-ca-file",
+        names: ["trusted-ca-file", "peer-trusted-ca-file"],
+        kind: FlagValueKind::Text,
+        help: "The trusted CA, PEM; as in etcd, setting it requires a client certificate signed by it.",
+        set: set!(trusted_ca = file),
+    },
+    TlsFlag {
+        key: "client-cert-auth",
+        names: ["client-cert-auth", "peer-client-cert-auth"],
+        kind: FlagValueKind::Bool,
+        help: "Require a client certificate, and use its common name as the username.",
+        set: set!(client_cert_auth = parse_bool),
+    },
+    TlsFlag {
+        key: "crl-file",
+        names: ["client-crl-file", "peer-crl-file"],
+        kind: FlagValueKind::Text,
+        help: "The certificate revocation list, PEM.",
+        set: set!(crl = file),
+    },
+    TlsFlag {
+        key: "allowed-cn",
+        names: ["", "peer-cert-allowed-cn"],
+        kind: FlagValueKind::Text,
+        help: "Accept only certificates with one of these common names.",
+        set: set!(allowed_names = string_list),
+    },
+    TlsFlag {
+        key: "allowed-hostname",
+        names: ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"],
+        kind: FlagValueKind::Text,
+        help: "Accept only certificates that are valid for one of these hosts.",
+        set: set!(allowed_hosts = string_list),
+    },
+    TlsFlag {
+        key: "auto-tls",
+        names: ["auto-tls", "peer-auto-tls"],
+        kind: FlagValueKind::Bool,
+        help: "Generate a self-signed certificate if none is given; it encrypts traffic but authenticates nobody.",
+        set: set!(auto_tls = parse_bool),
+    },
+];
+
+impl TlsFlag {
+    fn for_side(&self, side: TlsSide) -> Option<FlagDefinition> {
+        let [clients, peers] = self.names;
+        let name = if side == TlsSide::Clients { clients } else { peers };
+        let Self { kind, help, set, .. } = *self;
+        (!name.is_empty()).then_some(FlagDefinition {
+            name,
+            kind,
+            help,
+            action: FlagAction::SetTls(side, set),
+        })
+    }
+}
+
+/// Returns the clients' flags, and then the peers'.
+pub(super) fn all() -> impl Iterator<Item = FlagDefinition> {
+    let of_side = |side| TLS.iter().filter_map(move |flag| flag.for_side(side));
+    [TlsSide::Clients, TlsSide::Peers].into_iter().flat_map(of_side)
+}
+
+/// Looks up a client or peer TLS flag by its config file key.
+pub(super) fn find(side: TlsSide, key: &str) -> Option<FlagDefinition> {
+    TLS.iter().find(|flag| flag.key == key)?.for_side(side)
+}

@@ -1,0 +1,109 @@
+//! Creates API clients from a kubeconfig or from the in-cluster configuration.
+
+use std::path::Path;
+
+use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::{Client, Config};
+use kube_api_compat::{text, yaml};
+use kube_cluster_compose::Failure;
+
+use crate::network::reach;
+
+/// Creates a client for the current context of the kubeconfig at `path`.
+///
+/// # Errors
+/// Fails if the file is missing or has no usable cluster and user.
+pub async fn from_kubeconfig(path: &Path) -> Result<Client, Failure> {
+    Ok(reach::client(read(path).await?)?)
+}
+
+/// Creates a client without credentials for the server in the kubeconfig at `path`.
+///
+/// # Errors
+/// Fails like [`from_kubeconfig`].
+pub async fn anonymous(path: &Path) -> Result<Client, Failure> {
+    let mut config = read(path).await?;
+    config.auth_info = AuthInfo::default();
+    Ok(reach::client(config)?)
+}
+
+/// Creates a client from a kubeconfig, a server URL or, with neither, the in-cluster configuration. `master`
+/// overrides the kubeconfig's server.
+///
+/// # Errors
+/// Fails if the kubeconfig or URL is invalid, or if neither is given outside a cluster.
+pub async fn connect(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Client, Failure> {
+    Ok(reach::client(find(kubeconfig, master).await?)?)
+}
+
+/// Returns the client config that [`connect`] uses.
+///
+/// # Errors
+/// Fails like [`connect`].
+pub async fn find(kubeconfig: Option<&Path>, master: Option<&str>) -> Result<Config, Failure> {
+    let master = master.filter(|url| !url.is_empty());
+    let mut config = match (kubeconfig, master) {
+        (Some(path), _) => read(path).await?,
+        (None, Some(url)) => Config::new(url.parse()?),
+        (None, None) => Config::incluster().map_err(|_| {
+            "invalid configuration: no configuration has been provided, try setting KUBERNETES_MASTER environment variable"
+        })?,
+    };
+    if let Some(url) = master {
+        config.cluster_url = url.parse()?;
+    }
+    Ok(config)
+}
+
+async fn read(path: &Path) -> Result<Config, Failure> {
+    config(read_kubeconfig(path)?).await
+}
+
+/// Reads a kubeconfig. `kube`'s own parse errors lack the path, quote lines that may hold a token, and give advice about Rust options.
+#[doc(hidden)]
+pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
+    let cause = || -> Result<Kubeconfig, Failure> { Ok(yaml::from_str(&text::read(path)?)?) };
+    Kubeconfig::read_from(path).map_err(|error| match error {
+        KubeconfigError::Parse(_) => {
+            format!("{}: {}", path.display(), cause().err().unwrap_or_else(|| "not a kubeconfig".into()))
+                .into()
+        }
+        other => other.into(),
+    })
+}
+
+/// Returns the client config for a kubeconfig's current context.
+///
+/// # Errors
+/// Fails if the context has no usable cluster and user.
+pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
+    // Without a `proxy-url`, `kube` uses `HTTPS_PROXY` and ignores `NO_PROXY`. This placeholder URL prevents
+    // that, so that the `reach` module can apply the proxy variables itself.
+    const PROXY_PLACEHOLDER: &str = "http://no-proxy.invalid/";
+    for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
+        cluster.proxy_url = cluster
+            .proxy_url
+            .take()
+            .filter(|url| !url.is_empty())
+            .or_else(|| Some(PROXY_PLACEHOLDER.to_owned()));
+    }
+    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    config.proxy_url.take_if(|url| *url == PROXY_PLACEHOLDER);
+    let program = std::env::args_os().next().unwrap_or_default();
+    let program = Path::new(&program).file_name().unwrap_or_default();
+    config.headers.push(reach::user_agent(&program.to_string_lossy()));
+    Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kubeconfig_error_has_line_number_and_no_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "users: [{name: a, user: {token: secret}}]\nusers: []\n").unwrap();
+        let error = read_kubeconfig(file.path()).unwrap_err().to_string();
+        assert_eq!(error, format!(r#"{}: line 2: key "users" already set in map"#, file.path().display()));
+    }
+}

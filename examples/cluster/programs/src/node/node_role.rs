@@ -1,0 +1,192 @@
+//! Node setup around the kubelet: the embedded runtime and its network or a CRI runtime, and the kubelet API
+//! over TLS.
+
+#[doc(hidden)]
+pub mod cri;
+#[doc(hidden)]
+pub mod images;
+mod network;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use kube_api::pki::Identity;
+use kube_api::serve::{tls_config, tls_config_with};
+use kube_cluster_compose::{Failure, kubelets};
+use kube_node::Kubelet;
+use kube_node::adapter::cri::{CgroupDriver, CriConfig, CriRuntime};
+use kube_node::identity::ServingIdentity;
+use kube_node::network::{NetworkConfig, RoutedNetwork};
+use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
+use kube_node::seam::NetworkPlugin;
+use kube_node::server::AllowedClients;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::failure::about;
+use crate::node::demo_image;
+
+pub use self::images::ImageFlags;
+pub use self::network::CniFlags;
+
+/// Opens the embedded runtime in `dir` with the pod network from its last start, and builds the demo image.
+///
+/// # Errors
+/// Fails without root privileges or if the directory is unusable.
+pub async fn open_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
+    open_embedded_with(dir, network::last_used(dir, cluster_cidrs, |_| {})?).await
+}
+
+/// Opens the embedded runtime to remove its pods. A full disk has no room for the demo image, and a plugin such as
+/// Calico's fails without the API server.
+#[doc(hidden)]
+pub async fn reopen_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
+    let network = network::last_used(dir, cluster_cidrs, |config| config.ignores_del_errors = true)?;
+    Ok(EmbeddedRuntime::open(EmbeddedConfig::new(dir.to_owned(), network)).await?)
+}
+
+/// Like [`open_embedded`], but with the given pod network.
+///
+/// # Errors
+/// Fails without root privileges or if the directory is unusable.
+pub async fn open_embedded_with(
+    dir: &Path,
+    network: Arc<dyn NetworkPlugin>,
+) -> Result<EmbeddedRuntime, Failure> {
+    let mut config = EmbeddedConfig::new(dir.to_owned(), network);
+    config.netns_dir = network::netns_dir(dir)?;
+
+    let runtime = EmbeddedRuntime::open(config).await?;
+    demo_image::build(runtime.image_store()).await?;
+    Ok(runtime)
+}
+
+/// Connects to the CRI runtime at `socket`. `cgroup_driver` is used if the runtime does not report its driver.
+///
+/// # Errors
+/// Fails if the runtime is unreachable.
+pub async fn open_cri(socket: &Path, cgroup_driver: CgroupDriver) -> Result<CriRuntime, Failure> {
+    let mut config = CriConfig::default();
+    config.cgroup_driver = cgroup_driver;
+    Ok(CriRuntime::connect(socket).await?.with_config(config))
+}
+
+/// Opens the built-in pod network of the embedded runtime in `dir`.
+///
+/// # Errors
+/// Fails if the network's state cannot be read.
+pub fn pod_network(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<RoutedNetwork, Failure> {
+    let config = NetworkConfig::new(dir.join("network"));
+    pod_network_with(dir, cluster_cidrs, config.mtu)
+}
+
+/// Like [`pod_network`], but with the given MTU.
+///
+/// # Errors
+/// Fails if the network's state cannot be read.
+pub fn pod_network_with(dir: &Path, cluster_cidrs: &[IpNet], mtu: u32) -> Result<RoutedNetwork, Failure> {
+    let cluster_cidrs = cluster_cidrs.to_vec();
+    let config = NetworkConfig { cluster_cidrs, mtu, ..NetworkConfig::new(dir.join("network")) };
+    Ok(RoutedNetwork::open(config)?)
+}
+
+/// Calls [`serve_kubelet_at`] with a fixed certificate, on all addresses.
+#[doc(hidden)]
+#[deprecated(note = "use `serve_kubelet_at`")]
+pub async fn serve_kubelet(
+    agent: &Kubelet,
+    identity: &Identity,
+    ca_pem: &str,
+    port: u16,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
+    serve_kubelet_at(agent, ServingCertSource::Always(identity), ca_pem, wildcard_address(port), shutdown)
+        .await
+}
+
+/// Calls [`serve_kubelet_at`] with a certificate that is rotated at runtime, on all addresses.
+#[doc(hidden)]
+#[deprecated(note = "use `serve_kubelet_at`")]
+pub async fn serve_kubelet_as(
+    agent: &Kubelet,
+    identity: &ServingIdentity,
+    ca_pem: &str,
+    port: u16,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
+    serve_kubelet_at(agent, ServingCertSource::Newest(identity), ca_pem, wildcard_address(port), shutdown)
+        .await
+}
+
+/// Returns the wildcard address for `port`, using IPv6 if the host supports it.
+#[doc(hidden)]
+pub fn wildcard_address(port: u16) -> SocketAddr {
+    let has_ipv6 = std::net::UdpSocket::bind(("::", 0)).is_ok();
+    if has_ipv6 { SocketAddr::from(([0_u16; 8], port)) } else { SocketAddr::from(([0, 0, 0, 0], port)) }
+}
+
+/// The source of the kubelet's serving certificate.
+#[derive(Clone, Copy, Debug)]
+pub enum ServingCertSource<'i> {
+    /// A fixed certificate.
+    Always(&'i Identity),
+    /// The latest certificate issued through rotation.
+    Newest(&'i ServingIdentity),
+}
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServingCertSource`")]
+pub use self::ServingCertSource as Shown;
+
+/// Listens on `address` and returns a future that serves the kubelet API (logs, exec, port forwarding) to
+/// clients with a certificate signed by `ca_pem`.
+///
+/// # Errors
+/// Fails if the port is in use or the certificates are invalid.
+pub async fn serve_kubelet_at(
+    agent: &Kubelet,
+    cert_source: ServingCertSource<'_>,
+    ca_pem: &str,
+    address: SocketAddr,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
+    let (listener, tls) = kubelet_listener(cert_source, ca_pem, address).await?;
+    Ok(kubelets::serve_tls(
+        agent.server(AllowedClients::default()).with_host_pages(kubelet_pages()),
+        listener,
+        tls,
+        shutdown,
+    ))
+}
+
+/// Returns the listener and TLS config for [`Node::listen`](kube_cluster_compose::Node::listen).
+#[doc(hidden)]
+pub async fn kubelet_listener(
+    cert_source: ServingCertSource<'_>,
+    ca_pem: &str,
+    address: SocketAddr,
+) -> Result<(TcpListener, Arc<rustls::ServerConfig>), Failure> {
+    let tls = match cert_source {
+        ServingCertSource::Always(identity) => tls_config(identity, ca_pem)?,
+        ServingCertSource::Newest(identity) => tls_config_with(identity.resolver(), ca_pem)?,
+    };
+    Ok((bind(address).await?, tls))
+}
+
+/// Binds a TCP listener. The error message includes the port.
+#[doc(hidden)]
+pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
+    Ok(TcpListener::bind(address).await.map_err(|error| about(format!("port {}", address.port()), &error))?)
+}
+
+/// Returns what a process adds to the API of its kubelet.
+pub(crate) fn kubelet_pages() -> kube_node::server::HostPages {
+    let zpages = crate::network::health::zpages::of_component("kubelet");
+    kube_node::server::HostPages {
+        health: None,
+        metrics: Some(kube_api::serve::write_process_metrics),
+        zpages,
+    }
+}

@@ -1,0 +1,20 @@
+//! What a process writes for people: its log and its progress.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `activity` | the terminal line that shows a running step |
+//! | `log_flags`, `log_format` | the log's level and format |
+//! | `role_logs` | a log file for each component in a shared process |
+//! | `logging` | installs the process's subscriber |
+//! | `progress` | startup progress |
+//! | `shell` | commands for a user to paste |
+
+#[doc(hidden)]
+pub mod activity;
+pub(crate) mod log_flags;
+pub(crate) mod log_format;
+pub mod logging;
+pub mod progress;
+pub mod role_logs;
+#[doc(hidden)]
+pub mod shell;

@@ -1,0 +1,186 @@
+//! Optional per-component log files in the CRI log format, for components that share a process.
+
+use std::collections::BTreeMap;
+use std::fs::{File, create_dir_all};
+use std::io;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use tracing::{Metadata, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::registry::LookupSpan;
+
+use crate::output::log_flags::LogFlags;
+use crate::output::log_format::LineFormat;
+
+/// The maximum bytes buffered per component until its log file is opened. Further output goes only to the terminal.
+const MAX_BUFFERED_BYTES: usize = 64 << 10;
+
+/// Each component's module path, its name in the progress output, and its log name.
+const ROLES: [(&str, &str, &str); 6] = [
+    ("kube_api", "kube-apiserver", "kube-apiserver"),
+    ("kube_ctrl", "kube-controllers", "kube-controller-manager"),
+    ("kube_sched", "kube-scheduler", "kube-scheduler"),
+    ("kube_store", "store", "etcd"),
+    ("kube_netproxy::dns", "cluster DNS", "kube-dns"),
+    ("kube_netproxy", "kube-proxy", "kube-proxy"),
+];
+
+#[derive(Debug, Default)]
+struct ComponentLog {
+    /// Output buffered before the log file was opened.
+    buffered: Vec<u8>,
+    file: Option<(PathBuf, File)>,
+}
+
+static LOGS: Mutex<BTreeMap<&'static str, ComponentLog>> = Mutex::new(BTreeMap::new());
+static ENABLED: AtomicBool = AtomicBool::new(false);
+
+/// Enables per-component logs. Must be called before anything is logged.
+pub fn keep() {
+    ENABLED.store(true, Ordering::Relaxed);
+}
+
+/// Appends to the log of the component with this name in the progress output, if it has a log.
+pub fn say(component: &str, text: &str) {
+    if ENABLED.load(Ordering::Relaxed)
+        && let Some((.., role)) = ROLES.iter().find(|(_, candidate, _)| *candidate == component)
+    {
+        let line = match LogFlags::active().is_some_and(LogFlags::is_json) {
+            true => serde_json::json!({"ts": Timestamp::now().to_string(), "level": "info", "msg": text})
+                .to_string(),
+            false => text.to_owned(),
+        };
+        write(role, line.as_bytes());
+    }
+}
+
+fn write(role: &'static str, text: &[u8]) {
+    let mut logs = LOGS.lock();
+    let now = Timestamp::now();
+    let log = logs.entry(role).or_default();
+    for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        let entry = [format!("{now} stderr F ").as_bytes(), line, b"\n"].concat();
+        match &mut log.file {
+            // Write errors, such as a full disk, cannot be handled here.
+            Some((_, file)) => drop(file.write_all(&entry)),
+            None if log.buffered.len() + entry.len() <= MAX_BUFFERED_BYTES => log.buffered.extend(entry),
+            None => {}
+        }
+    }
+}
+
+/// Opens `path` as the component's log file and flushes the buffered output to it.
+///
+/// # Errors
+/// Fails if the file cannot be created.
+pub fn open(role: &str, path: &Path) -> io::Result<()> {
+    let Some((.., role)) = ROLES.iter().find(|(.., candidate)| *candidate == role) else { return Ok(()) };
+    path.parent().map_or(Ok(()), create_dir_all)?;
+    let mut file = File::options().create(true).append(true).open(path)?;
+    let mut logs = LOGS.lock();
+    let log = logs.entry(role).or_default();
+    // A full disk loses these lines like any later ones, and does not fail the component.
+    drop(file.write_all(&std::mem::take(&mut log.buffered)));
+    log.file = Some((path.to_owned(), file));
+    Ok(())
+}
+
+/// Reopens a component's log file after rotation.
+///
+/// # Errors
+/// Fails if the file cannot be created.
+pub fn reopen(role: &str) -> io::Result<()> {
+    let path = LOGS.lock().get(role).and_then(|log| Some(log.file.as_ref()?.0.clone()));
+    path.map_or(Ok(()), |path| open(role, &path))
+}
+
+/// Closes the log files. Further output is buffered for the next ones.
+pub(crate) fn close() {
+    LOGS.lock().clear();
+}
+
+/// Returns the `tracing` layer that writes the per-component logs, if they are [enabled](keep).
+pub(crate) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
+    let is_json = LogFlags::active().is_some_and(LogFlags::is_json);
+    let layer = || LineFormat { is_json, has_time: false }.layer(LogRouter, false);
+    ENABLED.load(Ordering::Relaxed).then(layer)
+}
+
+/// Routes each event to a component's log, based on the crate that emitted it.
+struct LogRouter;
+
+/// Writes one event to a component's log, or discards it.
+struct EventWriter(Option<&'static str>);
+
+impl<'a> MakeWriter<'a> for LogRouter {
+    type Writer = EventWriter;
+
+    fn make_writer(&'a self) -> EventWriter {
+        EventWriter(None)
+    }
+
+    fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> EventWriter {
+        let is_within = |module: &str| {
+            metadata
+                .target()
+                .strip_prefix(module)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+        };
+        EventWriter(ROLES.iter().find(|(module, ..)| is_within(module)).map(|(.., role)| *role))
+    }
+}
+
+impl Write for EventWriter {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        if let Some(role) = self.0 {
+            write(role, text);
+        }
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn component_log_receives_events_from_its_crate() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = dir.path().join("a/0.log");
+        let old = dir.path().join("old");
+        keep();
+        say("kube-scheduler", "early");
+        say("kubelet", "of no role");
+        open("kube-scheduler", &path).expect("a log");
+        let subscriber = tracing_subscriber::registry::Registry::default();
+        let subscriber = tracing_subscriber::layer::SubscriberExt::with(subscriber, layer());
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::warn!(target: "kube_sched::driver", "late");
+            tracing::warn!(target: "kube_schedule", "another's");
+        });
+        std::fs::rename(&path, &old).expect("moved");
+        reopen("kube-scheduler").expect("a new log");
+        say("kube-scheduler", "later");
+        let texts = |path: &Path| -> Vec<String> {
+            let text = std::fs::read_to_string(path).expect("a log");
+            text.lines().filter_map(|line| Some(line.split_once(" stderr F ")?.1.to_owned())).collect()
+        };
+        assert_eq!(texts(&old), ["early", " WARN kube_sched::driver: late"]);
+        assert_eq!(texts(&path), ["later"]);
+
+        close();
+        say("kube-scheduler", "restarted");
+        let next = dir.path().join("b/0.log");
+        open("kube-scheduler", &next).expect("the next run's log");
+        assert_eq!(texts(&next), ["restarted"]);
+    }
+}

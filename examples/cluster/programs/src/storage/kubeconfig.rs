@@ -1,0 +1,279 @@
+//! Merges a cluster into a kubeconfig file, preserving its other entries.
+
+use std::fs;
+use std::fs::{DirBuilder, File};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, fchown, lchown};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kube_api::pki::{Identity, kubeconfig_yaml, merge_kubeconfig, renew_kubeconfig};
+use kube_cluster_compose::Failure;
+use serde_json::Value;
+
+use crate::system::home::FileOwner;
+
+/// Linux follows as many symlinks in one path.
+const MAX_SYMLINKS: usize = 40;
+const LOCK_RETRIES: usize = 40;
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Adds the cluster at `server` to a kubeconfig, like `kubectl config`. Other entries, the file's owner and
+/// symlinks are preserved, and `FILE.lock` excludes other writers. If root creates the file in a user's home,
+/// the file and any new directories belong to that user.
+///
+/// # Errors
+/// Fails if the file is not a kubeconfig, or if it needs other values and is locked or cannot be written. The file
+/// is then unchanged.
+pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &str) -> Result<(), Failure> {
+    let merge = |existing: &str| merge_kubeconfig(existing, server, ca_pem, identity, user);
+    let Err(error) = edit(path, |existing| Ok(Some(merge(existing)?))) else { return Ok(()) };
+
+    // kubectl and `change_server_name` order the keys differently, which must not fail a start on a full disk.
+    let existing = read(path)?;
+    let is_current = merge(&existing).is_ok_and(|merged| has_same_values(&existing, &merged));
+    if is_current { Ok(()) } else { Err(error) }
+}
+
+/// Updates the credentials that [`add`] wrote, and leaves the current context as it is.
+#[doc(hidden)]
+pub fn renew(
+    path: &Path,
+    server: &str,
+    ca_pem: &str,
+    identity: &Identity,
+    user: &str,
+) -> Result<(), Failure> {
+    edit(path, |existing| Ok(renew_kubeconfig(existing, server, ca_pem, identity, user)?))
+}
+
+/// Applies `change` to the `tls-server-name` of the kubeconfig cluster entry that has this CA.
+#[doc(hidden)]
+pub fn change_server_name(
+    path: &Path,
+    ca_pem: &str,
+    change: impl Fn(Option<&str>) -> Option<String>,
+) -> Result<(), Failure> {
+    const FIELD: &str = "tls-server-name";
+    edit(path, |existing| {
+        let before: Value = kube_api_compat::yaml::from_str(existing)?;
+        let mut config = before.clone();
+        let entries = config.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
+        for cluster in entries.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
+            if cluster.get("certificate-authority-data").is_some_and(|ca| *ca == STANDARD.encode(ca_pem)) {
+                match change(cluster.get(FIELD).and_then(Value::as_str)) {
+                    Some(name) => cluster.insert(FIELD.into(), name.into()),
+                    None => cluster.remove(FIELD),
+                };
+            }
+        }
+        Ok((config != before).then(|| kubeconfig_yaml(&config)).transpose()?)
+    })
+}
+
+/// Returns a notice for the user if kubectl is not on `PATH`.
+#[doc(hidden)]
+pub fn missing_kubectl_notice() -> Option<&'static str> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_missing = !std::env::split_paths(&path).any(|dir| dir.join("kubectl").is_file());
+    is_missing.then_some("kubectl is not on PATH; to install it, see https://kubernetes.io/docs/tasks/tools/")
+}
+
+/// Returns the indented lines that tell the user how to point kubectl to a kubeconfig.
+#[doc(hidden)]
+pub fn export_hint(path: &Path) -> String {
+    let notice = missing_kubectl_notice().map(|notice| format!("  # {notice}\n")).unwrap_or_default();
+    format!("{notice}  export KUBECONFIG={}", crate::output::shell::quote(path))
+}
+
+/// Reads a kubeconfig that is to be edited. A missing file is empty.
+#[doc(hidden)]
+pub fn read(path: &Path) -> Result<String, Failure> {
+    // An edit would replace a device such as /dev/null.
+    if path.exists() && !path.is_file() {
+        return Err(format!("{}: not a regular file", path.display()).into());
+    }
+
+    match kube_api_compat::text::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        text => text.map_err(|error| format!("{}: {error}", path.display()).into()),
+    }
+}
+
+/// Replaces a kubeconfig's text as [`add`] does, unless `change` returns `None`.
+#[doc(hidden)]
+pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -> Result<(), Failure> {
+    let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
+    let path = link_target(path);
+    let changed_text = || {
+        let existing = read(&path)?;
+        let text = change(&existing)
+            .map_err(|error| format!("{}: {error}; it was left as it is", path.display()))?;
+        Ok::<_, Failure>(text.filter(|text| *text != existing))
+    };
+    // Even the lock file needs free space.
+    if matches!(changed_text(), Ok(None)) {
+        return Ok(());
+    }
+
+    let owner = FileOwner::for_new_file(&path);
+    create_parents(&path, owner).map_err(|error| failed(&error))?;
+    let _lock = KubeconfigLock::acquire(&path)?;
+    let Some(text) = changed_text()? else { return Ok(()) };
+    replace_as(&path, &text, owner).map_err(|error| failed(&error))
+}
+
+/// Returns whether two YAML documents differ at most in their formatting.
+fn has_same_values(left: &str, right: &str) -> bool {
+    let parse = |text: &str| kube_api_compat::yaml::from_str::<Value>(text).ok();
+    parse(left).is_some_and(|left| Some(left) == parse(right))
+}
+
+/// Follows symlinks, even to a missing file, so that the target is replaced instead of the link.
+fn link_target(path: &Path) -> PathBuf {
+    let follow = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
+    std::iter::successors(Some(path.to_owned()), follow).take(MAX_SYMLINKS).last().unwrap_or_default()
+}
+
+fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> {
+    let missing = path.ancestors().skip(1).take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    for dir in Vec::from_iter(missing).into_iter().rev() {
+        match DirBuilder::new().mode(0o700).create(dir) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
+            created => created?,
+        }
+        if let Some(FileOwner { uid, gid }) = owner {
+            lchown(dir, Some(uid), Some(gid))?;
+        }
+    }
+    Ok(())
+}
+
+/// Atomically replaces a file, readable only by its owner. Even a power loss leaves either the old or the new
+/// content. An unchanged file is not written.
+#[doc(hidden)]
+pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+    if kube_api_compat::file::is_current(path, 0o600, text.as_bytes()) {
+        return Ok(());
+    }
+    replace_as(path, text, None)
+}
+
+/// Atomically replaces a file. `owner` applies only to a new file: an existing file keeps its owner, so that
+/// sudo does not lock the user out.
+fn replace_as(path: &Path, text: &str, owner: Option<FileOwner>) -> std::io::Result<()> {
+    let owner = fs::metadata(path).ok().as_ref().map(FileOwner::from_metadata).or(owner);
+    kube_api_compat::file::replace_with(path, 0o600, |file| {
+        if let Some(FileOwner { uid, gid }) = owner {
+            // A user cannot give a file to a foreign group, which the mode excludes anyway.
+            fchown(&*file, Some(uid), Some(gid)).or_else(|_| fchown(&*file, Some(uid), None))?;
+        }
+        file.write_all(text.as_bytes())
+    })
+}
+
+/// The `FILE.lock` lock file that client-go uses for kubeconfig writes.
+struct KubeconfigLock(PathBuf);
+
+impl KubeconfigLock {
+    fn acquire(path: &Path) -> Result<Self, Failure> {
+        let lock = path.with_added_extension("lock");
+        if fs::metadata(&lock).and_then(|lock| lock.modified()).is_ok_and(is_stale) {
+            tracing::warn!(lock = %lock.display(), "removing a stale kubeconfig lock");
+            let _ = fs::remove_file(&lock);
+        }
+        match create_when_absent(&lock) {
+            Ok(_) => Ok(Self(lock)),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                Err(format!("{} exists: another program is writing the kubeconfig", lock.display()).into())
+            }
+            Err(error) => Err(format!("{}: {error}", lock.display()).into()),
+        }
+    }
+}
+
+/// Waits briefly for another writer, such as a cluster that is being created at the same time.
+#[expect(clippy::disallowed_methods, reason = "it waits for another process, in synchronous code")]
+fn create_when_absent(lock: &Path) -> std::io::Result<File> {
+    for _ in 0..LOCK_RETRIES {
+        match File::create_new(lock) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => std::thread::sleep(LOCK_RETRY_INTERVAL),
+            created => return created,
+        }
+    }
+    File::create_new(lock)
+}
+
+/// Whether a lock file is stale. Writing a kubeconfig takes milliseconds, so a minute-old lock was abandoned.
+fn is_stale(modified: SystemTime) -> bool {
+    let now = SystemTime::from(jiff::Timestamp::now());
+    now.duration_since(modified).is_ok_and(|age| age > Duration::from_secs(60))
+}
+
+impl Drop for KubeconfigLock {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add_to(path: &Path) -> Result<(), Failure> {
+        let identity = Identity { cert_pem: "cert".into(), key_pem: "key".into() };
+        add(path, "https://127.0.0.1:6443", "ca", &identity, "admin")
+    }
+
+    #[test]
+    fn security_kubeconfig_merge_keeps_other_clusters_and_symlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("config");
+        let link = dir.path().join("link");
+        let other =
+            "apiVersion: v1\nkind: Config\nclusters: [{name: work, cluster: {server: https://work}}]\n";
+        fs::write(&file, other).unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        add_to(&link).unwrap();
+        add_to(&link).unwrap();
+        let text = fs::read_to_string(&file).unwrap();
+        assert!(
+            text.contains("https://work") && text.matches("https://127.0.0.1:6443").count() == 1,
+            "{text}"
+        );
+        assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left behind");
+    }
+
+    #[test]
+    fn unwritable_kubeconfig_is_accepted_only_with_current_values() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("config");
+        add_to(&file).unwrap();
+        change_server_name(&file, "ca", |_| Some("restored".into())).unwrap();
+        let text = fs::read_to_string(&file).unwrap();
+
+        // A lock that cannot be removed fails every write, even for root.
+        fs::create_dir(dir.path().join("config.lock")).unwrap();
+        add_to(&file).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), text);
+
+        fs::write(&file, text.replace(":6443", ":7443")).unwrap();
+        add_to(&file).unwrap_err();
+    }
+
+    #[test]
+    fn kubeconfig_merge_rejects_non_kubeconfig_or_locked_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("notes");
+        for text in ["buy milk", "kind: Cluster\nnodes: []\n", "node-name: one\n"] {
+            fs::write(&file, text).unwrap();
+            assert!(add_to(&file).unwrap_err().to_string().contains("not a kubeconfig"));
+            assert_eq!(fs::read_to_string(&file).unwrap(), text);
+        }
+        fs::write(dir.path().join("new.lock"), "").unwrap();
+        assert!(add_to(&dir.path().join("new")).unwrap_err().to_string().contains("another program"));
+    }
+}

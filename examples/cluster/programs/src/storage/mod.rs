@@ -1,0 +1,24 @@
+//! Files, directories and the store.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `kubeconfig`, `json_file` | atomic changes to small files |
+//! | `private_dir`, `dir_lock`, `refusal` | a directory's mode and lock, and the error of a check on it |
+//! | `data_dir` | recognizes a machine's data directory and its files |
+//! | `state_dir` | opens a component's state directory |
+//! | `etcd`, `etcd_member` | the client of an external etcd; an embedded member |
+//! | `corruption` | explains a store that cannot be opened |
+
+#[doc(hidden)]
+pub mod corruption;
+#[doc(hidden)]
+pub mod data_dir;
+pub(crate) mod dir_lock;
+pub mod etcd;
+pub mod etcd_member;
+#[doc(hidden)]
+pub mod json_file;
+pub mod kubeconfig;
+pub(crate) mod private_dir;
+pub(crate) mod refusal;
+pub mod state_dir;
