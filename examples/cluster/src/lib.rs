@@ -18,6 +18,18 @@
 //! # }
 //! ```
 //!
+//! # Start here
+//! | Goal | Type |
+//! |---|---|
+//! | Test an operator or a manifest | [`TestCluster`] |
+//! | Run a cluster inside a program | [`Builder`], which starts a [`Cluster`] |
+//! | Add a node with your own runtime | [`Node`] |
+//! | Run a real cluster on a host, as the `cluster` binary does (PKI, pod network, join, backups) | `machine::Machine` and `machine::MachineConfig` |
+//! | Offer the complete command line of the `cluster` binary | `cli::cluster::CliRunner` |
+//! | Handle a failure | [`Error`]; for a real cluster, `machine::ErrorKind` |
+//!
+//! `Machine` and `CliRunner` accept your own backends as `machine::CustomBackends`.
+//!
 //! # Your own parts
 //! | Extension | Registered with |
 //! |---|---|
@@ -35,14 +47,6 @@
 //! # Add-ons
 //! [`Builder::dns`], `Builder::ingress`, [`Builder::network_policies`] and [`Builder::metrics_api`] each
 //! start an add-on, with its RBAC roles and other API objects.
-//!
-//! # A real cluster
-//! | Goal | Entry point |
-//! |---|---|
-//! | Everything that the `cluster` binary does (PKI, pod network, join, backups), from a typed configuration | `machine::run` with a `machine::MachineConfig` |
-//! | The complete command line of the `cluster` binary | `cli::cluster::CliRunner` |
-//!
-//! Both entry points accept custom `machine::CustomBackends`.
 //!
 //! # Features
 //! | Cargo feature | Enables |
@@ -64,6 +68,18 @@
 //! - If a component fails, the cluster stops, and [`Cluster::wait`] and [`Cluster::stop`] return the
 //!   component's error.
 //! - Dropping the last clone of a [`Cluster`] stops the cluster.
+//!
+//! # Layers
+//! Each part uses only earlier ones.
+//!
+//! | Part | Holds |
+//! |---|---|
+//! | Crate `compose` | The components composed in one process, the add-ons, and the test cluster |
+//! | Crate `backup` | The backup file format, its encryption and retention, and S3 |
+//! | Crate `programs` | The binaries with upstream's names and flags, logging, and process setup |
+//! | Crate `machine` | One machine of a real cluster: its data directory, host setup, join and procedures |
+//! | Module `check` | Validation of manifests without a cluster |
+//! | Module `cli` | The flags, configuration file and subcommands of `cluster` |
 
 #[cfg(feature = "check")]
 pub mod check;

@@ -4,8 +4,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use jiff::SignedDuration;
-use kube_cluster::machine::admin::{ClusterAdminAccess, JoinRole};
 use kube_cluster::machine::procedure::LeaveProcedure;
 use kube_cluster::machine::{
     self, CustomBackends, Error, ErrorKind, Machine, MachineConfig, RuntimeSelection,
@@ -18,6 +16,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::fixture::{MachineFixture, assert_fails_with, wait_until};
+use crate::join_worker;
 
 /// Claims to run real containers, and records their mounts. Clones share their state.
 #[derive(Clone)]
@@ -179,17 +178,13 @@ async fn simulated_custom_runtime_gets_no_pod_files() {
 async fn worker_with_custom_runtime_needs_it_to_leave() {
     let Some(host) = MachineFixture::new().await else { return };
     let first = Machine::start(builtin_config(&host, "one")).await.unwrap();
-    let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
 
     let neighbor = host.neighbor();
     let runtime = RecordingRuntime::new("vm");
-    let mut config = custom_config(&neighbor, "two", runtime.shared());
-    config.node.kubelet_port = Some(10251);
-    config.node.ip = Some([192, 0, 2, 11].into());
+    let config = custom_config(&neighbor, "two", runtime.shared());
     host.shell("ip address add 192.0.2.11/24 dev eth0").unwrap();
 
-    let worker = Machine::join(config.clone(), token.request).await.unwrap();
+    let worker = join_worker(&host, config.clone()).await;
     run_pod(&host, "two").await;
     runtime.assert_pod_has_files();
     worker.stop().await.unwrap();

@@ -93,7 +93,7 @@ async fn backup_migrates_encrypted_secret_to_custom_store_and_back() {
     host.start("--node-name one").await;
     host.cluster("encryption enable").unwrap();
     host.kubectl("create secret generic kept --from-literal key=value").unwrap();
-    let backup = admin::take_backup(&dir, Default::default(), None).await.unwrap();
+    let backup = admin::take_backup_with(&dir, Default::default(), None, Default::default()).await.unwrap();
     host.stop().await;
 
     let store = Arc::new(MemoryStore::new());
@@ -106,7 +106,10 @@ async fn backup_migrates_encrypted_secret_to_custom_store_and_back() {
     let machine = start(&host, &custom).await.unwrap();
     assert!(host.has_object("secret/kept"));
     host.kubectl("create configmap later").unwrap();
-    let backup = admin::take_backup(&dir, Default::default(), Some(host.path("custom"))).await.unwrap();
+    let backup =
+        admin::take_backup_with(&dir, Default::default(), Some(host.path("custom")), Default::default())
+            .await
+            .unwrap();
     machine.stop().await.unwrap();
 
     let other = host.neighbor();

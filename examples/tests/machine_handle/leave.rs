@@ -1,12 +1,10 @@
 //! Tests a worker that leaves its cluster while it runs in the calling process.
 
-use jiff::SignedDuration;
-use kube_cluster::machine::admin::{ClusterAdminAccess, JoinRole};
 use kube_cluster::machine::{self, ErrorKind, Machine};
 use serde_json::json;
 
-use crate::config;
 use crate::fixture::{MachineFixture, wait_until};
+use crate::{config, join_worker};
 
 /// Runs a pod on the node `two`, with a budget that forbids its eviction.
 async fn run_protected_pod(host: &MachineFixture) {
@@ -23,15 +21,10 @@ async fn run_protected_pod(host: &MachineFixture) {
 async fn embedded_worker_drains_itself_and_leaves() {
     let Some(host) = MachineFixture::new().await else { return };
     let first = Machine::start(config(&host, "one")).await.unwrap();
-    let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
 
     let neighbor = host.neighbor();
-    let mut worker_config = config(&neighbor, "two");
-    worker_config.node.kubelet_port = Some(10251);
-    worker_config.node.ip = Some([192, 0, 2, 11].into());
     host.shell("ip address add 192.0.2.11/24 dev eth0").unwrap();
-    let worker = Machine::join(worker_config, token.request).await.unwrap();
+    let worker = join_worker(&host, config(&neighbor, "two")).await;
     run_protected_pod(&host).await;
 
     assert_eq!(first.leave_procedure().execute().await.unwrap_err().kind(), ErrorKind::Refused);

@@ -44,6 +44,16 @@ fn config(host: &MachineFixture, name: &str) -> MachineConfig {
     config
 }
 
+/// Joins a worker to the machine of `host`, which must have the second address 192.0.2.11.
+async fn join_worker(host: &MachineFixture, mut config: MachineConfig) -> Machine {
+    let access = ClusterAdminAccess::new(host.path("data"), None);
+    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
+
+    config.node.kubelet_port = Some(10251);
+    config.node.ip = Some([192, 0, 2, 11].into());
+    Machine::join(config, token.request).await.unwrap()
+}
+
 async fn wait_for_condition(changes: impl Stream<Item = MachineHealth>, reason: &str) {
     let found = changes.any(async |health| health.conditions.iter().any(|it| it.reason == reason));
     assert_eq!(tokio::time::timeout(TIMEOUT, found).await, Ok(true), "{reason}");
@@ -125,17 +135,10 @@ async fn machine_restarts_in_process_for_new_ca_and_streams_health() {
 async fn worker_joins_with_issued_token_and_needs_force_to_leave_stopped_cluster() {
     let Some(host) = MachineFixture::new().await else { return };
     let first = Machine::start(config(&host, "one")).await.unwrap();
-    let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
-    assert_eq!(access.tokens().await.unwrap().len(), 1);
 
     let neighbor = host.neighbor();
-    let mut worker_config = config(&neighbor, "two");
-    worker_config.node.kubelet_port = Some(10251);
-    worker_config.node.ip = Some([192, 0, 2, 11].into());
     host.shell("ip address add 192.0.2.11/24 dev eth0").unwrap();
-
-    let worker = Machine::join(worker_config, token.request).await.unwrap();
+    let worker = join_worker(&host, config(&neighbor, "two")).await;
     Api::<Node>::all(worker.client()).get("two").await.unwrap();
 
     let leave = |force| {
@@ -152,11 +155,32 @@ async fn worker_joins_with_issued_token_and_needs_force_to_leave_stopped_cluster
 }
 
 #[tokio::test]
+async fn revoke_token_deletes_only_that_token() {
+    let Some(host) = MachineFixture::new().await else { return };
+    let machine = Machine::start(config(&host, "one")).await.unwrap();
+    let access = ClusterAdminAccess::new(host.path("data"), None);
+    let issue = async || access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await;
+    let first = issue().await.unwrap().token;
+    let second = issue().await.unwrap().token;
+
+    access.revoke_token(&format!("{}.{}", first.id(), first.secret())).await.unwrap();
+    let left = access.tokens().await.unwrap();
+    assert_eq!(Vec::from_iter(left.iter().map(|info| info.token.id())), [second.id()]);
+    assert!(matches!(access.revoke_token(first.id()).await, Err(Error::Failed(_))));
+
+    access.revoke_token(second.id()).await.unwrap();
+    assert!(access.tokens().await.unwrap().is_empty());
+    machine.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn machine_starts_from_restored_backup() {
     let Some(host) = MachineFixture::new().await else { return };
     let machine = Machine::start(config(&host, "one")).await.unwrap();
     host.kubectl("create configmap before").unwrap();
-    let backup = admin::take_backup(&host.path("data"), Default::default(), None).await.unwrap();
+    let backup = admin::take_backup_with(&host.path("data"), Default::default(), None, Default::default())
+        .await
+        .unwrap();
     host.kubectl("create configmap after").unwrap();
     machine.stop().await.unwrap();
 

@@ -3,13 +3,11 @@
 use std::alloc::System;
 use std::process::Command;
 
-use jiff::SignedDuration;
 use kube_cluster::machine::Machine;
-use kube_cluster::machine::admin::{ClusterAdminAccess, JoinRole};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
-use crate::config;
 use crate::fixture::MachineFixture;
+use crate::{config, join_worker};
 
 #[global_allocator]
 static HEAP: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -23,13 +21,8 @@ const MAX_BYTES_PER_START: usize = 16 << 10;
 /// Starts a machine and a worker, runs a Deployment on them, and stops both.
 async fn run_cluster(host: &MachineFixture, neighbor: &MachineFixture) {
     let first = Machine::start(config(host, "one")).await.unwrap();
-    let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
 
-    let mut worker_config = config(neighbor, "two");
-    worker_config.node.kubelet_port = Some(10251);
-    worker_config.node.ip = Some([192, 0, 2, 11].into());
-    let worker = Machine::join(worker_config, token.request).await.unwrap();
+    let worker = join_worker(host, config(neighbor, "two")).await;
 
     host.kubectl("create deployment web --image=web --replicas=4").unwrap();
     host.kubectl("expose deployment web --port=80").unwrap();

@@ -2,15 +2,13 @@
 
 use std::fs;
 
-use jiff::SignedDuration;
 use kube_cluster::cli::state_dir;
-use kube_cluster::machine::admin::{ClusterAdminAccess, JoinRole};
 use kube_cluster::machine::{self, CustomBackends, Machine};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::fixture::{MachineFixture, wait_until};
-use super::{TIMEOUT, config};
+use super::{TIMEOUT, config, join_worker};
 
 /// Starts the first machine, on a host with a second address for the worker `two`.
 async fn start_first(host: &MachineFixture) -> Machine {
@@ -39,14 +37,9 @@ async fn change_setting(host: &MachineFixture, first: Machine) -> Machine {
 async fn worker_restarts_in_process_for_changed_setting() {
     let Some(host) = MachineFixture::new().await else { return };
     let first = start_first(&host).await;
-    let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
 
     let neighbor = host.neighbor();
-    let mut worker_config = config(&neighbor, "two");
-    worker_config.node.kubelet_port = Some(10251);
-    worker_config.node.ip = Some([192, 0, 2, 11].into());
-    let worker = Machine::join(worker_config, token.request).await.unwrap();
+    let worker = join_worker(&host, config(&neighbor, "two")).await;
     let client = worker.client();
 
     let first = change_setting(&host, first).await;

@@ -3,13 +3,26 @@
 //! This crate composes the Kubernetes components in one process, with pluggable backends. It parses no command
 //! line, and installs no log subscriber or signal handler.
 //!
+//! # Start here
 //! | Item | Purpose |
 //! |---|---|
 //! | [`Builder`], [`Cluster`] | An in-process API server with controllers, scheduler, add-ons and nodes |
+//! | `testing::TestCluster` | A test cluster with simulated nodes, fault injection and paused time |
+//! | [`Node`] | A kubelet with its runtime, storage and network |
 //! | [`ComponentAssembler`] | Starts a [`Node`], [`ClusterDnsServer`] or an ingress controller against any API server, and reconciles their API objects |
-//! | [`TaskSupervisor`] | Runs the component tasks, and stops all of them when one fails |
 //! | [`wrap`] | Decorators for stores and container runtimes |
-//! | `testing` | A test cluster with simulated nodes, fault injection and paused time |
+//!
+//! # Layers
+//! Each row uses only itself and earlier ones.
+//!
+//! | Modules | Hold |
+//! |---|---|
+//! | `error`, `objects`, `clients`, `client_metrics`, `rbac`, `certificates`, `wrap` | Errors, API access, and the components' identities and permissions |
+//! | `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
+//! | `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: store compaction, the path to kubelets, and local volumes |
+//! | `endpoint_address`, `gated_network`, `policies`, `dns`, `node`, `ingress` | A node and its add-ons |
+//! | `cluster`, `serve`, `builder` | The running cluster, its TLS listener, and its startup |
+//! | `testing` | The test cluster |
 
 mod assembly;
 mod background_runtime;

@@ -24,17 +24,21 @@
 //! [`run`] and [`join`] are for a program that is nothing but the machine: they print its progress, and may
 //! re-execute the process.
 //!
+//! # Start here
 //! | item | purpose |
 //! |---|---|
-//! | [`MachineConfig`], [`CustomBackends`] | the machine's settings, and the caller's custom store, runtime, network and plugins |
-//! | [`ClusterSettings`] | the settings that all machines share, and their ownership |
+//! | [`Machine`] | a running machine: its client, its health and `stop` |
+//! | [`MachineConfig`] | the machine's settings, with the [`ClusterSettings`] that all machines share |
+//! | [`JoinRequest`] | the cluster to join, from [`admin::ClusterAdminAccess::issue_token`] |
+//! | [`CustomBackends`] | your own store, runtime, network and plugins |
 //! | [`Error`], [`ErrorKind`] | why an operation failed, as a text and as a class to decide on |
-//! | [`procedure`] | leave, recover, restore and other destructive operations |
-//! | [`admin`] | status, backups, certificates, tokens and encryption, for a machine that is running |
-//! | [`named`] | clusters of several real nodes on one host |
+//!
+//! Most other types are fields of these. [`admin`] has status, backups, certificates, tokens and encryption;
+//! [`procedure`] has leave, recover, restore and the other destructive operations; and [`named`] runs clusters of
+//! several real nodes on one host.
 //!
 //! # Layers
-//! The source has nine layers. Each uses only those above it.
+//! Each layer uses only earlier ones.
 //!
 //! | layer | holds |
 //! |---|---|
@@ -84,7 +88,10 @@ pub use procedures::admin;
 #[doc(hidden)]
 pub use procedures::admin::status::format_table;
 pub use procedures::clean::{clean, force_clean};
-pub use procedures::doctor::{DoctorOptions, doctor, doctor_with};
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use procedures::doctor::doctor;
+pub use procedures::doctor::{DoctorOptions, doctor_with};
 pub use procedures::error::Error;
 pub use state::joined::{has_joined, saved_log_flags};
 #[doc(hidden)]

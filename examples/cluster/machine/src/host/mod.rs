@@ -19,3 +19,4 @@ pub(crate) mod refusal;
 pub(crate) mod rootless;
 pub(crate) mod severity;
 pub(crate) mod standard_paths;
+pub(crate) mod tcp_relay;

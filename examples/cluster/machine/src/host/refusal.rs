@@ -1,5 +1,8 @@
 //! The error of a guard or a plan.
 
+/// The flags that a refusal of the wrong store names. Its error kind depends on them.
+pub(crate) const STORE_FLAGS: &str = "--store and --etcd-prefix";
+
 /// The reason why an operation must not run.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Refusal {

@@ -3,14 +3,16 @@
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DirectoryRefusal;
 use kube_cluster_programs::failure::ErrorKind;
+use kube_cluster_programs::state_dir;
 
-use crate::host::refusal::Refusal;
+use crate::host::refusal::{Refusal, STORE_FLAGS};
 use crate::state::last_runtime;
 
-/// The phrases of the refusals that have a kind of their own. [`Error::Refused`] can hold nothing but its text.
+/// The refusals that have a kind of their own, by the constant that their text is built from. A type cannot carry the
+/// kind, because callers match these as [`Error::Refused`], which holds nothing but a text.
 const REFUSAL_KINDS: [(&str, ErrorKind); 3] = [
-    ("another process uses ", ErrorKind::DataDirInUse),
-    ("--store and --etcd-prefix", ErrorKind::WrongStore),
+    (state_dir::IN_USE_PREFIX, ErrorKind::DataDirInUse),
+    (STORE_FLAGS, ErrorKind::WrongStore),
     (last_runtime::CHANGE_HINT, ErrorKind::WrongRuntime),
 ];
 
@@ -95,6 +97,7 @@ mod tests {
     use kube_cluster_programs::state_dir::StateDir;
 
     use super::*;
+    use crate::components::health::Reason;
     use crate::state::role::{MachineRole, refuse_joined};
 
     #[test]
@@ -111,6 +114,17 @@ mod tests {
             let error = Error::from(outcome.unwrap_err());
             assert!(matches!(error, Error::Refused(_)), "{error:?}");
         }
+    }
+
+    #[test]
+    fn refusals_keep_their_error_kind() {
+        let dir = tempfile::tempdir().unwrap();
+        let _lock = StateDir::lock(dir.path()).unwrap();
+        let locked = Error::from(StateDir::lock(dir.path()).unwrap_err());
+        let foreign = Error::from(Refusal::Final(Reason::ForeignCluster.because("another ID").message()));
+
+        assert_eq!(locked.kind(), ErrorKind::DataDirInUse);
+        assert_eq!(foreign.kind(), ErrorKind::WrongStore);
     }
 
     #[test]

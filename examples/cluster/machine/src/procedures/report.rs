@@ -141,7 +141,7 @@ mod tests {
         require_send(UpgradeProcedure::new(dir.into()).execute());
         require_send(RolloutProcedure::new(MachineConfig::new(dir), RolloutAction::Retry).execute());
         require_send(access.issue_token(JoinRole::Worker, Default::default(), None));
-        require_send(admin::take_backup(dir, Default::default(), None));
+        require_send(admin::take_backup_with(dir, Default::default(), None, Default::default()));
         require_send(join::run(&MachineConfig::new(dir), &Default::default(), &Progress::logged()));
         require_send(StatusReport::read(dir));
     }

@@ -2,22 +2,20 @@
 
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::failure::about;
 use kube_cluster_programs::progress::Progress;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::net::TcpListener;
 
+use crate::host::tcp_relay;
 use crate::resolve::specs::HostPorts;
 
-/// The limit of connections for each port. Further ones wait in the listener's backlog.
+/// The limit of connections for each port.
 const MAX_CONNECTIONS: usize = 4096;
 /// The amount added to a port that only root may bind, so that 80 becomes 8080.
 const PRIVILEGED_PORT_OFFSET: u16 = 8000;
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Publishes the API server, which is required, and the ingress and the kubelet, whose ports may be taken.
 pub(super) async fn publish(
@@ -71,28 +69,13 @@ async fn bind_or_shift(port: u16) -> io::Result<TcpListener> {
 }
 
 async fn forward(listener: TcpListener, port: u16) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((client, _)) => _ = connections.spawn(relay(client, port)),
-                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
-            },
-            Some(_) = connections.join_next() => {}
-        }
-    }
-}
-
-async fn relay(mut client: TcpStream, port: u16) -> io::Result<()> {
-    let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
+    tcp_relay::serve(listener, (Ipv4Addr::LOCALHOST, port).into(), MAX_CONNECTIONS).await
 }
 
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
 
     use super::*;
 

@@ -12,7 +12,7 @@ use crate::components::maintenance::s3;
 use crate::config::{BackupTarget, CustomBackends};
 use crate::procedures::error::Error;
 
-/// The result of [`take_backup`].
+/// The result of [`take_backup_with`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TakenBackup {
@@ -34,36 +34,12 @@ pub struct BackupFiles {
     pub remote: Vec<PathBuf>,
 }
 
-/// Writes a verified backup to `file`, or to the backup directory. Unset fields of `target` default to the
-/// settings of the machine's last start.
+/// Writes a verified backup to `file`, or to the backup directory, and prints nothing. Unset fields of `target` default
+/// to the settings of the machine's last start. If the machine is stopped, opens the custom store of `backends`.
 ///
 /// # Errors
-/// Returns an error if the machine has no store, if it is stopped and has an external or custom one, or if the
-/// backup cannot be written or uploaded.
-pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
-    backup_with(dir, target, file, CustomBackends::default()).await
-}
-
-/// Like [`backup`], but opens the custom store of `backends` if the machine is stopped.
-pub async fn backup_with(
-    dir: &Path,
-    target: BackupTarget,
-    file: Option<PathBuf>,
-    backends: CustomBackends,
-) -> Result<(), Failure> {
-    take_and_upload(dir, target, file, backends, &Progress::new()).await.map(drop)
-}
-
-/// Like [`backup`], but returns the paths and prints nothing.
-pub async fn take_backup(
-    dir: &Path,
-    target: BackupTarget,
-    file: Option<PathBuf>,
-) -> Result<TakenBackup, Error> {
-    take_backup_with(dir, target, file, CustomBackends::default()).await
-}
-
-/// Like [`take_backup`], but opens the custom store of `backends` if the machine is stopped.
+/// Returns an error if the machine has no store, if it is stopped and its store is external or missing from
+/// `backends`, or if the backup cannot be written or uploaded.
 pub async fn take_backup_with(
     dir: &Path,
     target: BackupTarget,
@@ -73,7 +49,39 @@ pub async fn take_backup_with(
     Ok(take_and_upload(dir, target, file, backends, &Progress::logged()).await?)
 }
 
-async fn take_and_upload(
+/// Takes a backup without custom backends.
+#[doc(hidden)]
+#[deprecated(note = "use `take_backup_with`")]
+pub async fn take_backup(
+    dir: &Path,
+    target: BackupTarget,
+    file: Option<PathBuf>,
+) -> Result<TakenBackup, Error> {
+    take_backup_with(dir, target, file, CustomBackends::default()).await
+}
+
+/// Takes a backup without custom backends, and prints its progress.
+#[doc(hidden)]
+#[deprecated(note = "use `take_backup_with`")]
+pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
+    take_and_upload(dir, target, file, CustomBackends::default(), &Progress::new()).await.map(drop)
+}
+
+/// Takes a backup, and prints its progress.
+#[doc(hidden)]
+#[deprecated(note = "use `take_backup_with`")]
+pub async fn backup_with(
+    dir: &Path,
+    target: BackupTarget,
+    file: Option<PathBuf>,
+    backends: CustomBackends,
+) -> Result<(), Failure> {
+    take_and_upload(dir, target, file, backends, &Progress::new()).await.map(drop)
+}
+
+/// Like [`take_backup_with`], and reports each step to `progress`.
+#[doc(hidden)]
+pub async fn take_and_upload(
     dir: &Path,
     target: BackupTarget,
     file: Option<PathBuf>,

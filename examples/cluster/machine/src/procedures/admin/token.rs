@@ -128,10 +128,9 @@ impl ClusterAdminAccess {
         Ok(())
     }
 
-    /// Deletes a bootstrap token, given as the full token or its ID.
-    ///
-    /// # Errors
-    /// Returns an error if the token does not exist.
+    /// Deletes a bootstrap token, and prints its ID.
+    #[doc(hidden)]
+    #[deprecated(note = "use `revoke_token`")]
     pub async fn delete_token(&self, token: &str) -> Result<(), Failure> {
         let id = self.delete_secret(token).await?;
         Progress::new().say(&format!("the token {id} is deleted"));
@@ -153,7 +152,10 @@ impl ClusterAdminAccess {
         Ok(self.token_secrets().await?.iter().filter_map(token_info).collect())
     }
 
-    /// Like [`delete_token`](Self::delete_token), but prints nothing.
+    /// Deletes a bootstrap token, given as the full token or its ID.
+    ///
+    /// # Errors
+    /// Returns an error if the token does not exist.
     pub async fn revoke_token(&self, token: &str) -> Result<(), Error> {
         Ok(self.delete_secret(token).await.map(drop)?)
     }

@@ -93,19 +93,19 @@ async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
     }
 }
 
-/// Checks whether this host can run a node with the given configuration, and prints each result with a
-/// suggested fix. Changes nothing.
-///
-/// # Errors
-/// Fails if any check fails. Warnings are not errors.
+/// Runs the checks with the default options.
+#[doc(hidden)]
+#[deprecated(note = "use `doctor_with`")]
 pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
     doctor_with(machine, DoctorOptions::default()).await
 }
 
-/// Like [`doctor`], with options.
+/// Checks whether this host can run a node with the given configuration, and prints each result with a
+/// suggested fix. Changes nothing.
 ///
 /// # Errors
-/// Fails if any check fails, or if the bundle cannot be written. A failed check does not prevent the bundle.
+/// Fails if any check fails, or if the bundle cannot be written. Warnings are not errors, and a failed check does not
+/// prevent the bundle.
 pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Result<(), Failure> {
     let machine = machine.normalized_if_valid();
     let mut findings = Vec::new();

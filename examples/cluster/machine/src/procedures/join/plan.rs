@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use kube_cluster_programs::failure::ErrorKind;
+use kube_cluster_programs::state_dir::in_use_message;
 
 use crate::components::bootstrap::discover::ADVICE;
 use crate::procedures::error::Error;
@@ -127,7 +128,7 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         }
         MachineRole::Leaving => return Err(Error::Refused(interrupted(facts))),
         _ if facts.is_running => {
-            return Err(Error::Refused(format!("another process uses {dir}: stop it first")));
+            return Err(Error::Refused(in_use_message(dir)));
         }
         _ => {}
     }

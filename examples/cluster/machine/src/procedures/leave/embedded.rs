@@ -7,9 +7,6 @@ use tokio_util::sync::CancellationToken;
 use super::LeaveProcedure;
 use crate::config::{CustomBackends, MachineConfig};
 
-/// The default of `cluster leave --timeout`.
-const DRAIN_TIMEOUT_SECONDS: u64 = 300;
-
 /// A machine that a leave stops through its token, because a signal would end the embedding program.
 #[derive(Clone, Debug)]
 pub(crate) struct EmbeddedMachine {
@@ -26,7 +23,7 @@ impl EmbeddedMachine {
     pub(crate) fn leave_procedure(&self) -> LeaveProcedure {
         LeaveProcedure {
             data_dir: self.data_dir.clone(),
-            timeout: DRAIN_TIMEOUT_SECONDS,
+            timeout: LeaveProcedure::DRAIN_TIMEOUT_SECONDS,
             backends: self.backends.clone(),
             embedded: Some(self.clone()),
             ..LeaveProcedure::default()

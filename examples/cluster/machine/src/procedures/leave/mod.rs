@@ -50,6 +50,10 @@ impl std::panic::UnwindSafe for LeaveProcedure {}
 impl std::panic::RefUnwindSafe for LeaveProcedure {}
 
 impl LeaveProcedure {
+    /// The `timeout` of `cluster leave` and of [`Machine::leave_procedure`](crate::Machine::leave_procedure).
+    #[doc(hidden)]
+    pub const DRAIN_TIMEOUT_SECONDS: u64 = 300;
+
     /// Removes the machine from its cluster.
     ///
     /// # Errors

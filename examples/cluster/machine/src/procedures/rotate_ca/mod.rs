@@ -60,6 +60,8 @@ pub enum CaRotationPhase {
 
 impl CaRotationProcedure {
     /// Generates new keys and writes them to `file`, which must not exist.
+    #[doc(hidden)]
+    #[deprecated(note = "use `write_keys` or `write_service_account_key`")]
     pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
         let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
         Self::generate_keys(file, authorities)?;

@@ -1,3 +1,5 @@
+use std::os::unix::fs::PermissionsExt;
+
 use RotationStep::{Switched, Trusted};
 
 use super::*;
@@ -75,7 +77,7 @@ fn machine(dir: &Path) -> CaRotationProcedure {
     write_all(&CertificatesSpec::detect(&machine)).unwrap();
     kube_api::pki::Pki::open(dir.join("pki/etcd"), Timestamp::now()).unwrap();
     for file in ["right", "wrong"] {
-        CaRotationProcedure::create(&dir.join(file), false).unwrap();
+        CaRotationProcedure::write_keys(&dir.join(file)).unwrap();
     }
     CaRotationProcedure { data_dir: dir.to_owned(), force: true, dry_run: false }
 }
@@ -97,6 +99,36 @@ async fn rotation_abort_undoes_trust_of_wrong_key_file() {
         assert_eq!(keys::digest(dir), before);
     }
     rotate.trust(&dir.join("right")).await.unwrap();
+}
+
+#[tokio::test]
+async fn rotation_of_service_account_key_keeps_the_ca() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    let rotate = machine(dir);
+    let read = |name| std::fs::read_to_string(dir.join("pki").join(name)).unwrap();
+    let ca = read("ca.crt");
+    let key = read("sa.key");
+
+    CaRotationProcedure::write_service_account_key(&dir.join("new")).unwrap();
+    for phase in [CaRotationPhase::Trust(dir.join("new")), CaRotationPhase::Switch, CaRotationPhase::Finish] {
+        rotate.execute(phase).await.unwrap();
+    }
+
+    assert_eq!(read("ca.crt"), ca);
+    assert!(read("sa.key").contains("PRIVATE KEY") && !read("sa.key").contains(key.trim()));
+}
+
+#[test]
+fn service_account_key_file_is_private_and_never_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("new");
+    CaRotationProcedure::write_service_account_key(&file).unwrap();
+    let written = std::fs::read(&file).unwrap();
+
+    assert!(matches!(CaRotationProcedure::write_service_account_key(&file), Err(Error::Refused(_))));
+    assert_eq!(std::fs::read(&file).unwrap(), written);
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 }
 
 #[tokio::test]

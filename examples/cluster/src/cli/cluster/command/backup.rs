@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{CustomBackends, admin};
+use kube_cluster_programs::progress::Progress;
 
 use super::DataDirFlag;
 use crate::cli::cluster::flags::BackupFlags;
@@ -40,6 +41,10 @@ impl BackupCommand {
         if self.list || ["list", "ls"].contains(&word.as_str()) {
             return admin::list_backups(&self.of.data_dir, self.flags.into()).await;
         }
-        admin::backup_with(&self.of.data_dir, self.flags.into(), self.file, backends).await
+
+        let target = self.flags.into();
+        admin::take_and_upload(&self.of.data_dir, target, self.file, backends, &Progress::new())
+            .await
+            .map(drop)
     }
 }

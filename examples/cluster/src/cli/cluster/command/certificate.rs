@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{admin, procedure};
+use kube_cluster_programs::progress::Progress;
 
 use super::DataDirFlag;
 
@@ -90,7 +91,15 @@ impl RotateCaCommand {
         let procedure = |RotateCaOptions { dry_run, of: DataDirFlag { data_dir } }, force| assign!(procedure::CaRotationProcedure::default(); data_dir, force, dry_run);
         match self {
             Self::Create { file, only_service_account_key } => {
-                procedure::CaRotationProcedure::create(&file, only_service_account_key)
+                match only_service_account_key {
+                    true => procedure::CaRotationProcedure::write_service_account_key(&file)?,
+                    false => procedure::CaRotationProcedure::write_keys(&file)?,
+                }
+
+                let file = file.display();
+                Progress::new()
+                    .say(&format!("{file} holds the new keys; keep it secret, and delete it after `trust`"));
+                Ok(())
             }
             Self::Trust { file, options } => procedure(options, false).trust(&file).await,
             Self::Switch(RotateCaStepArgs { force, options }) => procedure(options, force).switch().await,

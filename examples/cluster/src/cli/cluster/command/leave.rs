@@ -17,7 +17,7 @@ pub(super) struct LeaveFlags {
     #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     data_dir: PathBuf,
     /// How long to wait for the drain, in seconds.
-    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    #[arg(long, default_value_t = LeaveProcedure::DRAIN_TIMEOUT_SECONDS, value_name = "SECONDS")]
     timeout: u64,
     /// Leave even if the drain fails or the cluster is unreachable; then remove the Node with `kubectl delete node`.
     #[arg(long)]

@@ -7,7 +7,7 @@ mod factory;
 mod input;
 mod object;
 mod owner;
-mod question;
+mod query;
 mod quotas;
 mod report;
 mod trials;
@@ -26,7 +26,7 @@ use kube_sched::simulation::WorkloadTemplate;
 
 use super::status::OutputFormat;
 use input::{Cluster, InputFlags};
-use question::Question;
+use query::Query;
 use report::Report;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -99,14 +99,14 @@ impl PlanCommand {
         let workloads = self.read_workloads(&mut cluster)?;
         let simulation = input.load(cluster.objects, version)?;
 
-        let question = match self {
-            Self::Fit { max, .. } => Question::Fit { workloads, max: *max as usize },
+        let query = match self {
+            Self::Fit { max, .. } => Query::Fit { workloads, max: *max as usize },
             Self::Drain { nodes, zone, .. } => {
-                Question::Drain { nodes: select_nodes(&simulation, nodes, zone)? }
+                Query::Drain { nodes: select_nodes(&simulation, nodes, zone)? }
             }
-            Self::Consolidate { .. } => Question::Consolidate,
+            Self::Consolidate { .. } => Query::Consolidate,
         };
-        Ok(question.answer(&simulation, &mut caveats)?.with_caveats(version, caveats))
+        Ok(query.answer(&simulation, &mut caveats)?.with_caveats(version, caveats))
     }
 
     /// Returns the workloads to fit, and adds the other objects of their file to the cluster.

@@ -7,6 +7,7 @@ use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::admin::{self, TokenOutputFormat};
 use kube_cluster_programs::host;
+use kube_cluster_programs::progress::Progress;
 
 /// Manage bootstrap tokens.
 #[derive(Subcommand, Clone, Debug)]
@@ -79,9 +80,17 @@ impl TokenCommand {
                 admin::ClusterAdminAccess::from(of).create_token(ttl, description, output).await
             }
             Self::List { of } => admin::ClusterAdminAccess::from(of).list_tokens().await,
-            Self::Delete { token, of } => admin::ClusterAdminAccess::from(of).delete_token(&token).await,
+            Self::Delete { token, of } => delete(&of.into(), &token).await,
         }
     }
+}
+
+async fn delete(access: &admin::ClusterAdminAccess, token: &str) -> Result<(), Failure> {
+    access.revoke_token(token).await?;
+
+    let id = token.split('.').next().unwrap_or_default();
+    Progress::new().say(&format!("the token {id} is deleted"));
+    Ok(())
 }
 
 #[cfg(test)]

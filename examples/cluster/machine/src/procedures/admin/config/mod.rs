@@ -86,7 +86,7 @@ pub(crate) async fn effective_config(machine: MachineConfig) -> Result<MachineCo
 }
 
 /// Validates the configuration and the files that it references, as startup would. `request` is set for a
-/// start through [`join`](crate::join()). Does not contact the cluster; [`doctor`](crate::doctor()) checks
+/// start through [`join`](crate::join()). Does not contact the cluster; [`doctor_with`](crate::doctor_with) checks
 /// the host.
 ///
 /// # Errors

@@ -31,18 +31,17 @@ pub enum StatusFormat {
     Json,
 }
 
-/// Prints the status of the process, the certificates, the last backup, the store and the nodes.
-///
-/// # Errors
-/// Returns an error that lists every fault found, each with its remedy.
+/// Prints the status as text.
+#[doc(hidden)]
+#[deprecated(note = "use `status_as`")]
 pub async fn status(dir: &Path) -> Result<(), Failure> {
     status_as(dir, StatusFormat::Text).await
 }
 
-/// Like [`status`], but in the given format.
+/// Prints the status of the process, the certificates, the last backup, the store and the nodes.
 ///
 /// # Errors
-/// Fails like [`status`], after it has printed the status.
+/// After printing, returns an error that lists every fault found, each with its remedy.
 pub async fn status_as(dir: &Path, format: StatusFormat) -> Result<(), Failure> {
     let report = StatusReport::gather_with_store_files(dir).await?;
     Progress::new().say(&match format {
@@ -63,8 +62,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_owned();
         let machine = MachineConfig::new(dir.path());
-        require_send(doctor::doctor(machine));
-        let status = tokio::spawn(async move { admin::status(&path).await });
+        require_send(doctor::doctor_with(machine, Default::default()));
+        let status = tokio::spawn(async move { admin::status_as(&path, Default::default()).await });
         assert!(status.await.unwrap().unwrap_err().to_string().contains("(ProcessStopped)"));
     }
 }

@@ -1,4 +1,4 @@
-//! The questions of `cluster plan`, as runs of a simulation.
+//! The queries of `cluster plan`, as runs of a simulation.
 
 use kube_cluster_compose::Failure;
 use kube_sched::Simulation;
@@ -9,7 +9,7 @@ use super::report::Report;
 use super::trials::Outcome;
 
 #[derive(Debug)]
-pub(super) enum Question {
+pub(super) enum Query {
     Fit { workloads: Vec<WorkloadTemplate>, max: usize },
     Drain { nodes: Vec<String> },
     Consolidate,
@@ -25,7 +25,7 @@ struct Answer {
     removed: Vec<String>,
 }
 
-impl Question {
+impl Query {
     /// Answers for a cluster whose pending pods are placed first, and checks whether the answer is certain.
     pub(super) fn answer(&self, loaded: &Simulation, caveats: &mut Caveats) -> Result<Report, Failure> {
         let mut cluster = loaded.fork();
