@@ -23,7 +23,7 @@
 //! | `storage` | kubeconfig files, the data and state directories and their locks, and the etcd client and member |
 //! | `network` | API clients and their proxies, a node's client certificate, and the health and metrics endpoints |
 //! | `flags` | flags that several programs accept: feature gates, TLS, authentication, authorization, audit and encryption |
-//! | `node` | the kubelet's surroundings: the choice of runtime and pod network, image import and the demo image |
+//! | `node` | the kubelet's backends: the choice of runtime and pod network, image import and the demo image |
 //! | [`roles`] | a program's `main`: the tokio runtime, signals, the exit code and leader election |
 //! | [`binaries`] | one module for each binary, with its own flags, its configuration file and its startup |
 

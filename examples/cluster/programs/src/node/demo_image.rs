@@ -1,5 +1,5 @@
 //! Builds the demo image from this executable and its shared libraries, installed under the command names in
-//! [`crate::node::demo`].
+//! [`demo`](crate::demo).
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

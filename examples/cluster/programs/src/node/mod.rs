@@ -1,4 +1,4 @@
-//! What a kubelet needs around it: a container runtime, a pod network and images.
+//! The kubelet's backends: a container runtime, a pod network and images.
 //!
 //! | module | purpose |
 //! |---|---|

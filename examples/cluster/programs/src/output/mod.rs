@@ -1,4 +1,4 @@
-//! What a process writes for people: its log and its progress.
+//! A process's log and its progress on the terminal.
 //!
 //! | module | purpose |
 //! |---|---|
