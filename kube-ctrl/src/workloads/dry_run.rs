@@ -72,10 +72,19 @@ pub enum MemberState {
 pub struct Step {
     /// The pods to create, in order, each after its PVCs. The PVCs may exist already.
     pub create: Vec<Dependent>,
-    /// The names of the pods to delete. They are empty for the surplus of a ReplicaSet or ReplicationController.
-    pub delete: Vec<String>,
+    /// The pods to delete.
+    pub delete: Vec<Deletion>,
     /// Why a Job, or an index of it, has failed.
     pub failure: Option<String>,
+}
+
+/// A pod that a controller deletes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Deletion {
+    /// The pod with this name.
+    Named(String),
+    /// One of the surplus pods of a ReplicaSet or ReplicationController, whose pods are only counted.
+    Surplus,
 }
 
 impl Workload {
@@ -129,6 +138,9 @@ impl Workload {
         };
 
         step.add(&plan.actions, account)?;
+        if matches!(self.0, Owner::ReplicaSet(_) | Owner::ReplicationController(_)) {
+            step.delete.fill(Deletion::Surplus);
+        }
         Ok(step)
     }
 }
@@ -147,7 +159,7 @@ impl Step {
                     self.create.push(dependent(claim.as_ref(), account, "")?);
                 }
                 Action::Delete(delete) if delete.target.resource.kind == "Pod" => {
-                    self.delete.push(delete.target.key.name.clone());
+                    self.delete.push(Deletion::Named(delete.target.key.name.clone()));
                 }
                 _ => {}
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use kube_ctrl::dry_run::{Member, MemberState, Step, Workload};
+use kube_ctrl::dry_run::{Deletion, Member, MemberState, Step, Workload};
 use kube_sched::simulation::Changes;
 use kube_sched::{Phase, PodInfo, Simulation};
 
@@ -140,9 +140,13 @@ impl Controllers {
         workload.reconcile(&members, self.input.minor_version).map_err(|error| error.to_string())
     }
 
-    fn delete_all(&mut self, round: &mut Round<'_>, key: &OwnerKey, names: &[String], pods: &[Arc<PodInfo>]) {
-        for name in names {
-            match pods.iter().find(|pod| pod.name() == name) {
+    fn delete_all(&mut self, round: &mut Round<'_>, key: &OwnerKey, deletions: &[Deletion], pods: &[Arc<PodInfo>]) {
+        for deletion in deletions {
+            let pod = match deletion {
+                Deletion::Named(name) => pods.iter().find(|pod| pod.name() == name),
+                Deletion::Surplus => None,
+            };
+            match pod {
                 Some(pod) => {
                     self.vacate(pod);
                     round.changes.deleted.push(Arc::clone(&pod.key));
