@@ -1,5 +1,10 @@
 //! The kubelet's configuration.
 
+pub(crate) mod eviction;
+pub(crate) mod image_verification;
+pub(crate) mod resource_policies;
+pub(crate) mod settings;
+pub(crate) mod shutdown_grace;
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use k8s_openapi::api::core::v1::{Pod, Taint};
@@ -28,10 +33,10 @@ pub struct Config {
     /// The interval for polling the static pod directory, in addition to reloads on inotify events. Default: 20 s.
     pub file_check: Duration,
     /// The credential provider plugins that supply registry credentials before an image pull. Default: none.
-    pub credential_providers: crate::image::CredentialProviders,
+    pub credential_providers: crate::host::credential_provider::CredentialProviders,
     /// The policy for which images on the node a pod may use without having credentials for them. Default:
     /// all except those pulled with a pod's credentials.
-    pub image_verification: crate::image::VerificationPolicy,
+    pub image_verification: crate::config::image_verification::VerificationPolicy,
     /// The directory for container logs. The kubelet removes the logs of its own pods once they are deleted.
     /// With [`PodFilesMode::Skip`] it may be empty, and logs then come from
     /// [`Runtime::logs`](crate::seam::Runtime::logs). Default: `/var/log/pods`.
@@ -349,5 +354,15 @@ impl Config {
     /// Prefixes a cgroup path such as `/kubepods` with the node's `cgroup_root`.
     pub(crate) fn cgroup_path(&self, group: &str) -> String {
         format!("{}{group}", self.cgroup_root.trim_end_matches('/'))
+    }
+
+    /// Returns the node's allocatable resources: capacity minus reserved resources and hard eviction thresholds.
+    /// The thresholds do not apply on a simulated node, whose pods use no host resources.
+    pub(crate) fn allocatable(&self, capacity: Capacity) -> Capacity {
+        let unreserved = capacity.saturating_sub(self.reserved);
+        match self.files {
+            PodFilesMode::Write => unreserved.saturating_sub(self.eviction_hard.reserved_capacity(capacity)),
+            PodFilesMode::Skip => unreserved,
+        }
     }
 }

@@ -57,74 +57,69 @@
 //!   the limits of slices survive a reload of systemd.
 //! - `testing`: the contract suites of the traits, and an in-memory network and storage driver.
 //!
-//! # Map
-//! - [`Kubelet`] is the kubelet. [`Config`] holds its settings, such as [`EvictionHard`], and [`Settings`]
-//!   reads them from a `KubeletConfiguration` file. [`Clock`] is its time source and [`Error`] its error
-//!   type. [`KubeletServer`] ([`server`]) serves logs, exec, port forwarding and metrics to the API server.
-//! - [`csi`] is a CSI client and server, and [`LocalVolumes`] a driver for the node's own disk.
-//! - [`identity`] bootstraps and rotates the node's certificates.
-//! - [`seam`] defines the pluggable traits and their data types: [`seam::Runtime`], [`seam::ImageService`],
-//!   [`seam::NetworkPlugin`], [`seam::StoragePlugin`], [`seam::ShutdownSource`].
-//! - [`runtime`] has self-contained implementations of `Runtime` and `ImageService`: [`runtime::embedded`],
-//!   with container shims ([`shim`]), an [`image`] store and a routed [`network`], and [`runtime::fake`],
-//!   which runs nothing. [`adapter`] implements the traits over external components: [`adapter::cri`] for
-//!   containerd and CRI-O, with a CRI server for any runtime, [`adapter::cni`] for CNI plugins, and
-//!   `adapter::logind` for graceful node shutdown.
-//! - `agent` dispatches API server pods and static pods to pod workers. `worker` syncs one pod, and keeps it
-//!   compressed while it is idle. `pod` holds the workers' decision logic as pure functions.
-//! - `devices` allocates devices from device plugins, and `claims` prepares ResourceClaims with DRA drivers.
-//!   `plugins` discovers both kinds of plugin, and `podresources` serves the PodResources API to monitoring
-//!   agents. `podsapi` serves the node's pods to them.
-//! - `volumes`, `env`, `dns` and `objects` prepare a container's volumes, environment and DNS, and
-//!   [`VolumeFolders`] holds the node's local persistent volumes. `probe` runs container probes. [`log`]
-//!   reads container logs, and `container_files` removes them.
-//! - `cgroups` sets the CPU weights and limits of the node allocatable, QoS and pod cgroups.
-//!   `resource_managers` pins containers to CPUs and NUMA nodes as the [`ResourcePolicies`] say, and
-//!   `host_memory` reads the huge page pools and the swap space.
-//! - `stats` reports the resource usage of the node, its pods and their containers, and `metrics` has the
-//!   kubelet's own metrics.
-//! - `node` maintains the Node object and its Lease, `ownership` records which pods belong to this kubelet,
-//!   `events` records Kubernetes Events, and `rpc` implements gRPC over Unix sockets.
+//! # Start here
+//! - [`Kubelet`] runs a node, as its [`Config`] says. [`Settings`] reads that from a `KubeletConfiguration` file.
+//! - It needs a [`seam::Runtime`]: [`runtime::embedded`], which needs nothing installed, [`adapter::cri`] for
+//!   containerd and CRI-O, [`runtime::fake`], which runs nothing, or your own.
+//! - [`KubeletServer`] serves logs, exec, port forwarding and metrics to the API server.
+//! - [`seam::NetworkPlugin`] and [`seam::StoragePlugin`] add pod networks and volumes. [`LocalVolumes`] is a
+//!   plugin for the node's own disk.
+//! - [`Error`] is the error of every operation.
+//!
+//! # Layers
+//! Each layer uses only those above it in this table, and the traits in [`seam`]. To follow one pod, start with
+//! the documentation of `worker`.
+//!
+//! | layer | holds |
+//! |---|---|
+//! | `pod` | Decisions about one pod, without I/O: its next actions (`plan`), phase, conditions and `status`, the state that its worker keeps, backoffs, and the runtime's configuration for its spec. |
+//! | `host` | The machine: free memory, disk and PIDs, CPU topology, blocking file access, gRPC over Unix sockets, plugin discovery and credential provider programs. |
+//! | `config` | [`Config`] with its eviction thresholds and resource policies, and the fields of a `KubeletConfiguration` (`settings`). |
+//! | `state` | What all components share: the pod table, cached ConfigMaps and Secrets, the event recorder and the kubelet's own metrics. |
+//! | `resources` | Cgroups, the CPU, memory and topology managers, device plugins and ResourceClaims. |
+//! | `storage` | Mounting each kind of volume (`volumes`), and the [`csi`] client and server. |
+//! | `container` | A container's [`image`] credentials, environment, DNS, probe handlers, [`log`] and files. |
+//! | `node` | The Node object: its registration, status, conditions and Lease. |
+//! | `api` | The HTTP [`server`], usage `stats`, and the PodResources and Pods APIs. |
+//! | `worker` | One task for each pod: admission, the sync loop, and the operations that pull images and start, stop and resize containers. |
+//! | `agent` | [`Kubelet`] and the loops for the whole node: dispatching pods, static pods, eviction, image garbage collection, log rotation and node shutdown. |
+//!
+//! Beside these, [`adapter`] implements the traits over CRI, CNI and logind, and [`runtime`] has our own runtimes, with
+//! their [`shim`] and [`network`]. [`identity`] bootstraps and rotates the node's certificates.
 
 pub mod adapter;
 mod agent;
-mod cgroups;
-mod claims;
+mod api;
 mod config;
-mod container_files;
-pub mod csi;
-mod devices;
-mod dns;
-mod env;
-mod events;
-mod host_memory;
+mod container;
+mod host;
 pub mod identity;
-pub mod image;
-pub mod log;
-mod metrics;
 mod node;
-mod objects;
-mod ownership;
-mod packed;
-mod plugins;
 mod pod;
-mod podresources;
-mod podsapi;
-mod probe;
-mod resource_managers;
-mod rpc;
+mod resources;
 pub mod runtime;
-pub mod server;
-mod settings;
-mod stats;
-mod volumes;
+mod state;
+mod storage;
 mod worker;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `PodFilesMode`")]
 pub use self::PodFilesMode as Files;
-pub use agent::{Kubelet, ShutdownGrace, ShutdownSwitch};
+pub use agent::{Kubelet, ShutdownSwitch};
+#[doc(hidden)]
+pub use api::podsapi::ProtobufEncoder;
+pub use api::server;
+pub use api::server::KubeletServer;
+pub use config::eviction::{EvictionHard, EvictionSoft};
+pub use config::resource_policies::{
+    CpuManagerPolicy, MemoryManagerPolicy, MemoryReservationPolicy, ResourcePolicies, SwapBehavior,
+    TopologyManagerPolicy, TopologyManagerScope,
+};
+pub use config::settings::Settings;
+pub use config::shutdown_grace::ShutdownGrace;
 pub use config::{Capacity, Config, PodFilesMode, PodValidator};
+pub use container::image;
+pub use container::log;
 pub use kube_api_clock::Clock;
 pub use kube_api_trace::TracingConfig;
 #[cfg(feature = "embedded")]
@@ -133,16 +128,8 @@ pub use kube_node_seam as seam;
 #[cfg(feature = "testing")]
 pub use kube_node_seam::testing;
 pub use kube_node_seam::{Error, Result};
-pub use node::{EvictionHard, EvictionSoft};
-#[doc(hidden)]
-pub use podsapi::ProtobufEncoder;
-pub use resource_managers::{
-    CpuManagerPolicy, MemoryManagerPolicy, MemoryReservationPolicy, ResourcePolicies, SwapBehavior,
-    TopologyManagerPolicy, TopologyManagerScope,
-};
-pub use server::KubeletServer;
-pub use settings::Settings;
-pub use volumes::{LocalVolumes, VolumeFolders};
+pub use storage::csi;
+pub use storage::volumes::{LocalVolumes, VolumeFolders};
 
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;

@@ -22,6 +22,7 @@ mod image;
 mod isolation;
 mod network;
 mod probe;
+mod resources;
 mod runtime;
 mod sandbox;
 mod shutdown;
@@ -46,7 +47,7 @@ pub use cgroup::CgroupDriver;
 pub use container::{
     Capabilities, ContainerConfig, ContainerFilter, ContainerId, ContainerLinux, ContainerReason,
     ContainerSecurity, ContainerState, ContainerStats, ContainerStatus, Device, ImageMount, ImageRef, Mount,
-    MountPropagation, Resources,
+    MountPropagation,
 };
 pub use error::{Error, Result};
 pub use event::{RuntimeEvent, RuntimeEventKind};
@@ -54,6 +55,7 @@ pub use image::{FsUsage, ImageService, ImageStatus, RegistryAuth};
 pub use isolation::{ContainerUser, IdRange, Isolation, SeLinuxLabel};
 pub use network::{Bandwidth, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
 pub use probe::Probe;
+pub use resources::Resources;
 pub use runtime::{Runtime, RuntimeInfo};
 pub use sandbox::{
     DnsConfig, NamespaceMode, Namespaces, PodRef, PortMapping, Protocol, SandboxConfig, SandboxFilter,
@@ -61,13 +63,15 @@ pub use sandbox::{
 };
 pub use shutdown::{ShutdownEvent, ShutdownHold, ShutdownSource};
 pub use stats::NodeStats;
-pub use storage::{PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats};
+pub use storage::{PublishVolume, StageVolume, StoragePlugin, VolumeStats};
 pub use stream::{
     DuplexStream, ExecOutput, ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize,
 };
 #[doc(hidden)]
 pub use sysctl::{SysctlNamespace, normalize_sysctl, sysctl_file};
-pub use volume::{AccessMode, ExpandVolume, NewVolume, NodeInfo, Secrets, VolumeOptions, VolumeProvisioner};
+pub use volume::{
+    AccessMode, ExpandVolume, NewVolume, NodeInfo, Secrets, VolumeOptions, VolumeProvisioner, VolumeRef,
+};
 
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;

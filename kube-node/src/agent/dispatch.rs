@@ -17,21 +17,21 @@ use tokio::{
 };
 
 use super::{
-    PodTable,
     allocations::PodResourceAllocations,
     manifest::StaticPods,
     mirrors::{MirrorPodManager, name_of},
 };
 use crate::{
-    ownership::PodUidSet,
+    container::ownership::PodUidSet,
     pod::{
         mirror::{is_mirror, is_static, static_uid, with_mirror_status, without_source},
-        observed::PodTermination,
         phase::is_pod_terminal,
         stored::CompressiblePod,
+        termination::PodTermination,
     },
     seam::{RuntimeEvent, RuntimeEventKind},
-    worker::{ApiPodState, PodAdmissionState, PodTerminationStage, PodUpdate, PodWorkerContext, supervise},
+    state::{pod_table::PodTable, termination_stages::PodTerminationStage},
+    worker::{ApiPodState, PodUpdate, PodWorkerContext, admission, supervise},
 };
 
 struct PodWorkerHandle {
@@ -44,7 +44,7 @@ struct PodWorkerHandle {
 impl PodWorkerHandle {
     /// Sends the pod's latest state to its worker. A worker that has exited ignores it.
     fn send_update(&self, latest: ApiPodState) {
-        self.updates.send_modify(|news| news.state = latest);
+        self.updates.send_modify(|update| update.state = latest);
     }
 }
 
@@ -87,24 +87,19 @@ impl PodDispatcher {
         mirrors: MirrorPodManager,
         unclaimed: PodUidSet,
     ) -> Self {
-        let workers = BTreeMap::new();
-        let tasks = JoinSet::new();
-        let statics = StaticPods::new();
-        let unreadable = BTreeSet::new();
-        let allocations = PodResourceAllocations::default();
         Self {
             context,
             table,
-            workers,
-            tasks,
+            workers: BTreeMap::new(),
+            tasks: JoinSet::new(),
             listing: None,
-            unreadable,
+            unreadable: BTreeSet::new(),
             deleted: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            static_pods: statics,
+            static_pods: StaticPods::new(),
             retained: None,
             mirrors,
-            allocations,
+            allocations: PodResourceAllocations::default(),
             unclaimed: Some(unclaimed),
             mirrored: PodUidSet::new(),
         }
@@ -199,53 +194,31 @@ impl PodDispatcher {
     }
 
     /// Tells a pod's worker to terminate the pod permanently, as for an eviction.
-    pub(super) fn terminate_pod(&self, uid: &str, ending: PodTermination) {
+    pub(super) fn terminate_pod(&self, uid: &str, termination: PodTermination) {
         if let Some(handle) = self.workers.get(uid) {
-            handle.updates.send_modify(|news| news.termination = Some(ending));
-        }
-    }
-
-    /// Runs pod admission. Forbidden settings are checked for every pod, but resource fit only for a pod that
-    /// has not run on this node before.
-    fn admit(&self, pod: &Pod) -> PodAdmissionState {
-        if pod.spec.is_none() || pod.metadata.deletion_timestamp.is_some() || is_pod_terminal(pod) {
-            return PodAdmissionState::Admitted;
-        }
-        if let Some((reason, message)) = self.context.check_node_features(pod) {
-            return PodAdmissionState::Rejected(reason, message);
-        }
-        let has_started = pod.status.as_ref().is_some_and(|s| s.start_time.is_some());
-        if *self.context.shutting_down.borrow() && !has_started {
-            let message = "Pod was rejected as the node is shutting down.";
-            return PodAdmissionState::Rejected("NodeShutdown", message.to_owned());
-        }
-        if is_static(pod) || has_started {
-            return PodAdmissionState::Admitted;
-        }
-        match self.context.check_fit(pod, &self.other_active_pods(pod)) {
-            None => PodAdmissionState::Fits,
-            Some((reason, message)) => PodAdmissionState::Rejected(reason, message),
+            handle.updates.send_modify(|update| update.termination = Some(termination));
         }
     }
 
     fn spawn(&mut self, uid: &str, pod: &Arc<Pod>, first: ApiPodState) {
-        let admission = self.admit(pod);
+        let admission = admission::admit(&self.context, pod, || self.other_active_pods(pod));
         let refusal = self.pending_resize_reason(pod);
-        let (news, mut receiver) =
+        let (updates, mut receiver) =
             watch::channel(PodUpdate { resize_refusal: refusal, ..PodUpdate::from(first) });
         if matches!(&receiver.borrow().state, ApiPodState::Deleted(_)) {
             receiver.mark_changed();
         }
-        let wakeup = Arc::new(Notify::new());
+
         self.context.stages.set(uid, PodTerminationStage::Running);
-        let ended = uid.to_owned();
-        let uid = uid.to_owned();
-        let context = Arc::clone(&self.context);
-        let pod_now = Arc::clone(pod);
-        let run = supervise(context, pod_now, admission, receiver, Arc::clone(&wakeup));
-        self.tasks.spawn(futures::FutureExt::map(run, |()| ended));
+
+        let wakeup = Arc::new(Notify::new());
+        let run =
+            supervise(Arc::clone(&self.context), Arc::clone(pod), admission, receiver, Arc::clone(&wakeup));
+        let result = uid.to_owned();
+        self.tasks.spawn(futures::FutureExt::map(run, |()| result));
+
         let static_name = is_static(pod).then(|| name_of(pod));
-        self.workers.insert(uid, PodWorkerHandle { updates: news, wakeup, static_name });
+        self.workers.insert(uid.to_owned(), PodWorkerHandle { updates, wakeup, static_name });
     }
 
     /// Wakes the worker of the pod that a runtime event concerns, or all workers if events were lost.

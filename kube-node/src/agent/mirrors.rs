@@ -17,8 +17,8 @@ use tokio::sync::Notify;
 use super::manifest::StaticPods;
 use crate::{
     Error, Result,
-    events::{KubeletEventRecorder, Level},
     pod::mirror::{MirrorAction, build_mirror_pod, next_mirror_action, static_uid},
+    state::events::{KubeletEventRecorder, Level},
 };
 
 /// The delay before retrying a failed sync.

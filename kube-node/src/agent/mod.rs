@@ -5,15 +5,13 @@ mod dispatch;
 mod eviction;
 mod graceful_shutdown;
 mod images;
+mod kubelet;
 mod logs;
 mod manifest;
 mod mirrors;
-mod pod_table;
-mod run;
 mod sockets;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use graceful_shutdown::{ShutdownGrace, ShutdownSwitch};
-pub(crate) use pod_table::PodTable;
-pub use run::Kubelet;
+pub use graceful_shutdown::ShutdownSwitch;
+pub use kubelet::Kubelet;

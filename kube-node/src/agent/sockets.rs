@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::rpc;
+use crate::host::rpc;
 
 const SOCKETS: [&str; 2] = ["device-plugins/kubelet.sock", "pod-resources/kubelet.sock"];
 

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::NodeStatus;
 
 use super::{NodeStatusUpdater, object::kubelet_conditions};
-use crate::events::Level;
+use crate::state::events::Level;
 
 /// Each condition's type, and the reasons of the events for its becoming false and true.
 const TRANSITIONS: [(&str, &str, &str); 4] = [

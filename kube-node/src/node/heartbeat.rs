@@ -29,11 +29,14 @@ use super::{
 use crate::{
     Clock, Result,
     config::{Config, PodFilesMode},
-    devices::DeviceManager,
-    events::{KubeletEventRecorder, Level},
-    host_memory::{HostMemory, extend_status_patch},
+    host::blocking::blocking,
+    resources::{
+        devices::DeviceManager,
+        host_memory::{HostMemory, extend_status_patch},
+    },
     seam::{Runtime, RuntimeInfo},
-    volumes::{AttachedVolumes, blocking, in_use},
+    state::events::{KubeletEventRecorder, Level},
+    storage::volumes::{AttachedVolumes, in_use},
 };
 
 /// How long the Node watch may lag behind the kubelet's status update before differing conditions count as

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::machine::MachineInfo;
 use crate::{
-    config::{Capacity, Config, PodFilesMode},
+    config::{Capacity, Config},
     pod::status::api_time,
     seam::{ImageStatus, RuntimeInfo},
 };
@@ -73,19 +73,9 @@ fn resource_list(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
     list.into_iter().map(|(k, v)| (k.to_owned(), Quantity(v))).collect()
 }
 
-/// Returns the node's allocatable resources: capacity minus reserved resources and hard eviction thresholds.
-/// The thresholds do not apply on a simulated node, whose pods use no host resources.
-pub(crate) fn allocatable_amounts(config: &Config, capacity: Capacity) -> Capacity {
-    let unreserved = capacity.saturating_sub(config.reserved);
-    match config.files {
-        PodFilesMode::Write => unreserved.saturating_sub(config.eviction_hard.reserved_capacity(capacity)),
-        PodFilesMode::Skip => unreserved,
-    }
-}
-
 /// Returns the node's allocatable resources as an API resource list.
 pub(crate) fn allocatable(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
-    resource_list(config, allocatable_amounts(config, c))
+    resource_list(config, config.allocatable(c))
 }
 
 /// Builds a patch that makes the extended resources in `allocatable` match those in `capacity`, or returns

@@ -15,9 +15,9 @@ use super::NodeStatusUpdater;
 use crate::{
     Error, Result,
     config::PodFilesMode,
-    events::Level,
+    host::blocking::blocking,
     seam::{SandboxFilter, SandboxState},
-    volumes::blocking,
+    state::events::Level,
 };
 
 /// The file in the root directory that records the CIDRs from which the sandboxes got their IPs.

@@ -3,7 +3,6 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, PodCondition};
 
 use super::{
-    observed::VolumeMountState,
     phase::{PodPhase, is_terminal_phase},
     plan::PodSyncInput,
     restart_all,
@@ -66,14 +65,15 @@ fn transient_conditions(
     phase: PodPhase,
 ) -> impl Iterator<Item = ComputedPodCondition> {
     let active = |kind, reason, message| ComputedPodCondition { kind, status: true, reason, message };
-    let state = input.memory;
+    let state = input.state;
     let ending = state.termination.as_ref().filter(|ending| ending.is_disruption && is_terminal_phase(phase));
     let disruption =
         ending.map(|e| active("DisruptionTarget", Some("TerminationByKubelet"), Some(e.message.clone())));
-    let refusal = state.pending_resize.as_ref().filter(|_| !is_terminal_phase(phase));
-    let pending = refusal.map(|r| active(RESIZE_CONDITIONS[0], Some(r.reason), Some(r.message.clone())));
-    let in_progress = (!is_terminal_phase(phase) && state.resize_generation.is_some()).then(|| {
-        let error = state.resize_error.clone();
+    let refusal = state.resize.pending.as_ref().filter(|_| !is_terminal_phase(phase));
+    let pending =
+        refusal.map(|r| active(RESIZE_CONDITIONS[0], Some(r.reason.as_str()), Some(r.message.clone())));
+    let in_progress = (!is_terminal_phase(phase) && state.resize.generation.is_some()).then(|| {
+        let error = state.resize.error.clone();
         active(RESIZE_CONDITIONS[1], error.as_ref().map(|_| "Error"), error)
     });
     disruption.into_iter().chain(pending).chain(in_progress)
@@ -82,7 +82,7 @@ fn transient_conditions(
 /// Returns whether a new pod still waits for its volumes. Its sandbox is created meanwhile to save time, but is
 /// not reported, because upstream creates it afterwards.
 pub(super) fn awaits_volumes(input: &PodSyncInput<'_>) -> bool {
-    input.memory.volumes != VolumeMountState::Mounted
+    !input.state.volumes.is_mounted()
         && input.observed.containers().is_empty()
         && !was_true(input, "PodReadyToStartContainers")
 }
@@ -132,7 +132,7 @@ fn to_pod_condition(
     let status = if computed.status { "True" } else { "False" };
     let before = old.iter().find(|c| c.type_ == computed.kind);
     let same = before.filter(|c| c.status == status);
-    let allocated_at = input.memory.resize_generation.filter(|_| computed.kind == RESIZE_CONDITIONS[1]);
+    let allocated_at = input.state.resize.generation.filter(|_| computed.kind == RESIZE_CONDITIONS[1]);
     PodCondition {
         type_: computed.kind.to_owned(),
         status: status.to_owned(),

@@ -3,6 +3,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
+use super::termination::PodRejection;
 use super::{
     apparmor,
     security::{has_strict_groups, has_user_namespace},
@@ -14,7 +15,7 @@ use crate::{
 };
 
 /// Returns upstream's rejection reason and message if the pod is for another operating system.
-pub(crate) fn os_rejection(pod: &Pod) -> Option<(&'static str, String)> {
+pub(crate) fn os_rejection(pod: &Pod) -> Option<PodRejection> {
     let label = pod.metadata.labels.as_ref().and_then(|labels| labels.get("kubernetes.io/os"));
     let field = pod.spec.as_ref().and_then(|spec| spec.os.as_ref());
     let (reason, detail) = match (label, field) {
@@ -24,15 +25,15 @@ pub(crate) fn os_rejection(pod: &Pod) -> Option<(&'static str, String)> {
         (_, Some(os)) if os.name != "linux" => ("PodOSNotSupported", "the OS field doesn't match node OS"),
         _ => return None,
     };
-    Some((reason, format!("Failed to admit pod as {detail}")))
+    Some(PodRejection::new(reason, format!("Failed to admit pod as {detail}")))
 }
 
 /// Returns upstream's rejection reason and message if the runtime does not support the pod's
 /// `supplementalGroupsPolicy`.
-pub(crate) fn groups_policy_rejection(pod: &Pod, supported: Isolation) -> Option<(&'static str, String)> {
+pub(crate) fn groups_policy_rejection(pod: &Pod, supported: Isolation) -> Option<PodRejection> {
     let message = "SupplementalGroupsPolicy=Strict is not supported in this node";
     (has_strict_groups(pod) && !supported.strict_groups)
-        .then(|| ("SupplementalGroupsPolicyNotSupported", message.to_owned()))
+        .then(|| PodRejection::new("SupplementalGroupsPolicyNotSupported", message))
 }
 
 /// Checks the pod-level isolation features. `handler` is the handler of the pod's RuntimeClass.
@@ -68,7 +69,7 @@ pub(crate) fn check_container(
     if apparmor::is_requested(pod, &container.spec) && !supported.apparmor {
         return unsupported("AppArmor");
     }
-    groups_policy_rejection(pod, supported).map_or(Ok(()), |(_, message)| Err(Error::Invalid(message)))
+    groups_policy_rejection(pod, supported).map_or(Ok(()), |rejection| Err(Error::Invalid(rejection.message)))
 }
 
 /// Checks that the runtime can apply a container's SELinux label. The label is ignored on a host without SELinux.

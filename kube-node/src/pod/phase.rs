@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 
 use super::{
     mirror::is_static,
-    observed::{PodOperationKey, is_alive},
+    observed::is_alive,
     plan::{PodSyncInput, should_restart},
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
     status::reported,
@@ -66,7 +66,7 @@ struct ContainerStateCounts {
 /// Returns the phase that a pod is heading for while it should be running. The phase is terminal as soon as
 /// only sidecars would keep running, and those are then stopped. A terminal phase never changes.
 pub(crate) fn target_phase(input: &PodSyncInput<'_>) -> PodPhase {
-    if input.memory.termination.is_some() {
+    if input.state.termination.is_some() {
         return PodPhase::Failed;
     }
     if let Some(phase) = reported_terminal_phase(input) {
@@ -95,7 +95,7 @@ pub(crate) fn target_phase(input: &PodSyncInput<'_>) -> PodPhase {
 /// Returns the phase to report for a pod heading for `target`. A terminal phase is reported only once no
 /// container runs, because it frees the pod's resources and devices for other pods and completes its Job.
 pub(crate) fn phase_to_report(input: &PodSyncInput<'_>, target: PodPhase) -> PodPhase {
-    let starts = input.memory.in_flight.iter().any(|busy| matches!(busy, PodOperationKey::Start(_)));
+    let starts = input.state.operations.is_starting_any();
     let runs = starts || input.observed.containers().iter().any(is_alive);
     if !is_terminal_phase(target) || !runs || reported_terminal_phase(input).is_some() {
         return target;
@@ -117,10 +117,10 @@ pub(crate) fn stopped_phase(input: &PodSyncInput<'_>) -> PodPhase {
     let counts = count_app_containers(input);
     match counts.stopped {
         // The pod was stopped before any container ran, and will not start any more.
-        0 if input.memory.termination.is_some() || !is_static(input.pod) => PodPhase::Failed,
+        0 if input.state.termination.is_some() || !is_static(input.pod) => PodPhase::Failed,
         0 => PodPhase::Pending,
         stopped
-            if stopped == counts.succeeded && counts.waiting == 0 && input.memory.termination.is_none() =>
+            if stopped == counts.succeeded && counts.waiting == 0 && input.state.termination.is_none() =>
         {
             PodPhase::Succeeded
         }
@@ -185,7 +185,7 @@ fn count_app_containers(input: &PodSyncInput<'_>) -> ContainerStateCounts {
 /// as in a reboot. Static pods are exempt, because they start afresh.
 fn lost_exit_code(input: &PodSyncInput<'_>, container: &PodContainer) -> Option<i32> {
     let is_lost = input.observed.instances(container.name()).all(|c| input.is_pending(c));
-    if !is_lost || !input.memory.has_observed || is_static(input.pod) {
+    if !is_lost || !input.state.has_observed || is_static(input.pod) {
         return None;
     }
     Some(reported::last_termination(reported::by_name(input.pod, container.name())?)?.exit_code)

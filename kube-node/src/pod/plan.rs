@@ -7,12 +7,14 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     backoff::Backoff,
-    observed::{EVICTED, ObservedPod, PodOperationKey, PodWorkerState, VolumeMountState, is_alive},
+    observed::{ObservedPod, is_alive},
     phase::{has_terminal_phase, is_terminal_phase, target_phase},
     resize, restart_all,
     security::has_user_namespace,
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
     stop::{ContainerStopRequest, remove_deleted_pod, remove_evicted, stop_container, stop_pod},
+    termination::TerminationReason,
+    worker_state::{PodOperationKey, PodWorkerState},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, SandboxState};
 
@@ -96,7 +98,7 @@ pub(crate) struct PodSyncInput<'a> {
     pub(crate) pod: &'a Pod,
     pub(crate) containers: &'a [PodContainer],
     pub(crate) observed: &'a ObservedPod,
-    pub(crate) memory: &'a PodWorkerState,
+    pub(crate) state: &'a PodWorkerState,
     pub(crate) now: Timestamp,
 }
 
@@ -104,7 +106,7 @@ impl PodSyncInput<'_> {
     /// Returns whether a container is running but not fully started, because its `postStart` hook may still
     /// be running.
     pub(crate) fn is_starting(&self, c: &ContainerStatus) -> bool {
-        c.state == ContainerState::Running && self.memory.is_starting(&c.name)
+        c.state == ContainerState::Running && self.state.operations.is_starting(&c.name)
     }
 
     /// Returns whether a container instance has not finished starting.
@@ -112,11 +114,22 @@ impl PodSyncInput<'_> {
         c.state == ContainerState::Created || self.is_starting(c)
     }
 
+    /// Returns whether no container runs, and none is being started, stopped or removed.
+    pub(crate) fn is_stopped(&self) -> bool {
+        !self.observed.containers().iter().any(is_alive) && !self.state.operations.has_container_operation()
+    }
+
+    /// Returns whether the pod has reached the phase `Succeeded` or `Failed`, or is about to.
+    pub(crate) fn is_terminal(&self) -> bool {
+        is_terminal_phase(target_phase(self))
+    }
+
     /// Returns whether this kubelet or an earlier one has evicted the pod.
     pub(crate) fn is_evicted(&self) -> bool {
         let reported = self.pod.status.as_ref().filter(|status| has_terminal_phase(status));
-        self.memory.termination.as_ref().is_some_and(|ending| ending.reason == EVICTED)
-            || reported.is_some_and(|status| status.reason.as_deref() == Some(EVICTED))
+        self.state.termination.as_ref().is_some_and(|ending| ending.reason == TerminationReason::Evicted)
+            || reported
+                .is_some_and(|status| status.reason.as_deref() == Some(TerminationReason::Evicted.as_str()))
     }
 }
 
@@ -125,17 +138,13 @@ pub(crate) fn termination_grace_seconds(pod: &Pod) -> i64 {
     pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30)
 }
 
-/// Returns a pod's desired state. `deleted_at` is when the pod disappeared from the API server, and
-/// `terminated_at` is when the kubelet decided to terminate it.
-pub(crate) fn desired_state(
-    input: &PodSyncInput<'_>,
-    deleted_at: Option<Timestamp>,
-    terminated_at: Option<Timestamp>,
-) -> DesiredPodState {
+/// Returns a pod's desired state. `deleted_at` is when the pod disappeared from the API server.
+pub(crate) fn desired_state(input: &PodSyncInput<'_>, deleted_at: Option<Timestamp>) -> DesiredPodState {
     let meta = &input.pod.metadata;
     let deletion_grace = meta.deletion_grace_period_seconds;
     let pod_grace = termination_grace_seconds(input.pod);
-    let override_grace = input.memory.termination.as_ref().and_then(|override_grace| override_grace.grace);
+    let terminated_at = input.state.terminating_since;
+    let override_grace = input.state.termination.as_ref().and_then(|termination| termination.grace);
 
     if let Some(since) = deleted_at {
         let grace = deletion_grace
@@ -161,7 +170,7 @@ pub(crate) fn desired_state(
 pub(crate) fn plan(input: &PodSyncInput<'_>, desired: DesiredPodState) -> PodSyncPlan {
     let mut plan = PodSyncPlan::default();
     match desired {
-        DesiredPodState::Run if is_terminal_phase(target_phase(input)) => {
+        DesiredPodState::Run if input.is_terminal() => {
             stop_pod(input, &mut plan, input.now + grace_duration(termination_grace_seconds(input.pod)));
             remove_evicted(input, &mut plan);
         }
@@ -187,7 +196,7 @@ fn push_unless_busy(
     key: PodOperationKey,
     action: PodAction,
 ) {
-    if !input.memory.in_flight.contains(&key) {
+    if !input.state.operations.is_running(&key) {
         plan.actions.push(action);
     }
 }
@@ -201,13 +210,13 @@ fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     }
 
     // A user namespace's ID mappings are allocated together with the pod's directory, so wait for the volumes.
-    if has_user_namespace(input.pod) && input.memory.volumes != VolumeMountState::Mounted {
+    if has_user_namespace(input.pod) && !input.state.volumes.is_mounted() {
         return;
     }
     let Some(sandbox) = input.observed.ready_sandbox() else {
         return create_sandbox(input, plan);
     };
-    if input.memory.volumes != VolumeMountState::Mounted {
+    if !input.state.volumes.is_mounted() {
         return;
     }
 
@@ -228,12 +237,12 @@ fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
 fn remove_old_instances(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     for container in input.containers {
         let exited = input.observed.instances(container.name()).skip(1).filter(|c| !is_alive(c));
-        for old in exited.skip(1).filter(|c| !input.memory.has_operation_on(c)) {
+        for old in exited.skip(1).filter(|c| !input.state.operations.has_operation_on(c)) {
             plan.actions.push(PodAction::RemoveContainer(old.id.clone()));
         }
     }
 
-    if input.memory.is_sandbox_busy() || input.memory.has_container_operation() {
+    if input.state.operations.is_sandbox_busy() || input.state.operations.has_container_operation() {
         return;
     }
     let current = input.observed.ready_sandbox().map(|s| &s.id);
@@ -247,11 +256,11 @@ fn remove_old_instances(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
 }
 
 fn mount_volumes(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
-    let state = input.memory;
-    if state.volumes == VolumeMountState::Mounted || state.in_flight.contains(&PodOperationKey::Volumes) {
+    let state = input.state;
+    if state.volumes.is_mounted() || state.operations.is_running(&PodOperationKey::Volumes) {
         return;
     }
-    match state.mount_retry.filter(|at| *at > input.now) {
+    match state.volumes.retry_at.filter(|at| *at > input.now) {
         Some(at) => plan.wake_at(at),
         None => plan.actions.push(PodAction::Mount),
     }
@@ -260,8 +269,8 @@ fn mount_volumes(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
 /// Creates a sandbox for a pod that has no ready one, after stopping the containers in broken sandboxes.
 fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let observed = input.observed;
-    let state = input.memory;
-    let mut alive = state.has_container_operation() || state.is_sandbox_busy();
+    let state = input.state;
+    let mut alive = state.operations.has_container_operation() || state.operations.is_sandbox_busy();
     for status in observed.containers().iter().filter(|c| is_alive(c)) {
         alive = true;
         let deadline = input.now + grace_duration(termination_grace_seconds(input.pod));
@@ -272,7 +281,7 @@ fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     if alive || removing {
         return;
     }
-    if let Some(at) = state.sandbox_retry.filter(|at| *at > input.now) {
+    if let Some(at) = state.sandbox.retry_at.filter(|at| *at > input.now) {
         return plan.wake_at(at);
     }
 
@@ -286,22 +295,22 @@ fn restart_unhealthy(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let grace = termination_grace_seconds(input.pod);
     for container in input.containers {
         let Some(status) = input.observed.latest(container.name()).filter(|c| is_alive(c)) else { continue };
-        if input.memory.has_operation_on(status) {
+        if input.state.operations.has_operation_on(status) {
             continue;
         }
 
-        let health = input.memory.health.get(&status.id);
         let name = container.name();
-        let (message, grace, replaced) = match health.and_then(|h| h.restart.as_ref()) {
+        let (message, grace, replaced) = match input.state.probes.failure(&status.id) {
             _ if has_spec_changed(input, container, status) => (
                 format!("{} definition changed{}", container.title(), restart_suffix(container)),
                 grace,
                 true,
             ),
-            Some((cause, own)) => {
+            Some(failure) => {
                 let suffix =
                     if container.policy == RestartPolicy::Never { "" } else { restart_suffix(container) };
-                (format!("{} {cause}{suffix}", container.title()), own.unwrap_or(grace), false)
+                let message = format!("{} {}{suffix}", container.title(), failure.cause);
+                (message, failure.grace.unwrap_or(grace), false)
             }
             None if status.state == ContainerState::Unknown && container.kind != ContainerKind::Ephemeral => {
                 let message = format!("Container {name} has an unknown state and is restarted");
@@ -342,7 +351,7 @@ fn is_ending(input: &PodSyncInput<'_>, container: &PodContainer) -> bool {
 
     container.policy == RestartPolicy::Never
         && container.spec.restart_policy_rules.as_ref().is_none_or(Vec::is_empty)
-        && input.memory.health.get(&status.id).is_some_and(|health| health.restart.is_some())
+        && input.state.probes.failure(&status.id).is_some()
         && !has_spec_changed(input, container, status)
 }
 
@@ -361,7 +370,7 @@ fn plan_resize(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) -> bool {
     if !resize::awaits_restart(input) {
         push_unless_busy(input, plan, PodOperationKey::Resize, PodAction::Resize(changes));
     }
-    input.memory.resize_error.is_some()
+    input.state.resize.error.is_some()
 }
 
 /// How long the status keeps showing a stopped container as running while its replacement starts. The
@@ -372,7 +381,8 @@ const STATUS_HOLD_PERIOD: SignedDuration = SignedDuration::from_secs(1);
 /// Returns the time until which the pod status keeps showing a stopped container as running while its
 /// replacement starts.
 pub(super) fn status_held_until(input: &PodSyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
-    let is_replaced = exited.state == ContainerState::Exited && input.memory.replaced.contains(&exited.id);
+    let is_replaced =
+        exited.state == ContainerState::Exited && input.state.containers.replaced.contains(&exited.id);
     let until = exited.finished_at.unwrap_or(exited.created_at) + STATUS_HOLD_PERIOD;
     (is_replaced && until > input.now).then_some(until)
 }
@@ -405,7 +415,7 @@ fn start_init(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, sandbox: &Sandbo
         let latest = input.current_instance(container.name()).filter(in_sandbox);
         let done = match (container.kind, latest) {
             (ContainerKind::Init, Some(c)) => c.state == ContainerState::Exited && c.exit_code == 0,
-            (_, Some(c)) => c.state == ContainerState::Running && input.memory.is_started(&c.id),
+            (_, Some(c)) => c.state == ContainerState::Running && input.state.probes.is_started(&c.id),
             (_, None) => false,
         };
         if !done {
@@ -425,7 +435,7 @@ fn start_apps(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, sandbox: &Sandbo
         start_container(input, plan, container, sandbox);
         let is_planned =
             matches!(plan.actions.last(), Some(PodAction::Start { name, .. }) if name == container.name());
-        if is_planned || input.memory.is_starting(container.name()) {
+        if is_planned || input.state.operations.is_starting(container.name()) {
             return;
         }
     }
@@ -447,11 +457,11 @@ fn start_container(
     sandbox: &SandboxId,
 ) {
     let name = container.name();
-    let state = input.memory;
-    if state.is_starting(name) || input.observed.is_running(name) {
+    let state = input.state;
+    if state.operations.is_starting(name) || input.observed.is_running(name) {
         return;
     }
-    if input.observed.instances(name).any(|c| state.has_operation_on(c)) {
+    if input.observed.instances(name).any(|c| state.operations.has_operation_on(c)) {
         return;
     }
 
@@ -470,8 +480,8 @@ fn start_container(
         }
     }
 
-    if let Some(problem) = state.start_failures.get(name).filter(|p| p.retry_at > input.now) {
-        if let Some(backoff) = problem.backoff_reason.as_ref().filter(|backoff| backoff.from > input.now) {
+    if let Some(problem) = state.containers.start_failures.get(name).filter(|p| p.retry_at > input.now) {
+        if let Some(backoff) = problem.pull_backoff.as_ref().filter(|backoff| backoff.from > input.now) {
             plan.wake_at(backoff.from);
         }
         return plan.wake_at(problem.retry_at);
@@ -482,7 +492,7 @@ fn start_container(
         return plan.actions.push(PodAction::RemoveContainer(created.id.clone()));
     }
 
-    let attempt = state.next_attempt(input.observed, name);
+    let attempt = state.containers.next_attempt(input.observed, name);
     plan.actions.push(PodAction::Start { name: name.to_owned(), attempt });
 }
 
@@ -496,9 +506,10 @@ pub(super) fn should_restart(
     let is_complete =
         container.kind == ContainerKind::Init && exited.exit_code == 0 && !container.restarts_all_after(0);
 
-    input.memory.replaced.contains(&exited.id)
+    input.state.containers.replaced.contains(&exited.id)
         || (!is_complete && container.restarts_after(exited.exit_code))
-        || (container.policy != RestartPolicy::Never && input.memory.failed_probe.contains(&exited.id))
+        || (container.policy != RestartPolicy::Never
+            && input.state.containers.failed_probe.contains(&exited.id))
         || (container.kind != ContainerKind::Ephemeral && input.is_superseded(exited))
 }
 
@@ -508,21 +519,21 @@ pub(crate) fn is_in_crash_loop(
     container: &PodContainer,
     exited: &ContainerStatus,
 ) -> bool {
-    !input.memory.is_starting(container.name())
+    !input.state.operations.is_starting(container.name())
         && should_restart(input, container, exited)
         && crash_backoff_until(input, exited).is_some()
 }
 
 /// Returns the end of an exited container's crash loop backoff, if it is in backoff.
 fn crash_backoff_until(input: &PodSyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
-    if input.memory.replaced.contains(&exited.id) {
+    if input.state.containers.replaced.contains(&exited.id) {
         return None;
     }
     let failed = exited.finished_at.unwrap_or(exited.created_at);
-    let backoff = input.memory.crash_backoffs.get(&exited.name);
+    let backoff = input.state.containers.crash_backoffs.get(&exited.name);
 
     // As upstream, a failed probe restarts a container at once if the backoff has passed since the exit before.
-    if input.memory.failed_probe.contains(&exited.id) {
+    if input.state.containers.failed_probe.contains(&exited.id) {
         let previous = input.observed.previous(&exited.name)?;
         Backoff::retry_at(backoff, previous.finished_at?, failed)?;
     }

@@ -42,9 +42,25 @@ impl PodResourceAllocation {
 /// Why a resize is pending, as reported in the `PodResizePending` condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PendingResize {
-    /// The condition's reason: `Deferred` or `Infeasible`.
-    pub(crate) reason: &'static str,
+    pub(crate) reason: PendingResizeReason,
     pub(crate) message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PendingResizeReason {
+    /// The new resources do not fit beside the other pods now.
+    Deferred,
+    /// The node can never provide them.
+    Infeasible,
+}
+
+impl PendingResizeReason {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Deferred => "Deferred",
+            Self::Infeasible => "Infeasible",
+        }
+    }
 }
 
 /// CPU in millicores and memory in bytes, each as `[request, limit]`. 0 means unset.
@@ -185,14 +201,14 @@ pub(crate) fn is_resize_settled(pod: &Pod) -> bool {
 /// allocation.
 pub(crate) fn with_actual_resources(input: &PodSyncInput<'_>) -> Option<Pod> {
     let actual = |(_, change): (_, ContainerResize)| {
-        Some((change.name, input.memory.applied_resources.get(&change.id)?.clone()))
+        Some((change.name, input.state.resize.applied.get(&change.id)?.clone()))
     };
     let containers: Box<[_]> = outdated_containers(input).filter_map(actual).collect();
     let differs = !containers.is_empty() || pod_level_differs(input);
     differs.then(|| {
         with_allocation(
             input.pod,
-            &PodResourceAllocation { containers, pod_level: input.memory.pod_level_resources.clone() },
+            &PodResourceAllocation { containers, pod_level: input.state.resize.pod_level.clone() },
         )
     })
 }
@@ -238,7 +254,7 @@ fn running_containers<'a>(
         let status = input.observed.latest(container.name())?;
         let is_up = status.state == ContainerState::Running && !input.is_starting(status);
         let from = CpuMemoryResources::from_requirements(Some(
-            input.memory.applied_resources.get(&status.id).filter(|_| is_up)?,
+            input.state.resize.applied.get(&status.id).filter(|_| is_up)?,
         ));
         let to = CpuMemoryResources::from_requirements(container.spec.resources.as_ref());
         Some((container, ContainerResize { id: status.id.clone(), name: status.name.clone(), from, to }))
@@ -256,16 +272,16 @@ fn outdated_containers<'a>(
 
 /// Returns whether the pod cgroup's actual pod-level resources differ from the allocated ones.
 pub(super) fn pod_level_differs(input: &PodSyncInput<'_>) -> bool {
-    CpuMemoryResources::from_requirements(input.memory.pod_level_resources.as_deref())
+    CpuMemoryResources::from_requirements(input.state.resize.pod_level.as_deref())
         != CpuMemoryResources::from_requirements(spec_pod_resources(input.pod))
 }
 
 /// Returns whether the container's `resizePolicy` requires a restart for this resize, which includes a change
 /// of the pod-level limits that it inherits.
 fn needs_restart(input: &PodSyncInput<'_>, container: &PodContainer, change: &ContainerResize) -> bool {
-    let [actual, allocated] = [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
+    let [actual, allocated] = [input.state.resize.pod_level.as_deref(), spec_pod_resources(input.pod)]
         .map(CpuMemoryResources::from_requirements);
-    let inherited = input.memory.started_with.get(&change.name).copied().unwrap_or(actual);
+    let inherited = input.state.resize.started_with.get(&change.name).copied().unwrap_or(actual);
     let from = change.from.with_pod_limits(inherited);
     let to = change.to.with_pod_limits(allocated);
     let policies = container.spec.resize_policy.iter().flatten();
@@ -299,7 +315,7 @@ pub(super) fn requires_restart(
 /// decreases come first.
 pub(super) fn in_place_resizes(input: &PodSyncInput<'_>) -> Vec<ContainerResize> {
     let [old_pod_level, new_pod_level] =
-        [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
+        [input.state.resize.pod_level.as_deref(), spec_pod_resources(input.pod)]
             .map(CpuMemoryResources::from_requirements);
     let in_place =
         running_containers(input).filter(|(container, change)| !needs_restart(input, container, change));
@@ -312,7 +328,8 @@ pub(super) fn in_place_resizes(input: &PodSyncInput<'_>) -> Vec<ContainerResize>
         change.from != change.to
             || change.from.with_pod_limits(old_pod_level) != change.to.with_pod_limits(new_pod_level)
     };
-    let is_not_stopping = |change: &ContainerResize| !input.memory.stopping.contains_key(&change.id);
+    let is_not_stopping =
+        |change: &ContainerResize| !input.state.containers.stopping.contains_key(&change.id);
     let mut changes: Vec<ContainerResize> =
         in_place.map(|(_, change)| change).filter(differs).map(limited).filter(is_not_stopping).collect();
     changes.sort_by_key(|change| change.to.memory[1].saturating_sub(change.from.memory[1]));
@@ -332,7 +349,7 @@ pub(super) fn status_resources(
 ) -> ResourceRequirements {
     let allocated = container.spec.resources.clone().unwrap_or_default();
     let actual =
-        input.memory.applied_resources.get(&status.id).filter(|_| status.state == ContainerState::Running);
+        input.state.resize.applied.get(&status.id).filter(|_| status.state == ContainerState::Running);
     actual
         .filter(|actual| {
             CpuMemoryResources::from_requirements(Some(actual))

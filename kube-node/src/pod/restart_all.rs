@@ -40,7 +40,7 @@ impl<'a> PodSyncInput<'a> {
     fn ends_round(&self, status: &ContainerStatus) -> bool {
         let container = self.containers.iter().find(|c| c.name() == status.name);
         status.state == ContainerState::Exited
-            && !self.memory.is_stopping
+            && !self.state.is_stopping
             && container.is_some_and(|c| {
                 c.restarts_all_after(status.exit_code)
                     && (c.kind != ContainerKind::App || self.has_tried_all_apps())
@@ -52,8 +52,8 @@ impl<'a> PodSyncInput<'a> {
     fn has_tried_all_apps(&self) -> bool {
         let was_tried = |c: &PodContainer| {
             self.observed.latest(c.name()).is_some()
-                || self.memory.start_failures.contains_key(c.name())
-                || self.memory.pull_backoffs.contains_key(c.name())
+                || self.state.containers.start_failures.contains_key(c.name())
+                || self.state.containers.pull_backoffs.contains_key(c.name())
         };
         self.containers.iter().filter(|c| c.kind == ContainerKind::App).all(was_tried)
     }
@@ -87,7 +87,7 @@ pub(super) fn kill_superseded(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) 
         hooks: false,
         replaced: false,
     };
-    plan.actions.extend(alive.clone().filter(|c| !input.memory.has_operation_on(c)).map(kill));
+    plan.actions.extend(alive.clone().filter(|c| !input.state.operations.has_operation_on(c)).map(kill));
     // A container start that is in flight may have begun before the `RestartAllContainers` restart, so wait for it.
-    alive.count() == 0 && !(input.is_between_rounds() && input.memory.has_container_operation())
+    alive.count() == 0 && !(input.is_between_rounds() && input.state.operations.has_container_operation())
 }

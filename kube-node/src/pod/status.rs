@@ -2,7 +2,9 @@
 
 mod containers;
 mod details;
+pub(crate) mod merge;
 mod messages;
+pub(crate) mod patch;
 pub(super) mod reported;
 mod totals;
 
@@ -61,7 +63,7 @@ pub(crate) fn compute(
     let unless_rejected = |list: Vec<ApiContainerStatus>| (!is_rejected && !list.is_empty()).then_some(list);
 
     let ips = pod_ips(input, node);
-    let ended = input.memory.termination.as_ref().filter(|_| is_terminal_phase(phase));
+    let ended = input.state.termination.as_ref().filter(|_| is_terminal_phase(phase));
     let old_conditions = old.conditions.as_deref().unwrap_or_default();
     let conditions = conditions::compute(input, phase, &containers.init, &containers.apps, old_conditions);
     let (resources, allocated_resources) = totals::compute(input);
@@ -71,7 +73,7 @@ pub(crate) fn compute(
         allocated_resources,
         extended_resource_claim_status: old.extended_resource_claim_status,
         phase: Some(phase.as_str().to_owned()),
-        reason: ended.map(|ending| ending.reason.to_owned()).or(old.reason),
+        reason: ended.map(|ending| ending.reason.as_str().to_owned()).or(old.reason),
         message: ended.map(|ending| ending.message.clone()).or(old.message),
         conditions: Some(conditions),
         init_container_statuses: unless_rejected(containers.init),
@@ -84,7 +86,7 @@ pub(crate) fn compute(
             true => old.pod_ips,
             false => Some(ips.iter().map(|ip| PodIP { ip: ip.to_string() }).collect()),
         },
-        start_time: old.start_time.or_else(|| Some(api_time(input.memory.started_at.unwrap_or(input.now)))),
+        start_time: old.start_time.or_else(|| Some(api_time(input.state.started_at.unwrap_or(input.now)))),
         qos_class: Some(qos_class(input.pod).as_str().to_owned()),
         observed_generation: input.pod.metadata.generation,
         resource_claim_statuses: old.resource_claim_statuses,
@@ -96,7 +98,7 @@ pub(crate) fn compute(
 fn is_rejected(input: &PodSyncInput<'_>, phase: PodPhase, old: &PodStatus) -> bool {
     let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
     let untouched = phase == PodPhase::Failed && input.observed.containers().is_empty();
-    let was_rejected = !is_deleted || input.memory.termination.is_some() || has_terminal_phase(old);
+    let was_rejected = !is_deleted || input.state.termination.is_some() || has_terminal_phase(old);
 
     untouched && old.container_statuses.is_none() && was_rejected
 }
@@ -106,7 +108,7 @@ fn pod_ips(input: &PodSyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
         _ if host_network(input.pod) => node.node_ips.clone(),
         _ if conditions::awaits_volumes(input) => Vec::new(),
         Some(sandbox) if !sandbox.ips.is_empty() => sandbox.ips.clone(),
-        _ => input.memory.pod_ips.clone(),
+        _ => input.state.sandbox.ips.clone(),
     }
 }
 
@@ -151,11 +153,13 @@ fn container_status(
         state = unknown_terminated_state();
     }
 
-    let restarts =
-        latest.map(|c| c.attempt).or(input.memory.reported_restarts.get(name).copied()).unwrap_or(0);
+    let restarts = latest
+        .map(|c| c.attempt)
+        .or(input.state.containers.reported_restarts.get(name).copied())
+        .unwrap_or(0);
     let running = latest.filter(|c| c.state == ContainerState::Running);
     let probed = running.filter(|_| !is_ephemeral);
-    let health = probed.and_then(|c| input.memory.health.get(&c.id));
+    let health = probed.and_then(|c| input.state.probes.get(&c.id));
     let completed = container.kind == ContainerKind::Init
         && input
             .current_instance(name)
@@ -179,10 +183,10 @@ fn container_status(
         resources: instance.map(|c| resize::status_resources(input, container, c)),
         allocated_resources: instance.and_then(|_| container.spec.resources.as_ref()?.requests.clone()),
         allocated_resources_status: device_health(input, name),
-        user: instance.and_then(|c| input.memory.users.get(&c.id)?.as_ref()).map(details::user),
+        user: instance.and_then(|c| input.state.details.users.get(&c.id)?.as_ref()).map(details::user),
         volume_mounts: details::mounts(
             &container.spec,
-            input.memory.supports_recursive_read_only == Some(true),
+            input.state.details.supports_recursive_read_only == Some(true),
         ),
         ..ApiContainerStatus::default()
     }
@@ -196,8 +200,8 @@ pub(crate) fn reported_container_status<'a>(pod: &'a Pod, id: &str) -> Option<&'
 }
 
 fn device_health(input: &PodSyncInput<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
-    let found = input.memory.device_health.iter().find(|(name, _)| name == container);
-    found.filter(|_| !input.memory.dropped_fields.device_health).map(|(_, devices)| devices.clone())
+    let found = input.state.details.device_health.iter().find(|(name, _)| name == container);
+    found.filter(|_| !input.state.details.dropped_fields.device_health).map(|(_, devices)| devices.clone())
 }
 
 /// A set of the status fields that API servers before Kubernetes 1.36 drop.
@@ -234,7 +238,7 @@ fn could_have_started(input: &PodSyncInput<'_>, container: &PodContainer) -> boo
     let before = input.containers.iter().filter(is_init).take_while(|c| c.name() != container.name());
     let has_completed = |c: &PodContainer| {
         latest(c).is_some_and(|found| match c.kind {
-            ContainerKind::Init if input.memory.stopping.contains_key(&found.id) => false,
+            ContainerKind::Init if input.state.containers.stopping.contains_key(&found.id) => false,
             ContainerKind::Init => found.state == ContainerState::Exited && found.exit_code == 0,
             _ => found.started_at.is_some(),
         })
@@ -246,9 +250,8 @@ fn could_have_started(input: &PodSyncInput<'_>, container: &PodContainer) -> boo
 
 /// Returns the last reported status of a stopped container, which is still shown while its replacement starts.
 fn held_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
-    let is_terminating =
-        input.pod.metadata.deletion_timestamp.is_some() || input.memory.termination.is_some();
-    if is_terminating || input.memory.start_failures.contains_key(name) {
+    let is_terminating = input.pod.metadata.deletion_timestamp.is_some() || input.state.termination.is_some();
+    if is_terminating || input.state.containers.start_failures.contains_key(name) {
         return None;
     }
 
@@ -273,7 +276,7 @@ fn last_known_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContaine
     let is_lost = input.observed.instances(name).all(|c| input.is_pending(c));
     let status = reported::by_name(input.pod, name).filter(|_| is_lost)?;
     let has_ended = status.state.as_ref().is_some_and(|state| state.terminated.is_some());
-    (has_ended && !input.memory.start_failures.contains_key(name)).then(|| status.clone())
+    (has_ended && !input.state.containers.start_failures.contains_key(name)).then(|| status.clone())
 }
 
 /// Returns a container's `imageID`: the runtime's image reference, or the spec's image if there is none.
@@ -316,19 +319,22 @@ fn waiting_to_restart(
     container: &PodContainer,
     ended: &ContainerStatus,
 ) -> Option<ApiState> {
-    let stopping = input.pod.metadata.deletion_timestamp.is_some() || input.memory.termination.is_some();
-    if stopping || input.memory.is_stopping || !should_restart(input, container, ended) {
+    let stopping = input.pod.metadata.deletion_timestamp.is_some() || input.state.termination.is_some();
+    if stopping || input.state.is_stopping || !should_restart(input, container, ended) {
         return None;
     }
 
     if is_in_crash_loop(input, container, ended) {
-        let delay = input.memory.crash_backoffs.get(&ended.name).map(|b| b.delay).unwrap_or_default();
+        let delay =
+            input.state.containers.crash_backoffs.get(&ended.name).map(|b| b.delay).unwrap_or_default();
         return Some(waiting("CrashLoopBackOff", Some(crash_backoff_message(input, &ended.name, delay))));
     }
 
-    let problem = input.memory.start_failures.get(&ended.name).map(|problem| problem.reason_at(input.now));
-    match problem.or(input.is_superseded(ended).then_some(restart_all::RESTARTING_REASON)) {
-        Some((reason, message)) => Some(waiting(reason, Some(message.to_owned()))),
+    let problem =
+        input.state.containers.start_failures.get(&ended.name).map(|problem| problem.reason_at(input.now));
+    let restarting = input.is_superseded(ended).then_some(restart_all::RESTARTING_REASON);
+    match problem.or(restarting.map(|(reason, message)| (reason, message.to_owned()))) {
+        Some((reason, message)) => Some(waiting(reason, Some(message))),
         // The API server would refuse all later statuses, because it takes such a termination to be final.
         None if !container.restarts_after(ended.exit_code) => Some(waiting("ContainerCreating", None)),
         // The reason for the delay stays until the restart has an outcome.
@@ -346,9 +352,9 @@ pub(crate) fn crash_backoff_message(
 }
 
 fn waiting_to_start(input: &PodSyncInput<'_>, container: &PodContainer) -> ApiState {
-    if let Some(problem) = input.memory.start_failures.get(container.name()) {
+    if let Some(problem) = input.state.containers.start_failures.get(container.name()) {
         let (reason, message) = problem.reason_at(input.now);
-        return waiting(reason, Some(message.to_owned()));
+        return waiting(reason, Some(message));
     }
     // The reason of a failed attempt stays while the next one pulls the image.
     let before = reported::by_name(input.pod, container.name())

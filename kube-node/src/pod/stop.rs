@@ -5,9 +5,10 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    observed::{PodOperationKey, VolumeMountState, is_alive},
+    observed::is_alive,
     plan::{PodAction, PodSyncInput, PodSyncPlan},
     spec::{ContainerKind, PodContainer},
+    worker_state::PodOperationKey,
 };
 use crate::seam::{ContainerStatus, SandboxState};
 
@@ -33,8 +34,11 @@ impl ContainerStopRequest {
 /// Stops the pod's containers and sandbox, then unmounts its volumes. Returns whether all of that is done.
 pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
     let observed = input.observed;
-    let state = input.memory;
-    if stop_containers(input, plan, deadline) || state.has_container_operation() || state.is_sandbox_busy() {
+    let state = input.state;
+    if stop_containers(input, plan, deadline)
+        || state.operations.has_container_operation()
+        || state.operations.is_sandbox_busy()
+    {
         return false;
     }
     let ready = observed.sandboxes().iter().find(|s| s.state == SandboxState::Ready);
@@ -42,11 +46,11 @@ pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadlin
         plan.actions.push(PodAction::StopSandbox(sandbox.id.clone()));
         return false;
     }
-    if state.in_flight.contains(&PodOperationKey::Volumes) {
+    if state.operations.is_running(&PodOperationKey::Volumes) {
         return false;
     }
-    if state.volumes != VolumeMountState::Unmounted {
-        match state.mount_retry.filter(|at| *at > input.now) {
+    if !state.volumes.is_unmounted() {
+        match state.volumes.retry_at.filter(|at| *at > input.now) {
             Some(at) => plan.wake_at(at),
             None => plan.actions.push(PodAction::Unmount),
         }
@@ -60,7 +64,7 @@ pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadlin
 fn stop_containers(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
     let observed = input.observed;
     let mut alive = false;
-    let mut needed = input.memory.in_flight.iter().any(|b| matches!(b, PodOperationKey::Start(_)));
+    let mut needed = input.state.operations.is_starting_any();
     for container in input.containers.iter().rev() {
         for status in observed.instances(container.name()).filter(|c| is_alive(c)) {
             alive = true;
@@ -100,11 +104,11 @@ fn run_pre_stop_hook(
     status: &ContainerStatus,
     deadline: Timestamp,
 ) {
-    let state = input.memory;
+    let state = input.state;
     let has_hook = container.spec.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.pre_stop.is_some());
-    let is_requested =
-        state.pre_stop_deadlines.contains_key(&status.id) || state.stopping.contains_key(&status.id);
-    if has_hook && !is_requested && !state.has_operation_on(status) {
+    let is_requested = state.containers.pre_stop_deadlines.contains_key(&status.id)
+        || state.containers.stopping.contains_key(&status.id);
+    if has_hook && !is_requested && !state.operations.has_operation_on(status) {
         plan.actions.push(PodAction::PreStop {
             id: status.id.clone(),
             name: status.name.clone(),
@@ -121,18 +125,18 @@ pub(super) fn stop_container(
     status: &ContainerStatus,
     request: ContainerStopRequest,
 ) {
-    let state = input.memory;
-    let stop_deadline = state.stopping.get(&status.id);
-    let hook_deadline = state.pre_stop_deadlines.get(&status.id);
+    let state = input.state;
+    let stop_deadline = state.containers.stopping.get(&status.id);
+    let hook_deadline = state.containers.pre_stop_deadlines.get(&status.id);
     // Never shorten the deadline of a container that is within its minimum grace period.
     let can_shorten = |stop_deadline: &Timestamp| {
         request.deadline + SignedDuration::from_secs(1) < *stop_deadline
             && input.now + MIN_GRACE_PERIOD < *stop_deadline
     };
     let keeps_running = |busy: PodOperationKey, until: Option<&Timestamp>| {
-        state.in_flight.contains(&busy) && !until.is_some_and(can_shorten)
+        state.operations.is_running(&busy) && !until.is_some_and(can_shorten)
     };
-    if state.in_flight.contains(&PodOperationKey::Remove(status.id.clone()))
+    if state.operations.is_running(&PodOperationKey::Remove(status.id.clone()))
         || keeps_running(PodOperationKey::PreStop(status.id.clone()), hook_deadline)
         || keeps_running(PodOperationKey::Stop(status.id.clone()), stop_deadline)
     {
@@ -160,8 +164,8 @@ pub(super) fn remove_evicted(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
         containers.iter().any(is_alive) || sandboxes.iter().any(|s| s.state == SandboxState::Ready);
     if !input.is_evicted()
         || is_running
-        || input.memory.is_sandbox_busy()
-        || input.memory.has_container_operation()
+        || input.state.operations.is_sandbox_busy()
+        || input.state.operations.has_container_operation()
     {
         return;
     }
@@ -172,7 +176,7 @@ pub(super) fn remove_evicted(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
 
 /// Removes the remaining containers and sandboxes of a deleted pod.
 pub(super) fn remove_deleted_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
-    if input.memory.is_sandbox_busy() || input.memory.has_container_operation() {
+    if input.state.operations.is_sandbox_busy() || input.state.operations.has_container_operation() {
         return;
     }
     let orphans = input.observed.containers().iter();

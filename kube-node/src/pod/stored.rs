@@ -14,7 +14,7 @@ use super::{
     spec::pod_ref,
 };
 use crate::{
-    packed::{CompressedJson, CompressionDictionary},
+    pod::packed::{CompressedJson, CompressionDictionary},
     seam::PodRef,
 };
 

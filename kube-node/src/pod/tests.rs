@@ -6,12 +6,13 @@ use serde_json::json;
 use super::{
     backoff::{Backoff, format_delay},
     expand::expand,
-    observed::{ObservedPod, PodOperationKey, PodWorkerState, VolumeMountState},
+    observed::ObservedPod,
     phase::{PodPhase, phase_to_report, target_phase},
     plan::{DesiredPodState, PodAction, PodSyncInput, plan},
     quantity,
     resources::{QosClass, container_resources, millicpu_to_shares, pod_request, pod_resources, qos_class},
     spec::{PodContainer, containers},
+    worker_state::{PodOperationKey, PodWorkerState},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, SandboxState, SandboxStatus};
 
@@ -137,6 +138,12 @@ fn oom_score_adj_is_higher_for_smaller_memory_requests() {
     assert_eq!(scores(&spec), [800, 800, 600], "what is left of the pod's own is shared");
 }
 
+fn mounted_state() -> PodWorkerState {
+    let mut state = PodWorkerState::default();
+    state.volumes.record_mounted();
+    state
+}
+
 fn sandbox(state: SandboxState) -> SandboxStatus {
     SandboxStatus { id: SandboxId("s".to_owned()), state, ..SandboxStatus::default() }
 }
@@ -162,12 +169,13 @@ fn planned_actions(
     desired: DesiredPodState,
 ) -> Vec<PodAction> {
     let containers = containers(pod);
-    plan(&PodSyncInput { pod, containers: &containers, observed, memory, now: at(100) }, desired).actions
+    plan(&PodSyncInput { pod, containers: &containers, observed, state: memory, now: at(100) }, desired)
+        .actions
 }
 
 #[test]
 fn single_container_restart_follows_restart_policy() {
-    let mounted = PodWorkerState { volumes: VolumeMountState::Mounted, ..PodWorkerState::default() };
+    let mounted = mounted_state();
     let start = |attempt| vec![PodAction::Start { name: "c".to_owned(), attempt }];
     let check = |policy: &str,
                  sandboxes: Vec<SandboxStatus>,
@@ -236,19 +244,16 @@ fn sidecars_stop_last_in_reverse_order() {
     let fresh = PodWorkerState::default();
     let first = ["stop e with its hook", "stop c with its hook", "hook of s2 for 10", "hook of s1 for 10"];
     assert_eq!(steps(&["s1", "s2", "c", "e"], &fresh), first);
-    let hooked = PodWorkerState {
-        pre_stop_deadlines: ["s1-0", "s2-0"].map(|id| (ContainerId(id.to_owned()), at(130))).into(),
-        ..PodWorkerState::default()
-    };
+    let mut hooked = PodWorkerState::default();
+    for id in ["s1-0", "s2-0"] {
+        hooked.containers.begin_pre_stop(&ContainerId(id.to_owned()), at(130));
+    }
     assert_eq!(steps(&["s1", "s2"], &hooked), ["stop s2"]);
     assert_eq!(steps(&["s1"], &hooked), ["stop s1"]);
-    let busy = PodWorkerState {
-        in_flight: [PodOperationKey::PreStop(ContainerId("s1-0".to_owned()))].into(),
-        ..hooked
-    };
+    let mut busy = hooked;
+    busy.operations.begin(PodOperationKey::PreStop(ContainerId("s1-0".to_owned())));
     assert_eq!(steps(&["s1"], &busy), ["stop s1"], "there is less time than its hook was told");
-    let busy =
-        PodWorkerState { pre_stop_deadlines: [(ContainerId("s1-0".to_owned()), at(110))].into(), ..busy };
+    busy.containers.pre_stop_deadlines = [(ContainerId("s1-0".to_owned()), at(110))].into();
     assert!(steps(&["s1"], &busy).is_empty(), "its hook still runs");
     assert_eq!(steps(&["s1"], &fresh), ["stop s1 with its hook"]);
 }
@@ -263,10 +268,11 @@ fn container_stop_gets_full_minimum_grace_period_once() {
     let found = planned_actions(&pod, &observed, &PodWorkerState::default(), late);
     assert!(matches!(found[..], [PodAction::Stop { grace, .. }] if grace.as_secs() == 2), "{found:?}");
     let id = ContainerId("c-0".to_owned());
-    let stopping_until = |until| PodWorkerState {
-        in_flight: [PodOperationKey::Stop(id.clone())].into(),
-        stopping: [(id.clone(), at(until))].into(),
-        ..PodWorkerState::default()
+    let stopping_until = |until| {
+        let mut state = PodWorkerState::default();
+        state.operations.begin(PodOperationKey::Stop(id.clone()));
+        state.containers.stopping.insert(id.clone(), at(until));
+        state
     };
     assert_eq!(planned_actions(&pod, &observed, &stopping_until(102), late), []);
     let found = planned_actions(&pod, &observed, &stopping_until(130), late);
@@ -288,7 +294,7 @@ fn terminal_phase_is_reported_only_after_all_containers_exit() {
             pod: &pod,
             containers: &containers,
             observed: &observed,
-            memory: &memory,
+            state: &memory,
             now: at(100),
         };
         let found = target_phase(&input);
@@ -347,7 +353,7 @@ proptest! {
         let state = if ready { SandboxState::Ready } else { SandboxState::NotReady };
         let observed = ObservedPod::new(vec![sandbox(state)], all.clone());
         let busy = busy.iter().map(|n| PodOperationKey::Start(names[*n].to_owned())).collect();
-        let memory = PodWorkerState { volumes: VolumeMountState::Mounted, in_flight: busy, ..PodWorkerState::default() };
+        let memory = PodWorkerState { operations: busy, ..mounted_state() };
         let desired = match ends {
             0 => DesiredPodState::Run,
             1 => DesiredPodState::Stop { deadline: at(110) },
@@ -358,7 +364,7 @@ proptest! {
             if let PodAction::Start { name, attempt } = action {
                 prop_assert_eq!(desired, DesiredPodState::Run);
                 prop_assert!(!observed.is_running(&name), "{} runs already", name);
-                prop_assert!(!memory.is_starting(&name), "{} is being started", name);
+                prop_assert!(!memory.operations.is_starting(&name), "{} is being started", name);
                 prop_assert!(all.iter().all(|c| c.name != name || c.attempt < attempt), "attempt {} was used", attempt);
                 prop_assert!(started.insert(name));
             }
@@ -399,7 +405,7 @@ fn container_in_unknown_state_is_replaced() {
     let pod = pod(json!({"containers": [{"name": "app"}]}));
     let unknown = container("app", 0, ContainerState::Unknown, 0);
     let observed = ObservedPod::new(vec![sandbox(SandboxState::Ready)], vec![unknown]);
-    let memory = PodWorkerState { volumes: VolumeMountState::Mounted, ..PodWorkerState::default() };
+    let memory = mounted_state();
 
     let actions = planned_actions(&pod, &observed, &memory, DesiredPodState::Run);
     assert!(matches!(actions[..], [PodAction::Stop { replaced: true, .. }]), "{actions:?}");

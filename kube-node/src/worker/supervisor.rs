@@ -6,7 +6,7 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Notify, watch};
 
-use super::{ApiPodState, PodAdmissionState, PodUpdate, PodWorker, PodWorkerContext};
+use super::{ApiPodState, PodAdmissionState, PodUpdate, PodWorkerContext, pod_worker::PodWorker};
 use crate::pod::{backoff::Backoff, spec::pod_ref};
 
 /// Runs a pod's worker to completion. A panic is logged, its running operations are cancelled, and a new
@@ -50,7 +50,7 @@ async fn run_worker(
     updates: &watch::Receiver<PodUpdate>,
     runtime_event: &Notify,
 ) -> Option<(Arc<Pod>, Box<dyn Any + Send>)> {
-    let new = || Box::new(PodWorker::new(Arc::clone(context), Arc::clone(&pod), admission.clone()));
+    let new = || Box::new(PodWorker::new(Arc::clone(context), Arc::clone(&pod)));
     let mut worker = match std::panic::catch_unwind(AssertUnwindSafe(new)) {
         Ok(worker) => worker,
         Err(panic) => return Some((pod, panic)),
@@ -58,7 +58,8 @@ async fn run_worker(
     drop(pod);
     // Unwind safety: the worker's own state is discarded, and shared state is consistent between any two of
     // its steps.
-    let panic = AssertUnwindSafe(worker.run(updates.clone(), runtime_event)).catch_unwind().await.err()?;
+    let panic =
+        AssertUnwindSafe(worker.run(admission, updates.clone(), runtime_event)).catch_unwind().await.err()?;
     Some((worker.into_api_pod(), panic))
 }
 

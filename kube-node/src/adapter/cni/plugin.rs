@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code};
-use crate::rpc::ShortSocketPath;
+use crate::host::rpc::ShortSocketPath;
 
 const SUPPORTED_VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 /// Timeout for the server's response; shorter than the kubelet's timeout for creating a sandbox.

@@ -17,8 +17,10 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code};
-use crate::seam::{NetworkPlugin, PodNetwork, SandboxConfig};
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    seam::{NetworkPlugin, PodNetwork, SandboxConfig},
+};
 
 /// Maximum number of concurrent requests; further ones wait in the socket's backlog.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
@@ -59,7 +61,7 @@ impl CniServer {
     /// # Errors
     /// Returns [`Error::Io`] if the socket cannot be bound.
     pub fn listen(&self, socket: &Path) -> Result<BoxFuture<'static, ()>> {
-        let listener = crate::rpc::listen(socket)?;
+        let listener = crate::host::rpc::listen(socket)?;
         std::fs::set_permissions(socket, Permissions::from_mode(0o600))
             .map_err(Error::io(format!("chmod {}", socket.display())))?;
         Ok(Box::pin(self.clone().accept(listener)))

@@ -4,10 +4,12 @@ use cri_client::v1;
 
 use super::CriRuntime;
 use super::error::rpc_error;
-use crate::cgroups::CgroupTree;
-use crate::pod::resources::possible_cgroups;
-use crate::seam::{CgroupDriver, Resources, SandboxConfig, SandboxId};
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    pod::resources::possible_cgroups,
+    resources::cgroups::CgroupTree,
+    seam::{CgroupDriver, Resources, SandboxConfig, SandboxId},
+};
 
 /// The sandbox annotation that records the pod's cgroup, since runtimes do not report it.
 pub(super) const CGROUP_PARENT_ANNOTATION: &str = "cluster.local/cgroup-parent";

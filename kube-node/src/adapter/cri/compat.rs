@@ -6,8 +6,10 @@ use kube_node_host::cgroup::CgroupHierarchies;
 use super::config::CgroupDriver;
 use super::error::{object_error, rpc_error};
 use super::{CriRuntime, cgroup, container, sandbox};
-use crate::seam::{ContainerConfig, SandboxConfig};
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    seam::{ContainerConfig, SandboxConfig},
+};
 
 impl CriRuntime {
     /// Queries the runtime's cgroup driver. The result is not cached, because the runtime may restart with a
@@ -74,7 +76,7 @@ impl CriRuntime {
 /// accounting, because runtimes then reject the setting, and for a container that is allowed swap.
 pub(super) fn without_swap(mut resources: v1::LinuxContainerResources) -> v1::LinuxContainerResources {
     if resources.memory_limit_in_bytes != 0
-        && resources.unified.get(crate::cgroups::SWAP_MAX).is_none_or(|limit| limit == "0")
+        && resources.unified.get(crate::resources::cgroups::SWAP_MAX).is_none_or(|limit| limit == "0")
         && CgroupHierarchies::detect().is_ok_and(|all| all.supports_swap_limit())
     {
         resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;

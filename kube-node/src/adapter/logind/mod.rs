@@ -18,8 +18,8 @@ use zbus::{
 
 use crate::{
     Error, Result,
+    host::blocking::blocking,
     seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
-    volumes::blocking,
 };
 
 /// A D-Bus service name, object path and interface.

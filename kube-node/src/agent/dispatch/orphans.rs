@@ -9,7 +9,7 @@ use super::PodDispatcher;
 use crate::{
     PodFilesMode, Result,
     agent::{logs, manifest::DesiredStaticPods, mirrors::name_of},
-    ownership::{PodDirInventory, PodUidSet},
+    container::ownership::{PodDirInventory, PodUidSet},
     pod::{
         mirror::{FILE_SOURCE, SOURCE_ANNOTATION, is_static},
         names,
@@ -170,7 +170,7 @@ impl PodDispatcher {
         };
         self.context.metrics.record_relist(started_at, exists);
         self.context.devices.retain(exists);
-        self.context.resource_manager.retain(exists);
+        self.context.container_manager.resource_manager.retain(exists);
         self.context.claims.retain(exists);
         let mut gone: PodUidSet = survey.owned.iter().filter(|uid| !exists(uid)).cloned().collect();
         logs::remove_orphans(

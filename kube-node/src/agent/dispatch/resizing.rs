@@ -6,9 +6,13 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{PodDispatcher, is_pod_terminal, uid_of};
 use crate::{
-    pod::{conditions::RESIZE_CONDITIONS, resize::PendingResize, stored::CompressiblePod},
-    resource_managers::infeasible_resize,
-    worker::ApiPodState,
+    pod::{
+        conditions::RESIZE_CONDITIONS,
+        resize::{PendingResize, PendingResizeReason},
+        stored::CompressiblePod,
+    },
+    resources::resource_managers::infeasible_resize,
+    worker::{ApiPodState, admission::check_resize},
 };
 
 impl PodDispatcher {
@@ -78,7 +82,7 @@ impl PodDispatcher {
     fn admit_resize(&mut self, pod: &Arc<Pod>) -> bool {
         let allocated = self.allocations.with_allocated_resources(pod);
         let refusal = infeasible_resize(&self.context.config.resource_policies, pod, &allocated)
-            .or_else(|| self.context.check_resize(pod, &self.other_active_pods(pod)));
+            .or_else(|| check_resize(&self.context, pod, &self.other_active_pods(pod)));
         self.allocations.record_decision(pod, refusal, self.context.clock.now())
     }
 
@@ -92,9 +96,9 @@ impl PodDispatcher {
         let Some(handle) = self.workers.get(&uid_of(pod)) else { return };
         let allocated = self.allocated_pod(pod);
         let refusal = self.pending_resize_reason(pod);
-        handle.updates.send_modify(|news| {
-            news.state = ApiPodState::Pod(allocated);
-            news.resize_refusal = refusal;
+        handle.updates.send_modify(|update| {
+            update.state = ApiPodState::Pod(allocated);
+            update.resize_refusal = refusal;
         });
     }
 }
@@ -102,11 +106,14 @@ impl PodDispatcher {
 /// Restores the resize decision from the pod's `PodResizePending` condition. Defaults to `Deferred` with an
 /// empty message.
 fn resize_decision_from_status(pod: &Pod) -> PendingResize {
+    use PendingResizeReason::{Deferred, Infeasible};
+
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let pending = conditions.find(|condition| condition.type_ == RESIZE_CONDITIONS[0]);
-    let is_infeasible = pending.is_some_and(|condition| condition.reason.as_deref() == Some("Infeasible"));
+    let is_infeasible =
+        pending.is_some_and(|condition| condition.reason.as_deref() == Some(Infeasible.as_str()));
     PendingResize {
-        reason: if is_infeasible { "Infeasible" } else { "Deferred" },
+        reason: if is_infeasible { Infeasible } else { Deferred },
         message: pending.and_then(|condition| condition.message.clone()).unwrap_or_default(),
     }
 }

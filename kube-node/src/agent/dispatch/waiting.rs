@@ -11,9 +11,9 @@ use tokio::sync::watch;
 
 use super::{PodDispatcher, is_pod_terminal, uid_of};
 use crate::{
-    events::Level,
     pod::{mirror::is_static, stored::CompressiblePod},
-    worker::{ApiPodState, PodTerminationStage},
+    state::{events::Level, termination_stages::PodTerminationStage},
+    worker::{ApiPodState, admission::check_fit},
 };
 
 impl PodDispatcher {
@@ -57,7 +57,7 @@ impl PodDispatcher {
         }
         let others = self.other_active_pods(pod);
         let all: Vec<CompressiblePod> = others.iter().cloned().chain(terminating).collect();
-        self.context.check_fit(pod, &others).is_none() && self.context.check_fit(pod, &all).is_some()
+        check_fit(&self.context, pod, &others).is_none() && check_fit(&self.context, pod, &all).is_some()
     }
 
     /// Returns whether a pod exists and is not terminal.

@@ -23,21 +23,23 @@ use self::{
     },
     thresholds::{EvictionFilesystem, EvictionResource, StarvedResource, ThresholdTracker},
 };
-use super::{PodTable, images::ImageReclaimer};
+use super::images::ImageReclaimer;
 use crate::{
     Clock, Result,
-    config::{Config, PodFilesMode},
-    events::{KubeletEventRecorder, Level},
-    metrics::KubeletMetric,
-    node::SIGNALS,
+    config::{Config, PodFilesMode, eviction::SIGNALS},
     pod::{
-        observed::{EVICTED, PodTermination},
         phase::is_pod_terminal,
         pressure::is_critical,
         spec::pod_ref,
+        termination::{PodTermination, TerminationReason},
     },
     seam::{PodRef, Runtime},
-    worker::PodTerminationTracker,
+    state::{
+        events::{KubeletEventRecorder, Level},
+        metrics::KubeletMetric,
+        pod_table::PodTable,
+        termination_stages::PodTerminationTracker,
+    },
 };
 
 pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
@@ -64,7 +66,7 @@ pub(super) struct EvictionManager {
     pub(super) stages: PodTerminationTracker,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) metrics: crate::metrics::KubeletMetrics,
+    pub(super) metrics: crate::state::metrics::KubeletMetrics,
     pub(super) events: KubeletEventRecorder,
     pub(super) table: PodTable,
     pub(super) images: ImageReclaimer,
@@ -238,7 +240,12 @@ impl EvictionManager {
             .push((pod, self.clock.now() + SignedDuration::from_secs(grace.clamp(0, 24 * 3600))));
         state.evicted.insert(uid.clone());
         tracing::info!(uid, message, "evicting a pod");
-        let ending = PodTermination { reason: EVICTED, message, grace: Some(grace), is_disruption: disrupts };
+        let ending = PodTermination {
+            reason: TerminationReason::Evicted,
+            message,
+            grace: Some(grace),
+            is_disruption: disrupts,
+        };
         // Ignore a failure to send the eviction request: the receiver is closed when the kubelet shuts down.
         let _closed = self.requests.send((uid, ending)).await;
     }

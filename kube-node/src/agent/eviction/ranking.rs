@@ -9,8 +9,8 @@ use k8s_openapi::{
 
 use super::thresholds::{EvictionFilesystem, EvictionResource, StarvedResource};
 use crate::{
+    api::stats::summary::{self, FsStats},
     pod::{quantity, resources},
-    stats::summary::{self, FsStats},
 };
 
 /// An evictable pod with its resource usage. A pod that has just started has no usage yet.

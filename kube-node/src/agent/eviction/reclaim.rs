@@ -6,13 +6,15 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::EvictionManager;
 use crate::{
-    Result, container_files,
+    Result,
+    container::instance_files,
+    host::blocking::blocking,
     pod::{
         config::log_dir, mirror::is_static, names, observed::ObservedPod, phase::is_pod_terminal,
         spec::pod_ref, status::reported_container_status,
     },
     seam::{ContainerFilter, ContainerState, ContainerStatus, PodRef},
-    volumes::{PodDirs, blocking},
+    storage::volumes::PodDirs,
 };
 
 impl EvictionManager {
@@ -35,7 +37,7 @@ impl EvictionManager {
         for container in exited.filter(|c| is_finished || is_replaced(pod, &observed, c)) {
             self.runtime.remove_container(&container.id).await?;
             let last = container.attempt;
-            container_files::remove_instance_files(&self.config, &owner, &container.name, move |run| {
+            instance_files::remove_instance_files(&self.config, &owner, &container.name, move |run| {
                 run <= last
             })
             .await;

@@ -7,18 +7,18 @@ use async_trait::async_trait;
 use super::thresholds::EvictionResource;
 use crate::{
     Clock, Result,
-    agent::PodTable,
-    cgroups,
-    config::Config,
-    node::{
-        SignalObservations, container_fs_availability, disk_availability, image_fs_availability,
-        read_eviction_signals,
-    },
-    seam::{ContainerId, Runtime},
-    stats::{
+    api::stats::{
         StatsCollector, StatsScope,
         summary::{self, Summary},
     },
+    config::Config,
+    host::availability::{
+        SignalObservations, container_fs_availability, disk_availability, image_fs_availability,
+        read_eviction_signals,
+    },
+    resources::cgroups,
+    seam::{ContainerId, Runtime},
+    state::pod_table::PodTable,
 };
 
 /// A source of node and pod stats for the eviction manager.

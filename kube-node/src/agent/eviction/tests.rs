@@ -8,10 +8,10 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::{
     agent::tests::api::FakeApi,
-    node::{Availability, SignalObservations},
+    api::stats::summary::{self, CpuMemoryStats, FsStats, Summary, VolumeSummary},
+    host::availability::{Availability, SignalObservations},
     runtime::fake::FakeRuntime,
-    stats::summary::{self, CpuMemoryStats, FsStats, Summary, VolumeSummary},
-    worker::PodTerminationStage,
+    state::termination_stages::PodTerminationStage,
 };
 
 /// A stats provider whose signals, pod usage and location of writable layers are set by the test.
@@ -54,7 +54,7 @@ impl EvictionFixture {
         let (evictions, received) = mpsc::channel(QUEUE_CAPACITY);
         stats.0.lock().0 = [FULLY_AVAILABLE; 6];
         let evictor = EvictionManager {
-            metrics: crate::metrics::KubeletMetrics::default(),
+            metrics: crate::state::metrics::KubeletMetrics::default(),
             readings: Box::new(stats.clone()),
             runtime: Arc::new(FakeRuntime::new(clock, Vec::new())),
             stages: PodTerminationTracker::default(),
@@ -145,7 +145,7 @@ async fn memory_pressure_evicts_pods_one_at_a_time_by_rank() {
             "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi. "
         ));
         assert!(ending.message.contains(detail), "{}", ending.message);
-        assert_eq!((ending.reason, ending.grace, ending.is_disruption), ("Evicted", Some(1), true));
+        assert_eq!((ending.reason.as_str(), ending.grace, ending.is_disruption), ("Evicted", Some(1), true));
         node.evictor.table.remove(name);
     }
     assert_eq!(node.synchronize().await, [], "the critical one stays");

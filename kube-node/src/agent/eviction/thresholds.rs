@@ -2,10 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::{
-    Config,
-    node::{MetEvictionThreshold, SignalObservations},
-};
+use crate::{Config, config::eviction::MetEvictionThreshold, host::availability::SignalObservations};
 
 /// A node resource whose exhaustion triggers evictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,7 +158,7 @@ fn is_within(period: std::time::Duration, now: Timestamp) -> impl Fn(Timestamp) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{EvictionSoft, node::Availability};
+    use crate::{EvictionSoft, host::availability::Availability};
 
     #[test]
     fn eviction_honors_soft_grace_and_pressure_transition_periods() {

@@ -2,7 +2,6 @@
 //!
 //! `plan` computes the termination order, and this module does the I/O.
 
-mod grace;
 mod plan;
 mod switch;
 
@@ -16,17 +15,19 @@ use futures::{
 use tokio::sync::{mpsc, watch};
 
 use self::plan::{STATUS_FLUSH_TIMEOUT, ShutdownSchedule, ShutdownStep};
-use super::{PodTable, eviction::EvictionRequest};
+use super::eviction::EvictionRequest;
 use crate::{
     Clock,
     config::Config,
-    events::{KubeletEventRecorder, Level},
-    pod::observed::PodTermination,
+    pod::termination::{PodTermination, TerminationReason},
     seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
-    worker::{PodTerminationStage, PodTerminationTracker},
+    state::{
+        events::{KubeletEventRecorder, Level},
+        pod_table::PodTable,
+        termination_stages::{PodTerminationStage, PodTerminationTracker},
+    },
 };
 
-pub use grace::ShutdownGrace;
 pub use switch::ShutdownSwitch;
 
 /// The delay before resubscribing to node shutdown notifications after a failure.
@@ -127,8 +128,12 @@ impl ShutdownManager {
 
     async fn terminate_pod(&self, uid: String, grace: i64) {
         let message = "Pod was terminated in response to imminent node shutdown.".to_owned();
-        let ending =
-            PodTermination { reason: "Terminated", message, grace: Some(grace), is_disruption: true };
+        let ending = PodTermination {
+            reason: TerminationReason::NodeShutdown,
+            message,
+            grace: Some(grace),
+            is_disruption: true,
+        };
         // Ignore a failure to send the termination request: the receiver is closed when the kubelet shuts down.
         let _closed = self.requests.send((uid, ending)).await;
     }

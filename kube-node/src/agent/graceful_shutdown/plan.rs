@@ -5,8 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::ShutdownGrace;
-use crate::pod::spec::pod_ref;
+use crate::{config::shutdown_grace::ShutdownGrace, pod::spec::pod_ref};
 
 /// Extra time after the pods' grace periods for reporting their final statuses to the API server.
 pub(super) const STATUS_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -14,10 +14,10 @@ use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};
 use crate::{
     Clock, Result,
     config::{Config, PodFilesMode},
-    events::{KubeletEventRecorder, Level},
-    image::ImagePullManager,
-    node::{Availability, image_fs_availability},
+    container::image::ImagePullManager,
+    host::availability::{Availability, image_fs_availability},
     seam::{ContainerFilter, ImageStatus, Runtime},
+    state::events::{KubeletEventRecorder, Level},
 };
 
 const GC_SPAN: &str = "Images/GarbageCollect";

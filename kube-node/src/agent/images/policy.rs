@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{
-    node::Availability,
+    host::availability::Availability,
     seam::{ContainerStatus, ImageStatus},
 };
 

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 
-use crate::config::{Config, PodFilesMode};
-use crate::pod::names;
-use crate::seam::{ContainerFilter, ContainerStatus, Runtime};
-use crate::volumes::blocking;
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    config::{Config, PodFilesMode},
+    host::blocking::blocking,
+    pod::names,
+    seam::{ContainerFilter, ContainerStatus, Runtime},
+};
 
 /// The debounce delay, so that containers that start together cause only one listing.
 const DEBOUNCE: Duration = Duration::from_millis(200);

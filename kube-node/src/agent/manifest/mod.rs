@@ -22,8 +22,8 @@ use self::{cache::ManifestCache, reader::ManifestContents};
 use super::mirrors::name_of;
 use crate::{
     Clock, Config,
-    events::{KubeletEventRecorder, Level},
-    log::DirWatcher,
+    host::dir_watcher::DirWatcher,
+    state::events::{KubeletEventRecorder, Level},
 };
 
 pub(super) use self::pod::embedded_static_pod;

@@ -4,9 +4,9 @@ use test_support::Deadline;
 
 use super::{isolation::MinimalRuntime, *};
 use crate::{
-    claims::tests::{DRIVER_NAME, FakeDraDriver},
-    podresources::{Empty, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesResponse},
-    rpc::PluginConnection,
+    api::podresources::{Empty, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesResponse},
+    host::rpc::PluginConnection,
+    resources::claims::tests::{DRIVER_NAME, FakeDraDriver},
 };
 
 /// Builds an allocated ResourceClaim that is reserved for these pods.

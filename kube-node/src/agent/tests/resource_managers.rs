@@ -3,9 +3,9 @@
 use super::{isolation::MinimalRuntime, *};
 use crate::{
     TopologyManagerPolicy,
-    podresources::{Empty, ListPodResourcesResponse},
-    resource_managers::tests::{pin_memory, static_config, two_sockets},
-    rpc::PluginConnection,
+    api::podresources::{Empty, ListPodResourcesResponse},
+    host::rpc::PluginConnection,
+    resources::resource_managers::tests::{pin_memory, static_config, two_sockets},
     seam::Resources,
 };
 

@@ -5,7 +5,7 @@ use http_body_util::BodyExt;
 use tower::ServiceExt;
 
 use super::*;
-use crate::server::{AllowedClients, KubeletServer, Peer};
+use crate::api::server::{AllowedClients, KubeletServer, Peer};
 
 async fn get_logs(server: &KubeletServer, path: &str) -> (StatusCode, String) {
     get(server, &format!("/containerLogs/default/{path}")).await

@@ -3,8 +3,10 @@ use kube_api_trace::testing::Collector;
 use tower::ServiceExt;
 
 use super::*;
-use crate::Settings;
-use crate::server::{AllowedClients, Peer};
+use crate::{
+    Settings,
+    api::server::{AllowedClients, Peer},
+};
 
 fn config(collector: &Collector, rate: i32) -> Config {
     let tracing = json!({"endpoint": collector.config(rate).endpoint, "samplingRatePerMillion": rate});

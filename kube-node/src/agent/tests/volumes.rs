@@ -136,8 +136,10 @@ async fn pod_beyond_volume_attachment_limit_fails_and_releases_its_volume() {
     assert_eq!(failed["status"]["reason"], "VolumeAttachmentLimitExceeded");
     assert!(failed["status"]["message"].as_str().unwrap().ends_with("no free slot"), "{failed:#}");
     assert_eq!(cluster.containers().await, []);
-    eventually("released", || crate::volumes::in_use(&config(&dir).root_dir).is_ok_and(|all| all.is_empty()))
-        .await;
+    eventually("released", || {
+        crate::storage::volumes::in_use(&config(&dir).root_dir).is_ok_and(|all| all.is_empty())
+    })
+    .await;
 }
 
 /// Downward API volumes follow changes to the pod while it runs.

@@ -1,8 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::pod::observed::{ObservedPod, PodWorkerState};
-use crate::pod::spec::containers;
+use crate::pod::{observed::ObservedPod, spec::containers, worker_state::PodWorkerState};
 
 /// Returns each container's exit code or waiting reason in the final status of a deleted pod whose init
 /// containers exited with `codes`.
@@ -22,7 +21,7 @@ fn final_states(init: Value, codes: &[i32]) -> Vec<String> {
     let worker_state = &PodWorkerState::default();
     let now = Timestamp::UNIX_EPOCH;
     let input =
-        PodSyncInput { pod: &pod, containers: &containers, observed: &observed, memory: worker_state, now };
+        PodSyncInput { pod: &pod, containers: &containers, observed: &observed, state: worker_state, now };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
     let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);
     let reason = |status: ApiContainerStatus| match status.state.unwrap_or_default() {
@@ -53,7 +52,7 @@ fn termination_messages_shrink_when_ephemeral_containers_are_added() {
     let state = json!({"terminated": {"exitCode": 1, "message": "é".repeat(2048)}});
     let status = json!({"containerStatuses": [{"name": "app", "state": state, "lastState": state}]});
     let observed = &ObservedPod::new(Vec::new(), Vec::new());
-    let memory = &PodWorkerState::default();
+    let state = &PodWorkerState::default();
     let node = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
 
     for (added, expected) in [(0, 4096), (3, 3072), (4, 2456)] {
@@ -61,7 +60,7 @@ fn termination_messages_shrink_when_ephemeral_containers_are_added() {
         let spec = json!({"containers": [{"name": "app"}], "ephemeralContainers": ephemeral});
         let pod = &serde_json::from_value(json!({"spec": spec, "status": status})).unwrap();
         let containers = &containers(pod);
-        let input = PodSyncInput { pod, containers, observed, memory, now: Timestamp::UNIX_EPOCH };
+        let input = PodSyncInput { pod, containers, observed, state, now: Timestamp::UNIX_EPOCH };
 
         let app = compute(&input, DesiredPodState::Run, false, &node).container_statuses.unwrap().remove(0);
         let lengths = [app.state, app.last_state].map(|state| Some(state?.terminated?.message?.len()));
@@ -79,7 +78,7 @@ fn terminal_pod_keeps_statuses_of_containers_lost_by_runtime() {
     let observed = &ObservedPod::new(Vec::new(), Vec::new());
     let worker_state = &PodWorkerState::default();
     let now = Timestamp::UNIX_EPOCH;
-    let input = PodSyncInput { pod: &pod, containers, observed, memory: worker_state, now };
+    let input = PodSyncInput { pod: &pod, containers, observed, state: worker_state, now };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
     let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);
     assert_eq!(json!(status.container_statuses), json!([app]));
@@ -101,8 +100,8 @@ fn successful_init_container_is_terminated_despite_restart_rule() {
 
     let containers = &containers(&pod);
     let observed = &ObservedPod::new(Vec::new(), vec![exited]);
-    let memory = &PodWorkerState::default();
-    let input = PodSyncInput { pod: &pod, containers, observed, memory, now: Timestamp::UNIX_EPOCH };
+    let state = &PodWorkerState::default();
+    let input = PodSyncInput { pod: &pod, containers, observed, state, now: Timestamp::UNIX_EPOCH };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
 
     let status = json!(compute(&input, DesiredPodState::Run, false, &facts));

@@ -15,7 +15,7 @@ type ResourceList = BTreeMap<String, Quantity>;
 
 /// Returns the resources of the pod's cgroup, and the pod's allocated requests. Both include its overhead.
 pub(super) fn compute(input: &PodSyncInput<'_>) -> (Option<ResourceRequirements>, Option<ResourceList>) {
-    if input.memory.dropped_fields.pod_resources {
+    if input.state.details.dropped_fields.pod_resources {
         return (None, None);
     }
     let actual = cgroup_resources(with_actual_resources(input).as_ref().unwrap_or(input.pod));

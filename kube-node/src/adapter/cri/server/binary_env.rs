@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prost::encoding::{self, DecodeContext, WireType};
 
-use crate::env::decode_value;
+use crate::container::env::decode_value;
 
 /// The field numbers of `config`, `envs` and `value`, from `CreateContainerRequest` down.
 const VALUE_PATH: [u32; 3] = [2, 6, 2];

@@ -7,12 +7,14 @@ use cri_client::v1;
 
 use super::lookup::{matches_id_filter, optional};
 use super::{CriService, admit, parse, report};
-use crate::adapter::cri::container;
-use crate::seam::{
-    ContainerConfig, ContainerFilter, ContainerStatus, ImageRef, ImageStatus, Mount, NamespaceMode,
-    SandboxConfig, SandboxId,
+use crate::{
+    Error, Result,
+    adapter::cri::container,
+    seam::{
+        ContainerConfig, ContainerFilter, ContainerStatus, ImageRef, ImageStatus, Mount, NamespaceMode,
+        SandboxConfig, SandboxId,
+    },
 };
-use crate::{Error, Result};
 
 impl CriService {
     pub(super) async fn create_container(
@@ -194,6 +196,6 @@ async fn resolve_host_path(mount: &mut Mount) -> Result<()> {
         }
         resolved => resolved,
     };
-    mount.host_path = crate::volumes::blocking(move || resolve().map_err(Error::io(context))).await?;
+    mount.host_path = crate::host::blocking::blocking(move || resolve().map_err(Error::io(context))).await?;
     Ok(())
 }

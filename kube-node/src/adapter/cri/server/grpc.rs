@@ -12,8 +12,7 @@ use prost::Message;
 use tonic::{Code, Request, Response, Status};
 
 use super::{CriService, binary_env};
-use crate::Error;
-use crate::rpc::BytesCodec;
+use crate::{Error, host::rpc::BytesCodec};
 
 /// The maximum request size in bytes, the same as in the kubelet and containerd.
 const MAX_REQUEST_BYTES: usize = 16 << 20;

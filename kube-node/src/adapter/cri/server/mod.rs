@@ -30,9 +30,7 @@ use futures::future::BoxFuture;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
-use crate::seam::Runtime;
-use crate::server::StreamingServer;
-use crate::{Clock, Error, Result};
+use crate::{Clock, Error, Result, api::server::StreamingServer, seam::Runtime};
 
 /// Serves a [`Runtime`] and its images over CRI v1, for `crictl` or any kubelet.
 ///
@@ -142,7 +140,8 @@ impl CriServer {
             if let Err(error) = service.restore_pod_cidrs().await {
                 tracing::warn!(%error, "failed to restore the pod CIDRs");
             }
-            let calls = crate::rpc::serve(socket, move |request| service.clone().handle_request(request));
+            let calls =
+                crate::host::rpc::serve(socket, move |request| service.clone().handle_request(request));
             shutdown.run_until_cancelled(futures::future::join(calls, sessions)).await;
             Ok(())
         })

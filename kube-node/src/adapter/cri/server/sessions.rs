@@ -6,9 +6,11 @@ use cri_client::v1;
 use tokio::io::AsyncReadExt;
 
 use super::CriService;
-use crate::seam::{ContainerId, ContainerState, ExecOutput, ExecRequest, OutputStream, SandboxState};
-use crate::server::PendingStreamingSession;
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    api::server::PendingStreamingSession,
+    seam::{ContainerId, ContainerState, ExecOutput, ExecRequest, OutputStream, SandboxState},
+};
 
 /// The maximum bytes kept of each of stdout and stderr in `ExecSync`, so that both fit in the 16 MiB message
 /// that clients accept.

@@ -1,0 +1,101 @@
+//! Handlers for the exec and attach endpoints.
+
+mod process;
+mod spdy;
+mod websocket;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cri_client::streaming::spdy::Session;
+use futures::FutureExt;
+use http::Response;
+use http::request::Parts;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use k8s_openapi::api::core::v1::Pod;
+
+use super::channel::ChannelProtocol;
+use super::route::ContainerPathParams;
+use super::upgrade::{self, UpgradeProtocol};
+use super::{Body, attach, find};
+use crate::{
+    Error, Result,
+    seam::{ContainerState, ExecRequest, ExecSession, Runtime},
+};
+use process::ExecSessionRelay;
+
+/// Handles an exec or attach request with an upgrade response. A failure to start is reported over the
+/// session like a process exit, because clients do not show the reason for a refused upgrade.
+pub(super) async fn handle(
+    runtime: &dyn Runtime,
+    target: &ContainerPathParams,
+    pod: Option<Arc<Pod>>,
+    request: ExecRequest,
+    parts: Parts,
+) -> Result<Response<Body>> {
+    let container = find::newest(runtime, target).await?;
+    let is_attach = request.command.is_empty();
+    let replay_log =
+        pod.filter(|_| is_attach).and_then(|pod| attach::stdin_once_log_path(&pod, target, &container));
+    if container.state != ContainerState::Running
+        && (replay_log.is_none() || container.state != ContainerState::Exited)
+    {
+        return Err(Error::Conflict(format!("container {:?} is not running", target.container)));
+    }
+    let (session, response) = accept(parts, &request)?;
+    let opened = match is_attach {
+        true => attach::open_session(runtime, &container, request, replay_log.is_some()).await,
+        false => runtime.exec(&container.id, request).await,
+    };
+    session.start(opened, replay_log);
+    Ok(response)
+}
+
+/// A negotiated upgrade that is waiting for its exec or attach session.
+pub(super) struct PendingUpgrade {
+    upgrade: OnUpgrade,
+    protocol: ChannelProtocol,
+    /// The SPDY streams that the client must open. `None` over WebSocket.
+    streams: Option<spdy::ExpectedSpdyStreams>,
+}
+
+pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(PendingUpgrade, Response<Body>)> {
+    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &ChannelProtocol::SUPPORTED)?;
+    let protocol = ChannelProtocol::from_name(name).ok_or(Error::Unsupported("this subprotocol"))?;
+    let streams = (transport == UpgradeProtocol::Spdy).then(|| spdy::expected_streams(request));
+    Ok((PendingUpgrade { upgrade, protocol, streams }, response))
+}
+
+impl PendingUpgrade {
+    /// Spawns a task that serves the session.
+    pub(super) fn start(self, session: Result<ExecSession>, replay_log: Option<PathBuf>) {
+        let process = ExecSessionRelay {
+            protocol: self.protocol,
+            session: session.unwrap_or_else(failed_session),
+            replay_log,
+        };
+        tokio::spawn(serve(self.upgrade, self.streams, process));
+    }
+}
+
+async fn serve(upgrade: OnUpgrade, streams: Option<spdy::ExpectedSpdyStreams>, process: ExecSessionRelay) {
+    let served = match streams {
+        None => {
+            upgrade::into_websocket(upgrade).await.map(|socket| websocket::serve(socket, process).boxed())
+        }
+        Some(expected) => upgrade.await.map(|connection| {
+            spdy::serve(Session::server(TokioIo::new(connection)), expected, process).boxed()
+        }),
+    };
+    match served {
+        Ok(serving) => serving.await,
+        Err(error) => tracing::debug!(%error, "streaming connection failed before it started"),
+    }
+}
+
+/// Returns a session without streams that only reports `error`.
+fn failed_session(error: Error) -> ExecSession {
+    let exit = std::future::ready(Err(error)).boxed();
+    ExecSession { stdin: None, stdout: None, stderr: None, resize: None, exit }
+}

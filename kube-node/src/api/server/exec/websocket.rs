@@ -1,0 +1,45 @@
+//! Exec and attach over WebSocket.
+
+use std::future::ready;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{SinkExt, StreamExt};
+use tokio::sync::{Notify, mpsc};
+use tokio_tungstenite::tungstenite::Message;
+
+use super::process::ExecSessionRelay;
+use crate::api::server::{
+    channel::ExecClientMessage,
+    upgrade::{self, UpgradedWebSocket},
+};
+
+/// How long to wait for the reply to the initial ping.
+const PONG_TIMEOUT: Duration = Duration::from_millis(100);
+/// The time allowed for a client to set up its streams after its first reply. kubectl drops data that arrives
+/// for a stream before then.
+const STREAM_SETUP_DELAY: Duration = Duration::from_millis(5);
+
+pub(super) async fn serve(mut socket: UpgradedWebSocket, process: ExecSessionRelay) {
+    exchange(&mut socket, process).await;
+    upgrade::close(socket).await;
+}
+
+async fn exchange(socket: &mut UpgradedWebSocket, process: ExecSessionRelay) {
+    let (mut sink, stream) = socket.split();
+    let protocol = process.protocol;
+    let received = &Notify::new();
+    let incoming = stream.inspect(|_| received.notify_one()).scan((), |(), message| ready(message.ok()));
+    let write = |mut messages: mpsc::Receiver<Bytes>| async move {
+        if sink.send(Message::Ping(Bytes::new())).await.is_ok() {
+            let _timed_out = tokio::time::timeout(PONG_TIMEOUT, received.notified()).await;
+            tokio::time::sleep(STREAM_SETUP_DELAY).await;
+        }
+        while let Some(message) = messages.recv().await {
+            if sink.send(protocol.encode(message)).await.is_err() {
+                return;
+            }
+        }
+    };
+    process.relay(incoming.map(|message| ExecClientMessage::parse(protocol, message)), write).await;
+}

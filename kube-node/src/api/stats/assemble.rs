@@ -1,0 +1,269 @@
+//! Assembles collected node, pod and container stats into a Summary API response.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1 as api;
+use kube_node_host::cgroup::CgroupUsage;
+use kube_node_host::usage::DirUsage;
+
+use super::cgroups::{CgroupSample, PodCgroupStats};
+use super::container_cache::CachedContainerInfo;
+use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
+use super::procfs::ProcFiles;
+use super::summary::{
+    ContainerSummary, CpuMemoryStats, CpuStats, FsStats, MemoryStats, NetworkStats, NodeSummary, PodSummary,
+    ProcessStats, PvcReference, RuntimeStats, Summary, SwapStats, VolumeSummary,
+};
+use crate::{
+    host::availability::Availability,
+    pod::stored::CompressiblePod,
+    seam::{ContainerStats, FsUsage, NodeStats},
+    storage::volumes::claim_name,
+};
+
+/// All raw measurements from which one Summary API response is built.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SummaryInputs {
+    pub(super) at: Timestamp,
+    /// The time when stats collection for the node started.
+    pub(super) since: Timestamp,
+    pub(super) node: String,
+    /// The node's stats as reported by the runtime, if the node is not this machine.
+    pub(super) runtime_node_stats: Option<NodeStats>,
+    pub(super) proc_files: ProcFiles,
+    pub(super) containers: Vec<(CachedContainerInfo, ContainerStats)>,
+    /// The kubelet's pods, by UID.
+    pub(super) pods: HashMap<String, CompressiblePod>,
+    /// The cgroup stats of each pod, and the usage of the cgroup that contains all pods.
+    pub(super) pod_cgroups: HashMap<String, PodCgroupStats>,
+    pub(super) all_pods: Option<CgroupSample>,
+    /// The disk stats, which are slower to collect. `None` if only CPU and memory were requested.
+    pub(super) disk_stats: Option<DiskStats>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct DiskStats {
+    /// The capacity and free space of the node's filesystem, in bytes and inodes.
+    pub(super) disk: [Availability; 2],
+    /// The image filesystem, if it was measured separately.
+    pub(super) image_disk: Option<[Availability; 2]>,
+    /// The filesystem of the writable layers, if it is not the image filesystem.
+    pub(super) container_disk: Option<[Availability; 2]>,
+    pub(super) images: FsUsage,
+    pub(super) pods: HashMap<String, Arc<PodDiskUsage>>,
+}
+
+impl DiskStats {
+    fn container_fs(&self) -> [Availability; 2] {
+        self.container_disk.or(self.image_disk).unwrap_or(self.disk)
+    }
+}
+
+impl SummaryInputs {
+    pub(super) fn summary(&self) -> Summary {
+        let mut pods = BTreeMap::new();
+        for (info, stats) in &self.containers {
+            let containers: &mut Vec<_> = pods.entry(&info.pod).or_default();
+            containers.push((info, stats));
+        }
+        Summary { node: self.node(), pods: pods.into_values().filter_map(|one| self.pod(&one)).collect() }
+    }
+
+    fn node(&self) -> NodeSummary {
+        let used = match &self.runtime_node_stats {
+            Some(node) => cpu_and_memory(node.at, node.cpu_nanos, node.memory_working_set),
+            None => self.proc_files.cpu_and_memory(self.at),
+        };
+        let start_time =
+            if self.runtime_node_stats.is_some() { self.since } else { self.proc_files.boot_time() };
+        let all_pods = self.all_pods.map(|usage| ContainerSummary {
+            name: "pods".to_owned(),
+            start_time,
+            used: cgroup_cpu_and_memory(self.at, &usage),
+            ..ContainerSummary::default()
+        });
+        let mut node = NodeSummary {
+            node_name: self.node.clone(),
+            system_containers: all_pods.into_iter().collect(),
+            start_time,
+            used,
+            ..NodeSummary::default()
+        };
+        if let Some(details) = &self.disk_stats {
+            let node_fs = self.fs_stats(&details.disk, None);
+            let images = DirUsage { bytes: details.images.used_bytes, files: details.images.inodes_used };
+            node.network = self.proc_files.network(self.at);
+            node.fs = Some(node_fs);
+            let image_fs = self.fs_stats(&details.image_disk.unwrap_or(details.disk), Some(images));
+            let container_fs = self.fs_stats(&details.container_fs(), None);
+            node.runtime = Some(RuntimeStats { image_fs, container_fs });
+            node.rlimit = self.proc_files.rlimit(self.at);
+        }
+        node
+    }
+
+    /// Builds the stats of a filesystem. The used bytes and inodes come from `content`, or from the whole
+    /// filesystem if it is `None`.
+    fn fs_stats(&self, [bytes, inodes]: &[Availability; 2], content: Option<DirUsage>) -> FsStats {
+        let used = |left: &Availability| left.capacity.saturating_sub(left.available);
+        let content = content.unwrap_or(DirUsage { bytes: used(bytes), files: used(inodes) });
+        FsStats {
+            time: self.at,
+            available_bytes: bytes.available,
+            capacity_bytes: bytes.capacity,
+            used_bytes: content.bytes,
+            inodes_free: inodes.available,
+            inodes: inodes.capacity,
+            inodes_used: (content.files > 0).then_some(content.files),
+        }
+    }
+
+    fn pod(&self, members: &[(&CachedContainerInfo, &ContainerStats)]) -> Option<PodSummary> {
+        let (first, _) = members.first()?;
+        let uid = &first.pod.uid;
+        let cgroup = self.pod_cgroups.get(uid);
+        let api_pod = self.pods.get(uid);
+        let started = api_pod.and_then(|pod| pod.summary().start_time);
+        let first_start = members.iter().map(|(info, _)| info.start).min().unwrap_or_default();
+        let processes: u64 = members.iter().map(|(_, stats)| stats.pids).sum();
+        let mut pod = PodSummary {
+            pod_ref: first.pod.clone(),
+            // The pod's `startTime` in the API may be later than its first container's start.
+            start_time: started.map_or(first_start, |started| started.min(first_start)),
+            containers: members.iter().map(|(info, stats)| self.container(info, stats)).collect(),
+            ..PodSummary::default()
+        };
+        pod.used = match cgroup.filter(|cgroup| cgroup.pod.usage.cpu_nanos > 0) {
+            Some(cgroup) => cgroup_cpu_and_memory(self.at, &cgroup.pod),
+            None => {
+                let sum = |of: fn(&ContainerStats) -> u64| members.iter().map(|(_, stats)| of(stats)).sum();
+                cpu_and_memory(self.at, sum(|stats| stats.cpu_nanos), sum(|stats| stats.memory_working_set))
+            }
+        };
+        if let Some(details) = &self.disk_stats {
+            let processes = cgroup.map_or(processes, |cgroup| cgroup.pod.usage.pids);
+            pod.processes = (processes > 0).then_some(ProcessStats { process_count: processes });
+            pod.network = cgroup.and_then(|cgroup| {
+                let main = cgroup.interfaces.first()?.clone();
+                Some(NetworkStats { time: self.at, main, interfaces: cgroup.interfaces.clone() })
+            });
+            self.add_storage_stats(&mut pod, api_pod.map(CompressiblePod::get).as_deref(), details);
+        }
+        Some(pod)
+    }
+
+    fn container(&self, info: &CachedContainerInfo, stats: &ContainerStats) -> ContainerSummary {
+        let mut container = ContainerSummary {
+            name: info.name.clone(),
+            start_time: info.start,
+            used: cpu_and_memory(stats.at, stats.cpu_nanos, stats.memory_working_set),
+            id: stats.id.0.clone(),
+            image: info.image.clone(),
+            cgroup: self
+                .pod_cgroups
+                .get(&info.pod.uid)
+                .and_then(|cgroup| cgroup.cgroups.get(&stats.id))
+                .cloned(),
+            ..ContainerSummary::default()
+        };
+        let cgroup = self.pod_cgroups.get(&info.pod.uid).and_then(|cgroup| cgroup.containers.get(&stats.id));
+        if let Some(memory) = &mut container.used.memory {
+            memory.rss_bytes = Some(stats.memory_rss);
+            if let Some(cgroup) = cgroup {
+                let more = cgroup_memory_stats(self.at, &cgroup.usage);
+                *memory = MemoryStats {
+                    working_set_bytes: memory.working_set_bytes,
+                    rss_bytes: memory.rss_bytes,
+                    time: memory.time,
+                    ..more
+                };
+            }
+        }
+        if let Some(cgroup) = cgroup {
+            add_swap_and_pressure(&mut container.used, self.at, cgroup);
+        }
+        if let Some(details) = &self.disk_stats {
+            let logs = details.pods.get(&info.pod.uid).and_then(|pod| pod.logs.get(&info.name));
+            let written = DirUsage { bytes: stats.fs_used, files: 0 };
+            container.rootfs = Some(self.fs_stats(&details.container_fs(), Some(written)));
+            container.logs = Some(self.fs_stats(&details.disk, Some(logs.copied().unwrap_or_default())));
+        }
+        container
+    }
+
+    fn add_storage_stats(&self, pod: &mut PodSummary, api_pod: Option<&api::Pod>, details: &DiskStats) {
+        let volume_usage = details.pods.get(&pod.pod_ref.uid).map_or(&[][..], |on_disk| &on_disk.volumes);
+        let spec = |name: &str| {
+            let volumes = api_pod?.spec.as_ref()?.volumes.as_ref()?;
+            volumes.iter().find(|volume| volume.name == name)
+        };
+        let mut ephemeral = DirUsage::default();
+        for VolumeDiskUsage { name, content, left } in volume_usage {
+            let volume = spec(name);
+            let claim = api_pod.zip(volume).and_then(|(api_pod, volume)| claim_name(api_pod, volume));
+            let claim =
+                claim.map(|(name, _)| PvcReference { name, namespace: pod.pod_ref.namespace.clone() });
+            pod.volume.push(VolumeSummary {
+                disk: self.fs_stats(left, Some(*content)),
+                name: name.clone(),
+                claim,
+            });
+            if volume.is_some_and(is_ephemeral_storage) {
+                ephemeral = ephemeral + *content;
+            }
+        }
+        let disks = pod.containers.iter().flat_map(|one| [one.rootfs, one.logs]).flatten();
+        ephemeral = disks.fold(ephemeral, |sum, disk| {
+            sum + DirUsage { bytes: disk.used_bytes, files: disk.inodes_used.unwrap_or(0) }
+        });
+        pod.ephemeral_storage = Some(self.fs_stats(&details.disk, Some(ephemeral)));
+    }
+}
+
+/// Returns whether a volume counts towards the pod's ephemeral storage usage.
+fn is_ephemeral_storage(volume: &api::Volume) -> bool {
+    let empty = volume.empty_dir.as_ref();
+    volume.config_map.is_some()
+        || empty.is_some_and(|dir| dir.medium.as_deref().unwrap_or_default().is_empty())
+}
+
+fn cpu_and_memory(time: Timestamp, cpu: u64, memory: u64) -> CpuMemoryStats {
+    CpuMemoryStats {
+        cpu: Some(CpuStats { time, usage_core_nano_seconds: cpu, ..CpuStats::default() }),
+        memory: Some(MemoryStats { time, working_set_bytes: memory, ..MemoryStats::default() }),
+        ..CpuMemoryStats::default()
+    }
+}
+
+fn cgroup_memory_stats(time: Timestamp, cgroup: &CgroupUsage) -> MemoryStats {
+    MemoryStats {
+        time,
+        available_bytes: cgroup.limit.map(|limit| limit.saturating_sub(cgroup.working_set)),
+        usage_bytes: Some(cgroup.memory),
+        working_set_bytes: cgroup.working_set,
+        rss_bytes: Some(cgroup.rss),
+        page_faults: Some(cgroup.faults[0]),
+        major_page_faults: Some(cgroup.faults[1]),
+        psi: None,
+    }
+}
+
+fn cgroup_cpu_and_memory(time: Timestamp, cgroup: &CgroupSample) -> CpuMemoryStats {
+    let memory = Some(cgroup_memory_stats(time, &cgroup.usage));
+    let mut stats = CpuMemoryStats { memory, ..cpu_and_memory(time, cgroup.usage.cpu_nanos, 0) };
+    add_swap_and_pressure(&mut stats, time, cgroup);
+    stats
+}
+
+fn add_swap_and_pressure(stats: &mut CpuMemoryStats, time: Timestamp, cgroup: &CgroupSample) {
+    stats.set_pressure(time, cgroup.pressure);
+    stats.swap = cgroup.swap.map(|swap| SwapStats {
+        time,
+        swap_available_bytes: swap.limit.map(|limit| limit.saturating_sub(swap.used)),
+        swap_usage_bytes: swap.used,
+    });
+}

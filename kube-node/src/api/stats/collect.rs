@@ -1,0 +1,179 @@
+//! Collects stats from the runtime and the host.
+
+use std::{collections::HashMap, sync::Arc};
+
+use jiff::Timestamp;
+use kube_node_host::cgroup::CgroupHierarchies;
+use tokio::sync::Mutex;
+
+use super::assemble::{DiskStats, SummaryInputs};
+use super::cgroups::{self, CgroupSample, PodCgroupQuery, PodCgroupStats};
+use super::container_cache::{CachedContainerInfo, ContainerInfoCache};
+use super::disk_usage::{self, DiskUsageCache, PodDiskUsage};
+use super::procfs;
+use super::rates::CpuRateTracker;
+use super::summary::Summary;
+use crate::{
+    Clock, Error, Result,
+    config::{Config, PodFilesMode},
+    host::availability::{container_fs_availability, image_fs_availability},
+    pod::{resources::cgroup_parent, spec::host_network},
+    resources::cgroups::KUBEPODS,
+    seam::{ContainerFilter, ContainerStats, Runtime},
+    state::pod_table::PodTable,
+};
+
+/// The scope of a stats request: only CPU and memory, or everything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StatsScope {
+    CpuAndMemory,
+    All,
+}
+
+/// Collects the stats of a node. Concurrent requests wait for each other, but a request for only CPU and
+/// memory never waits for disk usage to be measured.
+pub(crate) struct StatsCollector {
+    runtime: Arc<dyn Runtime>,
+    clock: Clock,
+    since: Timestamp,
+    /// The kubelet's configuration and pods, if the collector belongs to a kubelet.
+    kubelet: Option<(Arc<Config>, PodTable)>,
+    caches: Mutex<(ContainerInfoCache, CpuRateTracker)>,
+    disks: Mutex<DiskUsageCache>,
+}
+
+/// The stats read from this machine's `/proc` and cgroups.
+#[derive(Default)]
+struct HostStats {
+    proc_files: procfs::ProcFiles,
+    pod_cgroups: HashMap<String, PodCgroupStats>,
+    all_pods: Option<CgroupSample>,
+}
+
+impl StatsCollector {
+    pub(crate) fn new(
+        runtime: Arc<dyn Runtime>,
+        clock: Clock,
+        kubelet: Option<(Arc<Config>, PodTable)>,
+    ) -> Self {
+        let since = clock.now();
+        Self { runtime, clock, since, kubelet, caches: Mutex::default(), disks: Mutex::default() }
+    }
+
+    /// Sets the storage plugins that are queried for volume stats.
+    pub(crate) fn with_plugins(mut self, plugins: crate::storage::volumes::StoragePlugins) -> Self {
+        self.disks.get_mut().plugins = plugins;
+        self
+    }
+
+    /// Makes the next summary measure logs and volumes again, instead of using cached values that are up to a
+    /// minute old.
+    pub(crate) async fn expire_disk_usage(&self) {
+        self.disks.lock().await.expire();
+    }
+
+    pub(crate) async fn summary(&self, scope: StatsScope) -> Result<Summary> {
+        let details = match scope {
+            StatsScope::All => Some(self.disk_stats().await?),
+            StatsScope::CpuAndMemory => None,
+        };
+        let all_containers = ContainerFilter::default();
+        let stats = match scope {
+            StatsScope::All => {
+                let _guard = self.disks.lock().await;
+                self.runtime.stats(&all_containers).await?
+            }
+            StatsScope::CpuAndMemory => self.runtime.cpu_and_memory(&all_containers).await?,
+        };
+        let mut caches = self.caches.lock().await;
+        let members = caches.0.identify(&*self.runtime, stats).await?;
+        let runtime_node_stats = self.runtime.node_stats().await?;
+        let host = match runtime_node_stats {
+            None => self.read_host_stats(&members, scope).await?,
+            Some(_) => HostStats::default(),
+        };
+        let pods = self.kubelet.as_ref().map(|(_, table)| table.matching(|_| true)).unwrap_or_default();
+        let inputs = SummaryInputs {
+            at: self.clock.now(),
+            since: self.since,
+            node: self.kubelet.as_ref().map(|(config, _)| config.node_name.clone()).unwrap_or_default(),
+            runtime_node_stats,
+            proc_files: host.proc_files,
+            containers: members,
+            pods: pods.into_iter().map(|pod| (pod.summary().pod_ref.uid.clone(), pod)).collect(),
+            pod_cgroups: host.pod_cgroups,
+            all_pods: host.all_pods,
+            disk_stats: details,
+        };
+        let mut summary = inputs.summary();
+        caches.1.fill(&mut summary);
+        Ok(summary)
+    }
+
+    async fn disk_stats(&self) -> Result<DiskStats> {
+        let images = self.runtime.images().usage().await?;
+        let Some((config, table)) = &self.kubelet else {
+            return Ok(DiskStats { images, ..DiskStats::default() });
+        };
+        let disk = disk_usage::root_dir_fs(config).await?;
+        let pods = match config.files {
+            PodFilesMode::Write => self.pod_disk_usage(config, table).await,
+            PodFilesMode::Skip => HashMap::new(),
+        };
+        let image_disk = Some(image_fs_availability(&*self.runtime.images(), &config.root_dir).await);
+        let container_disk = container_fs_availability(&*self.runtime.images()).await;
+        Ok(DiskStats { disk, image_disk, container_disk, images, pods })
+    }
+
+    async fn pod_disk_usage(
+        &self,
+        config: &Arc<Config>,
+        table: &PodTable,
+    ) -> HashMap<String, Arc<PodDiskUsage>> {
+        let pods = table.matching(|_| true).iter().map(|pod| pod.summary().pod_ref.clone()).collect();
+        self.disks.lock().await.usage(config, pods, self.clock.now()).await
+    }
+
+    /// Reads the host's stats, and the cgroup stats of the pods that own the given containers.
+    async fn read_host_stats(
+        &self,
+        members: &[(CachedContainerInfo, ContainerStats)],
+        scope: StatsScope,
+    ) -> Result<HostStats> {
+        let below_root = |group: &str| {
+            self.kubelet.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup_path(group))
+        };
+        let all_pods = below_root(KUBEPODS);
+        let mut queries: HashMap<&str, PodCgroupQuery> = HashMap::new();
+        for (info, stats) in members {
+            let Some(pod) = self.kubelet.as_ref().and_then(|(_, table)| table.get(&info.pod.uid)) else {
+                continue;
+            };
+            let query = queries.entry(&info.pod.uid).or_insert_with(|| PodCgroupQuery {
+                uid: info.pod.uid.clone(),
+                cgroup: below_root(&cgroup_parent(&pod)),
+                containers: Vec::new(),
+                own_network: !host_network(&pod),
+                default_device: None,
+            });
+            query.containers.push(stats.id.clone());
+        }
+        let mut queries: Vec<PodCgroupQuery> = queries.into_values().collect();
+        let root = self
+            .kubelet
+            .as_ref()
+            .filter(|_| scope == StatsScope::All)
+            .map(|(config, _)| config.root_dir.clone());
+        let read = move || {
+            let disk = root.as_deref().map(cgroups::device_of);
+            queries.iter_mut().for_each(|pod| pod.default_device.clone_from(&disk));
+            let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
+            HostStats {
+                proc_files: procfs::ProcFiles::read(),
+                pod_cgroups: cgroups::read_pods(&hierarchies, queries),
+                all_pods: cgroups::all_pods_usage(&hierarchies, &all_pods),
+            }
+        };
+        tokio::task::spawn_blocking(read).await.map_err(|error| Error::Failed(error.to_string()))
+    }
+}

@@ -1,0 +1,195 @@
+//! The disk usage of pods' logs and volumes, measured periodically and cached.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use jiff::{SignedDuration, Timestamp};
+use kube_node_host::usage::{DirUsage, measure_dir};
+use tokio::task::JoinHandle;
+
+use crate::{
+    Error, Result,
+    config::Config,
+    host::{
+        availability::{Availability, disk_availability},
+        blocking::blocking,
+    },
+    pod::config::log_dir,
+    seam::{PodRef, VolumeStats},
+    storage::volumes::{PodDirs, StoragePlugins, csi_volume_stats, measured_volume_paths},
+};
+
+/// How long a disk usage measurement stays valid, as upstream.
+const CACHE_TTL: SignedDuration = SignedDuration::from_mins(1);
+/// How long to wait for a disk usage measurement, so that a hung disk does not block the other stats.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The disk usage of a pod's logs and volumes.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct PodDiskUsage {
+    pub(super) at: Timestamp,
+    /// Log usage by container name.
+    pub(super) logs: HashMap<String, DirUsage>,
+    pub(super) volumes: Vec<VolumeDiskUsage>,
+}
+
+/// A volume's usage, and the capacity of its filesystem in bytes and inodes.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct VolumeDiskUsage {
+    pub(super) name: String,
+    pub(super) content: DirUsage,
+    pub(super) left: [Availability; 2],
+}
+
+/// Disk usage by pod UID.
+type DiskUsageByPod = Vec<(String, Arc<PodDiskUsage>)>;
+
+/// Caches the latest disk usage of each pod, and tracks the measurement in progress.
+#[derive(Default)]
+pub(super) struct DiskUsageCache {
+    pub(super) plugins: StoragePlugins,
+    cached: HashMap<String, Arc<PodDiskUsage>>,
+    /// The measurement in progress. It is kept until it finishes, however long that takes, so that only one
+    /// runs at a time.
+    in_progress: Option<JoinHandle<Result<DiskUsageByPod>>>,
+}
+
+impl DiskUsageCache {
+    /// Returns the disk usage of `pods`, and drops the cache entries of all other pods.
+    pub(super) async fn usage(
+        &mut self,
+        config: &Arc<Config>,
+        pods: Vec<PodRef>,
+        now: Timestamp,
+    ) -> HashMap<String, Arc<PodDiskUsage>> {
+        if self.in_progress.as_ref().is_some_and(JoinHandle::is_finished) {
+            self.wait_for_measurement().await;
+        }
+        self.cached.retain(|uid, _| pods.iter().any(|pod| pod.uid == *uid));
+        if self.in_progress.is_none() {
+            self.start_measurement(config, pods, now);
+            self.wait_for_measurement().await;
+        }
+        self.cached.clone()
+    }
+
+    /// Marks all cache entries as stale. Each is still served until a new measurement replaces it.
+    pub(super) fn expire(&mut self) {
+        self.cached.values_mut().for_each(|last| Arc::make_mut(last).at = Timestamp::MIN);
+    }
+
+    /// Starts a measurement for the pods whose cache entry is stale or missing, if there are any.
+    fn start_measurement(&mut self, config: &Arc<Config>, pods: Vec<PodRef>, now: Timestamp) {
+        let is_stale = |pod: &PodRef| {
+            self.cached.get(&pod.uid).is_none_or(|last| now.duration_since(last.at) >= CACHE_TTL)
+        };
+        let stale: Vec<PodRef> = pods.into_iter().filter(is_stale).collect();
+        if stale.is_empty() {
+            return;
+        }
+        for pod in &stale {
+            // Refresh the cache entry's timestamp before measuring, so that a failed measurement is not
+            // retried immediately.
+            let last = self.cached.get(&pod.uid).map(|last| PodDiskUsage::clone(last)).unwrap_or_default();
+            self.cached.insert(pod.uid.clone(), Arc::new(PodDiskUsage { at: now, ..last }));
+        }
+        self.in_progress =
+            Some(tokio::spawn(measure_pods(Arc::clone(config), self.plugins.clone(), stale, now)));
+    }
+
+    /// Stores the result of the measurement in progress, if it finishes within the timeout.
+    async fn wait_for_measurement(&mut self) {
+        let Some(task) = &mut self.in_progress else { return };
+        let Ok(done) = tokio::time::timeout(MEASURE_TIMEOUT, task).await else {
+            tracing::warn!("volume usage collection is slow, reporting it later");
+            return;
+        };
+        self.in_progress = None;
+        match done.unwrap_or_else(|error| Err(Error::Failed(error.to_string()))) {
+            Ok(counted) => self.cached.extend(counted),
+            Err(error) => tracing::warn!(%error, "failed to get volume usage"),
+        }
+    }
+}
+
+async fn measure_pods(
+    config: Arc<Config>,
+    plugins: StoragePlugins,
+    pods: Vec<PodRef>,
+    at: Timestamp,
+) -> Result<DiskUsageByPod> {
+    let dirs: Vec<_> = pods.iter().map(|pod| PodDirs::new(&config.root_dir, &pod.uid)).collect();
+    let driver_stats =
+        futures::future::join_all(dirs.iter().map(|dirs| csi_volume_stats(&plugins, dirs))).await;
+    blocking(move || {
+        Ok(pods
+            .into_iter()
+            .zip(driver_stats)
+            .map(|(pod, driver_stats)| measure_pod(&config, pod, driver_stats, at))
+            .collect())
+    })
+    .await
+}
+
+fn from_driver_stats((name, stats): (String, VolumeStats)) -> VolumeDiskUsage {
+    let left = |all: u64, used| Availability { capacity: all, available: all.saturating_sub(used) };
+    let left = [left(stats.capacity_bytes, stats.used_bytes), left(stats.inodes, stats.inodes_used)];
+    VolumeDiskUsage { name, content: DirUsage { bytes: stats.used_bytes, files: stats.inodes_used }, left }
+}
+
+fn measure_pod(
+    config: &Config,
+    pod: PodRef,
+    driver_stats: Vec<(String, VolumeStats)>,
+    at: Timestamp,
+) -> (String, Arc<PodDiskUsage>) {
+    let logs = std::fs::read_dir(log_dir(&config.log_dir, &pod)).into_iter().flatten().flatten();
+    let logs =
+        logs.filter_map(|log| Some((log.file_name().into_string().ok()?, measure_dir(&log.path()).ok()?)));
+    let volumes = measured_volume_paths(&PodDirs::new(&config.root_dir, &pod.uid)).into_iter().filter_map(
+        |(name, path)| {
+            Some(VolumeDiskUsage { name, content: measure_dir(&path).ok()?, left: disk_availability(&path) })
+        },
+    );
+    let found = PodDiskUsage {
+        at,
+        logs: logs.collect(),
+        volumes: volumes.chain(driver_stats.into_iter().map(from_driver_stats)).collect(),
+    };
+    (pod.uid, Arc::new(found))
+}
+
+/// Returns the capacity and free space of the filesystem that holds the kubelet's root directory.
+pub(super) async fn root_dir_fs(config: &Arc<Config>) -> Result<[Availability; 2]> {
+    let config = Arc::clone(config);
+    blocking(move || Ok(disk_availability(&config.root_dir))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use test_support::Deadline;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn slow_disk_usage_scan_runs_once_and_is_reported_later() {
+        let config = Arc::new(Config::default());
+        let now = Timestamp::UNIX_EPOCH;
+        let pods = || vec![PodRef { uid: "a".into(), ..PodRef::default() }];
+        let (done, slow) = tokio::sync::oneshot::channel::<DiskUsageByPod>();
+        let task = tokio::spawn(async { slow.await.map_err(|error| Error::Failed(error.to_string())) });
+        let mut disks = DiskUsageCache { in_progress: Some(task), ..DiskUsageCache::default() };
+        assert!(disks.usage(&config, pods(), now).await.is_empty());
+        let found = Arc::new(PodDiskUsage {
+            at: now,
+            volumes: vec![VolumeDiskUsage::default()],
+            ..PodDiskUsage::default()
+        });
+        done.send(vec![("a".into(), Arc::clone(&found))]).unwrap();
+        let deadline = Deadline::start();
+        while !disks.in_progress.as_ref().unwrap().is_finished() {
+            deadline.yield_now().await;
+        }
+        assert_eq!(disks.usage(&config, pods(), now).await["a"], found);
+        assert!(disks.in_progress.is_none());
+    }
+}

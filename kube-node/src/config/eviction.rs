@@ -1,0 +1,336 @@
+//! The hard and soft eviction thresholds for memory, disk and PID pressure.
+
+use std::{str::FromStr, time::Duration};
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+
+use crate::{
+    Capacity, Error, Result,
+    host::availability::{Availability, SignalObservations},
+    pod::quantity,
+};
+
+/// The minimum that must be available of a resource, as a fraction of capacity or an absolute amount. Below
+/// it the node reports pressure.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Threshold {
+    /// A fraction of capacity, from 0 to 1.
+    Share(f64),
+    /// An absolute number of bytes, inodes or PIDs.
+    Amount(i64),
+}
+
+impl Threshold {
+    fn amount_of(self, all: f64) -> f64 {
+        match self {
+            Self::Share(share) => all * share,
+            Self::Amount(amount) => amount as f64,
+        }
+    }
+
+    /// Returns the eviction threshold as an absolute amount if less of the resource is available, and `None`
+    /// otherwise.
+    fn violated_minimum(self, observed: Availability) -> Option<u64> {
+        let minimum = self.amount_of(observed.capacity as f64);
+        // A filesystem without inode accounting reports a capacity of 0, which is not pressure.
+        (observed.capacity > 0 && (observed.available as f64) < minimum).then_some(minimum as u64)
+    }
+}
+
+impl FromStr for Threshold {
+    type Err = ();
+
+    fn from_str(text: &str) -> std::result::Result<Self, ()> {
+        let Some(percent) = text.strip_suffix('%') else {
+            let amount = quantity::parse(&Quantity(text.to_owned())).ok_or(())?;
+            return if amount < 0 { Err(()) } else { Ok(Self::Amount(amount)) };
+        };
+        let percent: f64 = percent.parse().map_err(drop)?;
+        if (0.0..=100.0).contains(&percent) { Ok(Self::Share(percent / 100.0)) } else { Err(()) }
+    }
+}
+
+/// An eviction threshold that is met.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct MetEvictionThreshold {
+    /// The index of the threshold's signal in [`SIGNALS`].
+    pub(crate) signal: usize,
+    pub(crate) minimum: u64,
+    pub(crate) available: u64,
+}
+
+/// The names of the eviction signals, in the order of [`EvictionHard::thresholds`].
+pub(crate) const SIGNALS: [&str; 6] = [
+    "memory.available",
+    "nodefs.available",
+    "nodefs.inodesFree",
+    "imagefs.available",
+    "imagefs.inodesFree",
+    "pid.available",
+];
+
+/// Hard eviction thresholds. Below them the node reports `MemoryPressure`, `DiskPressure` or `PIDPressure`,
+/// which keeps new pods away, and evicts pods until enough is available again.
+///
+/// Parsed from the kubelet's `--eviction-hard` syntax. A signal that is not listed has no threshold:
+///
+/// ```
+/// let thresholds: kube_node::EvictionHard = "memory.available<100Mi,nodefs.available<5%".parse()?;
+/// assert!("nodefs.available<5 percent".parse::<kube_node::EvictionHard>().is_err());
+/// # Ok::<(), kube_node::Error>(())
+/// ```
+///
+/// The default matches upstream:
+/// `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`.
+/// `nodefs` is the filesystem of [`Config::root_dir`](crate::Config::root_dir), and `imagefs` that of
+/// [`ImageService::filesystem`](crate::seam::ImageService::filesystem).
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct EvictionHard {
+    thresholds: [Option<Threshold>; 6],
+}
+
+impl Default for EvictionHard {
+    fn default() -> Self {
+        use Threshold::{Amount, Share};
+        let memory = Some(Amount(100 << 20));
+        let inodes = Some(Share(0.05));
+        Self { thresholds: [memory, Some(Share(0.10)), inodes, Some(Share(0.15)), inodes, None] }
+    }
+}
+
+impl EvictionHard {
+    const NONE: Self = Self { thresholds: [None; 6] };
+
+    /// Returns the thresholds in the form of a `KubeletConfiguration`'s `evictionHard` map.
+    #[must_use]
+    pub fn by_signal(&self) -> std::collections::BTreeMap<&'static str, String> {
+        let text = |threshold| match threshold {
+            Threshold::Share(share) => format!("{}%", (share * 1e8).round() / 1e6),
+            Threshold::Amount(amount) if amount > 0 && amount % (1 << 20) == 0 => {
+                format!("{}Mi", amount >> 20)
+            }
+            Threshold::Amount(amount) => amount.to_string(),
+        };
+        SIGNALS
+            .into_iter()
+            .zip(self.thresholds)
+            .filter_map(|(signal, minimum)| Some((signal, text(minimum?))))
+            .collect()
+    }
+
+    /// Returns the free bytes that the thresholds require on a filesystem of this `size` that holds pods and
+    /// images, or `None` if `free` is enough.
+    #[must_use]
+    pub fn disk_shortage(&self, free: u64, size: u64) -> Option<u64> {
+        let of_disks =
+            SIGNALS.iter().zip(self.thresholds).filter(|(signal, _)| signal.ends_with("fs.available"));
+        of_disks
+            .filter_map(|(_, threshold)| {
+                threshold?.violated_minimum(Availability { available: free, capacity: size })
+            })
+            .max()
+    }
+
+    /// Returns the memory and disk space that the thresholds require to stay free.
+    pub(crate) fn reserved_capacity(&self, capacity: Capacity) -> Capacity {
+        let [memory, disk, ..] = self.thresholds;
+        let reserved = |threshold: Option<Threshold>, all: i64| {
+            threshold.map_or(0, |minimum| minimum.amount_of(all as f64) as i64)
+        };
+        Capacity {
+            cpu_millis: 0,
+            memory_bytes: reserved(memory, capacity.memory_bytes),
+            disk_bytes: reserved(disk, capacity.disk_bytes),
+        }
+    }
+
+    /// Returns the hard eviction thresholds that the observed signals meet.
+    pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<MetEvictionThreshold> {
+        let all = self.thresholds.iter().zip(observed).enumerate();
+        let crossed = all.filter_map(|(signal, (threshold, observed))| {
+            Some(MetEvictionThreshold {
+                signal,
+                minimum: (*threshold)?.violated_minimum(*observed)?,
+                available: observed.available,
+            })
+        });
+        crossed.collect()
+    }
+}
+
+/// Soft eviction thresholds, which must be met for a grace period before a pod is evicted gracefully. There
+/// are none by default.
+///
+/// ```
+/// let thresholds = kube_node::EvictionSoft::new("memory.available<500Mi", "memory.available=1m30s")?;
+/// assert!(kube_node::EvictionSoft::new("memory.available<500Mi", "").is_err());
+/// # Ok::<(), kube_node::Error>(())
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct EvictionSoft {
+    thresholds: EvictionHard,
+    grace_periods: [Duration; 6],
+}
+
+impl Default for EvictionSoft {
+    fn default() -> Self {
+        Self { thresholds: EvictionHard::NONE, grace_periods: [Duration::ZERO; 6] }
+    }
+}
+
+impl EvictionSoft {
+    /// Parses thresholds in the syntax of [`EvictionHard`], and each signal's grace period in the kubelet's
+    /// `--eviction-soft-grace-period` syntax.
+    ///
+    /// # Errors
+    /// Returns `Invalid` naming the part that cannot be parsed, or the threshold that has no grace period.
+    pub fn new(thresholds: &str, grace_periods: &str) -> Result<Self> {
+        let thresholds: EvictionHard = thresholds.parse()?;
+        let mut periods = [None; 6];
+        for part in entries(grace_periods) {
+            let read = part.split_once('=').and_then(|(signal, time)| {
+                let signal = SIGNALS.iter().position(|known| *known == signal)?;
+                Some((signal, kube_api_compat::duration::parse_unsigned(time).ok()?))
+            });
+            let invalid =
+                || Error::Invalid(format!("eviction grace period {part:?}: needs the form SIGNAL=TIME"));
+            let (signal, time) = read.ok_or_else(invalid)?;
+            periods[signal] = Some(time);
+        }
+        let has_none =
+            |signal: &usize| thresholds.thresholds[*signal].is_some() && periods[*signal].is_none();
+        if let Some(signal) = (0..6).find(has_none) {
+            let text =
+                format!("grace period must be specified for the soft eviction threshold {}", SIGNALS[signal]);
+            return Err(Error::Invalid(text));
+        }
+        Ok(Self { thresholds, grace_periods: periods.map(Option::unwrap_or_default) })
+    }
+
+    /// Returns the soft eviction thresholds that the observed signals meet, each with its grace period.
+    pub(crate) fn thresholds_met(
+        &self,
+        observed: &SignalObservations,
+    ) -> Vec<(MetEvictionThreshold, Duration)> {
+        self.thresholds
+            .thresholds_met(observed)
+            .into_iter()
+            .map(|met| (met, self.grace_periods[met.signal]))
+            .collect()
+    }
+}
+
+/// Splits a list of settings by signal. As upstream, those of `containerfs` are ignored: that filesystem has the
+/// thresholds of the one that it is part of.
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').filter(|entry| {
+        let signal = entry.split(['<', '=']).next();
+        let is_ignored = matches!(signal, Some("containerfs.available" | "containerfs.inodesFree"));
+        if is_ignored {
+            tracing::warn!(%entry, "ignoring an eviction setting for containerfs");
+        }
+        !entry.is_empty() && !is_ignored
+    })
+}
+
+impl FromStr for EvictionHard {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let mut thresholds = [None; 6];
+        for part in entries(text) {
+            let invalid = |reason: &str| Error::Invalid(format!("eviction threshold {part:?}: {reason}"));
+            let (signal, value) =
+                part.split_once('<').ok_or_else(|| invalid("needs the form SIGNAL<VALUE"))?;
+            let known = SIGNALS.iter().position(|known| *known == signal);
+            let known = known.ok_or_else(|| invalid(&format!("knows the signals {}", SIGNALS.join(", "))))?;
+            let value =
+                value.parse().map_err(|()| invalid("needs a quantity or a percentage from 0% to 100%"))?;
+            thresholds[known] = Some(value);
+        }
+        Ok(Self { thresholds })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FULLY_AVAILABLE: Availability = Availability { available: 1 << 40, capacity: 1 << 40 };
+
+    #[test]
+    fn containerfs_thresholds_are_ignored() {
+        let parse = |text: &str| text.parse::<EvictionHard>().unwrap();
+        assert_eq!(parse("containerfs.available<9%,nodefs.available<5%"), parse("nodefs.available<5%"));
+        let soft = EvictionSoft::new("containerfs.inodesFree<9%", "containerfs.inodesFree=1m");
+        assert_eq!(soft.unwrap(), EvictionSoft::default());
+    }
+
+    #[test]
+    fn default_eviction_thresholds_match_upstream() {
+        let text = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%";
+        assert_eq!(text.parse::<EvictionHard>().expect("valid"), EvictionHard::default());
+    }
+
+    #[test]
+    fn eviction_threshold_is_met_only_below_its_value() {
+        let rules: EvictionHard =
+            "memory.available<1Ki,nodefs.available<50%,pid.available<10".parse().expect("valid");
+        let observed = |memory, disk, pids| {
+            let free = [memory, disk, 0, disk, 0, pids];
+            free.map(|free| Availability { available: free, capacity: 2000 })
+        };
+        assert_eq!(rules.thresholds_met(&observed(1024, 1000, 10)), []);
+        let crossed = |signal, minimum| MetEvictionThreshold { signal, minimum, available: minimum - 1 };
+        let expected = [crossed(0, 1024), crossed(1, 1000), crossed(5, 10)];
+        assert_eq!(rules.thresholds_met(&observed(1023, 999, 9)), expected);
+    }
+
+    #[test]
+    fn filesystem_without_inodes_has_no_inode_pressure() {
+        let none = Availability { available: 0, capacity: 0 };
+        assert_eq!(
+            EvictionHard::default().thresholds_met(&[
+                FULLY_AVAILABLE,
+                FULLY_AVAILABLE,
+                none,
+                FULLY_AVAILABLE,
+                none,
+                FULLY_AVAILABLE
+            ]),
+            []
+        );
+    }
+
+    #[test]
+    fn soft_eviction_thresholds_require_grace_periods() {
+        let soft = EvictionSoft::new(
+            "pid.available<10,memory.available<1Ki",
+            "memory.available=1m30s,pid.available=5s",
+        );
+        let crossed =
+            soft.expect("valid").thresholds_met(&[Availability { available: 1, capacity: 2000 }; 6]);
+        let found: Vec<_> = crossed.iter().map(|(met, periods)| (met.signal, periods.as_secs())).collect();
+        assert_eq!(found, [(0, 90), (5, 5)]);
+        for (thresholds, times) in
+            [("pid.available<10", ""), ("", "pid=5s"), ("", "pid.available=x"), ("x", "")]
+        {
+            assert!(EvictionSoft::new(thresholds, times).is_err(), "{thresholds:?} {times:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_eviction_threshold_is_named_in_error() {
+        let bad = [
+            "memory.available",
+            "nodefs<10%",
+            "nodefs.available<x",
+            "pid.available<-1",
+            "nodefs.available<101%",
+        ];
+        for bad in bad {
+            let error = bad.parse::<EvictionHard>().expect_err(bad).to_string();
+            assert!(error.contains(bad), "{error}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads environment variables from files in a pod's volumes (`fileKeyRef`). Each entry has the form
+//! `NAME='value'`.
+
+use std::{collections::BTreeMap, io, path::Path};
+
+use k8s_openapi::api::core::v1::{Container, FileKeySelector};
+use kube_node_host::safe_dir::SafeDir;
+
+use crate::{Error, Result, storage::volumes::MountedVolumes};
+
+/// The maximum size of an env file in bytes. The file is untrusted, because a container wrote it.
+const MAX_FILE_BYTES: usize = 1 << 20;
+
+/// The contents of the env files that exist, by volume name and path.
+pub(crate) type EnvFiles = BTreeMap<(String, String), String>;
+
+/// Reads the env files that a container's variables reference. Does blocking I/O.
+pub(crate) fn read_all(container: &Container, mounted: &MountedVolumes) -> Result<EnvFiles> {
+    let mut files = EnvFiles::new();
+    let sources = container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref());
+    for FileKeySelector { volume_name, path, .. } in sources.filter_map(|source| source.file_key_ref.as_ref())
+    {
+        let missing = || Error::Invalid(format!("cannot find volume {volume_name:?} for fileKeyRef"));
+        let volume = mounted.volumes.get(volume_name).ok_or_else(missing)?;
+        match read(&volume.path, Path::new(path)) {
+            Ok(text) => drop(files.insert((volume_name.clone(), path.clone()), text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(Error::Invalid(format!("cannot read env file {path:?}: {error}"))),
+        }
+    }
+    Ok(files)
+}
+
+fn read(volume: &Path, path: &Path) -> io::Result<String> {
+    let volume = SafeDir::open(volume)?;
+    let size = usize::try_from(rustix::fs::fstat(volume.open_path(path)?)?.st_size).unwrap_or(usize::MAX);
+    let data = if size <= MAX_FILE_BYTES { volume.read(path, size)? } else { None };
+    let data = data.ok_or_else(|| io::Error::other("not a regular file of at most 1 MiB"))?;
+    Ok(super::decode_value(&data))
+}
+
+/// Returns the value that a `fileKeyRef` selects, or `None` if an optional key is missing.
+pub(super) fn value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<String>> {
+    let FileKeySelector { volume_name, path, key, optional } = selector;
+    let text = files.get(&(volume_name.clone(), path.clone())).map_or("", String::as_str);
+    // Errors never quote the file's content, which may contain secrets.
+    match find_value(text, key)
+        .map_err(|reason| Error::Invalid(format!("cannot parse env file {path:?}: {reason}")))?
+    {
+        None if *optional != Some(true) => {
+            Err(Error::Invalid(format!("environment variable key {key:?} not found in file {path:?}")))
+        }
+        found => Ok(found.map(str::to_owned)),
+    }
+}
+
+/// Parses an env file up to the first entry for `key`, and returns its value.
+fn find_value<'a>(mut text: &'a str, key: &str) -> Result<Option<&'a str>, &'static str> {
+    let first_line = |text: &'a str| text.split_once('\n').unwrap_or((text, ""));
+    loop {
+        text = text.trim_start();
+        let (line, rest) = first_line(text);
+        match line.split_once('=') {
+            _ if text.is_empty() => return Ok(None),
+            _ if line.starts_with('#') => text = rest,
+            None | Some(("", _)) => return Err("expected NAME='value'"),
+            Some((name, _)) => {
+                let quoted = text.get(name.len() + 1..).unwrap_or_default().trim_start_matches([' ', '\t']);
+                let value = quoted.strip_prefix('\'').and_then(|value| value.split_once('\''));
+                let (value, after) = value.ok_or("a value must be enclosed in single quotes")?;
+                let (trail, rest) = first_line(after);
+                if !trail.trim().is_empty() && !trail.trim().starts_with('#') {
+                    return Err("unexpected text after a closing quote");
+                }
+                if name.trim_end() == key {
+                    return Ok(Some(value));
+                }
+                text = rest;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn env_file_values_are_literal_and_single_quoted() {
+        for (text, expected) in [
+            ("# A='no'\n\n  A = 'x # $y' # why\n", Ok(Some("x # $y"))),
+            ("B='1\nA=2'\nA='3\n4'", Ok(Some("3\n4"))),
+            ("A=''", Ok(Some(""))),
+            ("B='1'\n", Ok(None)),
+            ("A=1", Err(())),
+            ("A=\"1\"", Err(())),
+            ("A='1''2'", Err(())),
+            ("A='1", Err(())),
+            ("A\n", Err(())),
+        ] {
+            assert_eq!(find_value(text, "A").map_err(drop), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn env_file_must_be_small_regular_file_inside_volume() {
+        let volume = tempfile::tempdir().unwrap();
+        let other = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(volume.path().join("env"), "A='1'").unwrap();
+        std::fs::write(volume.path().join("large"), vec![b'#'; MAX_FILE_BYTES + 1]).unwrap();
+        std::os::unix::fs::symlink(other.path(), volume.path().join("link")).unwrap();
+        let read = |name: &str| read(volume.path(), Path::new(name)).ok();
+        assert_eq!(["env", "large", "link", "none"].map(read), [Some("A='1'".to_owned()), None, None, None]);
+    }
+}

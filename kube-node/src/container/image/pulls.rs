@@ -1,0 +1,162 @@
+//! Persists the node's image pull records in `<root>/image-pulls/<runtime>.json`.
+//!
+//! Before any pull that uses a pod's credentials, a pull intent (a marker for the image's repository) is
+//! written to disk. An image is therefore never mistaken for a preloaded one while its pull is in progress,
+//! or after the pull was cancelled or the kubelet was killed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Weak},
+};
+
+use kube_node_host::files;
+use kube_node_seam::image_name::{normalize, repository};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use super::records::{CredentialFingerprint, PullRecord, PullRecords};
+use crate::{
+    Error, Result,
+    config::{Config, PodFilesMode},
+    host::{blocking::blocking, files::make_private},
+    seam::{ImageService, ImageStatus},
+};
+
+/// The image pull records of one runtime. Clones share the same records, and the default value keeps them
+/// only in memory.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ImagePullManager(Arc<Mutex<ImagePullState>>);
+
+/// The pull records and intents. Locked while images are listed, so that the record of an image newer than
+/// the list is not pruned.
+#[derive(Debug, Default)]
+struct ImagePullState {
+    path: Option<PathBuf>,
+    records: PullRecords,
+    saved: PullRecords,
+    /// The intents of pulls in progress, by repository.
+    active: BTreeMap<String, Weak<String>>,
+    /// The repositories whose pull intent (the on-disk marker of an unfinished pull) had no pull in progress
+    /// at the last prune.
+    abandoned: BTreeSet<String>,
+}
+
+/// A guard for an image pull in progress, which keeps the on-disk pull intent of its repository from being removed.
+#[derive(Debug)]
+pub(crate) struct PullIntentGuard(Arc<String>);
+
+impl ImagePullManager {
+    /// Loads the pull records of `runtime`. Each runtime has its own records, because one runtime does not
+    /// list another's images.
+    pub(crate) async fn open(config: &Config, runtime: &str) -> Self {
+        if config.files == PodFilesMode::Skip {
+            return Self::default();
+        }
+        let path = config.root_dir.join("image-pulls").join(format!("{}.json", runtime.replace('/', "_")));
+        let file = path.clone();
+        let loaded =
+            blocking(move || read(&file).map_err(Error::io(format!("read {}", file.display())))).await;
+        let records = loaded.unwrap_or_else(|error| {
+            tracing::error!(%error, "lost the image pull records, so every image will be verified again");
+            PullRecords::lost()
+        });
+        Self(Arc::new(Mutex::new(ImagePullState {
+            path: Some(path),
+            saved: records.clone(),
+            records,
+            ..ImagePullState::default()
+        })))
+    }
+
+    pub(crate) async fn record_of(&self, image: &ImageStatus) -> PullRecord {
+        self.0.lock().await.records.get(image)
+    }
+
+    /// Persists the intent to pull with a pod's credentials. The pull must not start if this fails.
+    pub(crate) async fn begin_pull(&self, images: &dyn ImageService, image: &str) -> Result<PullIntentGuard> {
+        let mut state = self.lock().await;
+        state.records.sync(&images.list().await?);
+        let repository = repository(&normalize(image)).to_owned();
+        let shared = state.active.get(&repository).and_then(Weak::upgrade);
+        let intent = shared.unwrap_or_else(|| Arc::new(repository.clone()));
+        state.active.insert(repository.clone(), Arc::downgrade(&intent));
+        state.abandoned.remove(&repository);
+        state.records.intents.insert(repository);
+        save(state).await.map(|()| PullIntentGuard(intent))
+    }
+
+    /// Records a successful pull.
+    pub(crate) async fn record_pulled(&self, id: &str, fingerprints: &[CredentialFingerprint]) {
+        let mut state = self.lock().await;
+        state.records.record_pulled(id, fingerprints);
+        save_or_warn(state).await;
+    }
+
+    /// Finishes a pull, whether it succeeded or not, and clears its intent.
+    pub(crate) async fn end_pull(&self, images: &dyn ImageService, intent: PullIntentGuard) {
+        let mut state = self.lock().await;
+        // A failed pull may still have stored its image. If the images cannot be listed, keep the on-disk
+        // pull intent, which `prune` removes later.
+        let Ok(listed) = images.list().await else { return };
+        state.records.sync(&listed);
+        if let Some(repository) = Arc::into_inner(intent.0) {
+            state.active.remove(&repository);
+            state.records.intents.remove(&repository);
+        }
+        save_or_warn(state).await;
+    }
+
+    /// Removes the pull records of deleted images, and the pull intents that had no pull in progress at two
+    /// consecutive calls. The delay allows for a cancelled pull that still completes.
+    pub(crate) async fn prune(&self, images: &dyn ImageService) {
+        let mut state = self.lock().await;
+        let Ok(listed) = images.list().await else { return };
+        let ImagePullState { records, active, abandoned, .. } = &mut *state;
+        records.sync(&listed);
+        active.retain(|_, intent| intent.strong_count() > 0);
+        records.intents.retain(|intent| !abandoned.contains(intent));
+        *abandoned = records.intents.iter().filter(|intent| !active.contains_key(*intent)).cloned().collect();
+        save_or_warn(state).await;
+    }
+
+    async fn lock(&self) -> OwnedMutexGuard<ImagePullState> {
+        Arc::clone(&self.0).lock_owned().await
+    }
+}
+
+/// Reads the pull records. Unlike [`files::read_json`], this treats a corrupt file as an error instead of as
+/// missing.
+fn read(path: &Path) -> io::Result<PullRecords> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(PullRecords::default()),
+        text => Ok(serde_json::from_slice(&text?)?),
+    }
+}
+
+/// Writes the records if they have changed. The blocking task owns the lock, so that cancelling the caller
+/// cannot let a second writer in.
+async fn save(mut state: OwnedMutexGuard<ImagePullState>) -> Result<()> {
+    let Some(path) = state.path.clone().filter(|_| state.records != state.saved) else { return Ok(()) };
+    blocking(move || {
+        let written = path
+            .parent()
+            .map_or(Ok(()), make_private)
+            .and_then(|()| files::write_json(&path, &state.records));
+        written.map_err(Error::io(format!("write {}", path.display())))?;
+        state.saved = state.records.clone();
+        Ok(())
+    })
+    .await
+}
+
+/// Saves the image pull records and only logs a failure. Until a later write succeeds, the pull intent on
+/// disk keeps the image from counting as preloaded.
+async fn save_or_warn(state: OwnedMutexGuard<ImagePullState>) {
+    if let Err(error) = save(state).await {
+        tracing::warn!(%error, "failed to save the image pull records");
+    }
+}
+
+#[cfg(test)]
+mod tests;

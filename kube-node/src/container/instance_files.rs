@@ -1,0 +1,74 @@
+//! Removes the files that each container instance leaves outside the runtime: its log, rotated logs and
+//! termination message.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use kube_node_host::{files::holds_only, safe_dir::SafeDir};
+
+use crate::{
+    Error,
+    config::{Config, PodFilesMode},
+    host::blocking::blocking,
+    pod::config::log_dir,
+    seam::PodRef,
+    storage::volumes::PodDirs,
+};
+
+/// Removes the files of a container's instances whose attempt number satisfies `is_obsolete`. Failures are logged.
+pub(crate) async fn remove_instance_files(
+    config: &Config,
+    pod: &PodRef,
+    container: &str,
+    is_obsolete: impl Fn(u32) -> bool + Send + 'static,
+) {
+    let messages = PodDirs::new(&config.root_dir, &pod.uid).containers();
+    let dirs = [log_dir(&config.log_dir, pod), messages].map(|dir| dir.join(container));
+    let remove = move || {
+        let files =
+            dirs.iter().flat_map(|dir| instance_files(dir)).filter(|(attempt, _)| is_obsolete(*attempt));
+        files.map(|(_, path)| ignore_missing(fs::remove_file(path))).fold(Ok(()), io::Result::and)
+    };
+    run_removal(config, pod, remove).await;
+}
+
+/// Removes all logs of a pod. Failures are logged.
+pub(crate) async fn remove_logs(config: &Config, pod: &PodRef) {
+    let dir = log_dir(&config.log_dir, pod);
+    run_removal(config, pod, move || SafeDir::remove_path(&dir)).await;
+}
+
+async fn run_removal(
+    config: &Config,
+    pod: &PodRef,
+    remove: impl FnOnce() -> io::Result<()> + Send + 'static,
+) {
+    if config.files == PodFilesMode::Write
+        && let Err(error) = blocking(move || remove().map_err(Error::io("remove container files"))).await
+    {
+        tracing::warn!(%pod, %error, "failed to clean up after a container");
+    }
+}
+
+/// Returns whether `dir` holds nothing but one directory per container with the files of its instances.
+pub(crate) fn holds_only_instance_files(dir: &Path) -> bool {
+    holds_only(dir, |container| holds_only(&dir.join(container), |file| parse_attempt(file).is_some()))
+}
+
+fn instance_files(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some((parse_attempt(entry.file_name().to_str()?)?, entry.path())))
+}
+
+/// Parses the attempt number from the name of a termination message (`3`), a log (`3.log`) or a rotated log
+/// (`3.log.20260101-000000.gz`).
+fn parse_attempt(file: &str) -> Option<u32> {
+    let mut parts = file.split('.');
+    parts.next()?.parse().ok().filter(|_| parts.next().is_none_or(|extension| extension == "log"))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,9 @@
+//! What surrounds a container: its image, environment, DNS settings, probes, logs and files.
+
+pub(crate) mod dns;
+pub(crate) mod env;
+pub mod image;
+pub(crate) mod instance_files;
+pub mod log;
+pub(crate) mod ownership;
+pub(crate) mod probe;

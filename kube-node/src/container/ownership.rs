@@ -1,0 +1,188 @@
+//! Records which pod directories and log directories belong to this kubelet and may be removed by it.
+//!
+//! All kubelets use the same default directories, so a directory's location does not prove ownership. The
+//! kubelet records each pod that it runs as an empty file `<root>/owners/<runtime>/<node>/<uid>`, and removes
+//! only recorded pods. The key includes the runtime's name, because a simulated node may have the same name
+//! as the host's real node.
+//!
+//! Earlier versions kept no records, and removed everything in both directories that was not theirs. If the
+//! first orphan cleanup finds a pod in this kubelet's runtime that has a directory but no record, such a
+//! version ran here, and all unrecorded pods are adopted. Only directories with a kubelet's layout count as pods.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use kube_node_host::files::holds_only;
+
+use crate::{
+    Error, Result,
+    config::{Config, PodFilesMode},
+    container::instance_files::holds_only_instance_files,
+    host::{blocking::blocking, files::make_private},
+};
+
+pub(crate) type PodUidSet = BTreeSet<String>;
+
+/// The pod ownership records of one kubelet. Clones share the same records.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PodOwnershipRecords(Option<Arc<PodOwnershipDirs>>);
+
+#[derive(Debug)]
+struct PodOwnershipDirs {
+    /// The directory with the records of all kubelets. `own` is this kubelet's subdirectory.
+    owners: PathBuf,
+    own: PathBuf,
+    pods: PathBuf,
+    logs: PathBuf,
+}
+
+/// The pods found in the kubelet's directories.
+#[derive(Debug, Default)]
+pub(crate) struct PodDirInventory {
+    /// The pods that this kubelet has recorded as its own.
+    pub(crate) owned: PodUidSet,
+    /// The pods that have a directory under `<root>/pods`.
+    pub(crate) pods: PodUidSet,
+    /// The pod log directories, each with its pod's UID.
+    pub(crate) logs: Vec<(String, PathBuf)>,
+    /// Pods that had a directory or logs before this kubelet first ran here, and for which no kubelet has an
+    /// ownership record. Empty after the first cleanup of orphaned pods.
+    pub(crate) unclaimed: PodUidSet,
+}
+
+impl PodOwnershipRecords {
+    /// Opens the ownership records for this configuration and runtime. On the very first start, also returns
+    /// the pods for [`PodDirInventory::unclaimed`].
+    pub(crate) async fn open(config: &Config, runtime: &str) -> (Self, PodUidSet) {
+        if config.files == PodFilesMode::Skip {
+            return Default::default();
+        }
+        let owners = config.root_dir.join("owners");
+        let sanitize = |name: &str| name.replace(['/', '\0'], "_").replace("..", "_");
+        let own = owners.join(sanitize(runtime)).join(sanitize(&config.node_name));
+        let dirs = Arc::new(PodOwnershipDirs {
+            owners,
+            own,
+            pods: config.root_dir.join("pods"),
+            logs: config.log_dir.clone(),
+        });
+        let ledger = Self(Some(Arc::clone(&dirs)));
+        (ledger, blocking(move || Ok(dirs.unclaimed())).await.unwrap_or_default())
+    }
+
+    /// Records these pods as owned by this kubelet.
+    pub(crate) async fn claim(&self, uids: PodUidSet) -> Result<()> {
+        self.with_dirs("record the node's pods", move |dirs| {
+            make_private(&dirs.own)?;
+            dirs.record_paths(&uids)
+                .filter(|record| !record.exists())
+                .try_for_each(|record| fs::File::create(record).map(drop))
+        })
+        .await
+    }
+
+    /// Deletes the records of pods that have been fully removed.
+    pub(crate) async fn release(&self, uids: PodUidSet) -> Result<()> {
+        self.with_dirs("delete the records of removed pods", move |dirs| {
+            dirs.record_paths(&uids).try_for_each(fs::remove_file)
+        })
+        .await
+    }
+
+    /// Records that the first orphan cleanup has decided which preexisting pods to adopt.
+    pub(crate) async fn mark_adoption_done(&self) -> Result<()> {
+        self.claim(PodUidSet::from([ADOPTION_DONE_MARKER.to_owned()])).await
+    }
+
+    /// Lists the ownership records, pod directories and log directories.
+    pub(crate) async fn inventory(&self) -> Result<PodDirInventory> {
+        self.with_dirs("list the node's pods", |dirs| {
+            let mut owned = file_names(&dirs.own);
+            owned.remove(ADOPTION_DONE_MARKER);
+            Ok(PodDirInventory {
+                owned,
+                pods: file_names(&dirs.pods),
+                logs: dirs.logs(),
+                unclaimed: PodUidSet::new(),
+            })
+        })
+        .await
+    }
+
+    async fn with_dirs<T: Default + Send + 'static>(
+        &self,
+        action: &'static str,
+        work: impl FnOnce(&PodOwnershipDirs) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let Some(dirs) = self.0.clone() else { return Ok(T::default()) };
+        blocking(move || work(&dirs).map_err(Error::io(format!("{action} in {}", dirs.own.display())))).await
+    }
+}
+
+/// The marker file that says that adoption of preexisting pods is complete.
+const ADOPTION_DONE_MARKER: &str = ".settled";
+
+impl PodOwnershipDirs {
+    /// Returns the record paths for these UIDs. A sandbox's creator chooses its UID, so a UID that is not a
+    /// single path component is skipped.
+    fn record_paths<'a>(&'a self, uids: &'a PodUidSet) -> impl Iterator<Item = PathBuf> + 'a {
+        let is_name = |uid: &&String| Path::new(uid).file_name().is_some_and(|name| name == uid.as_str());
+        uids.iter().filter(is_name).map(|uid| self.own.join(uid))
+    }
+
+    fn unclaimed(&self) -> PodUidSet {
+        if self.own.join(ADOPTION_DONE_MARKER).exists() {
+            return PodUidSet::new();
+        }
+        let kubelets = subdirs(&self.owners).flat_map(|runtime| subdirs(&runtime));
+        let mut excluded: PodUidSet = kubelets.flat_map(|kubelet| file_names(&kubelet)).collect();
+
+        let pods = file_names(&self.pods).into_iter().map(|uid| (is_pod_dir(&self.pods.join(&uid)), uid));
+        let logs = self.logs().into_iter().map(|(uid, dir)| (holds_only_instance_files(&dir), uid));
+        let mut unclaimed = PodUidSet::new();
+        for (has_kubelet_layout, uid) in pods.chain(logs) {
+            match has_kubelet_layout {
+                true => unclaimed.insert(uid),
+                false => excluded.insert(uid),
+            };
+        }
+        &unclaimed - &excluded
+    }
+
+    /// Lists the pod log directories. Names not of the form `<namespace>_<name>_<uid>` are skipped.
+    fn logs(&self) -> Vec<(String, PathBuf)> {
+        let of_pod = |path: PathBuf| {
+            let parts: Vec<&str> = path.file_name()?.to_str()?.split('_').collect();
+            let [_namespace, _name, uid] = parts[..] else { return None };
+            Some((uid.to_owned(), path.clone()))
+        };
+        subdirs(&self.logs).filter_map(of_pod).collect()
+    }
+}
+
+/// Returns whether a directory has the content that a kubelet gives a pod's.
+fn is_pod_dir(dir: &Path) -> bool {
+    let has_volume = file_names(&dir.join("volumes")).iter().any(|name| name.starts_with("kubernetes.io~"));
+    let is_bare = || {
+        holds_only(dir, |name| {
+            matches!(name, "containers" | "volumes" | "plugins") && holds_only_instance_files(&dir.join(name))
+        })
+    };
+    has_volume || dir.join("etc-hosts").is_file() || is_bare()
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten()
+}
+
+fn subdirs(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    entries(dir).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
+}
+
+fn file_names(dir: &Path) -> PodUidSet {
+    entries(dir).filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}

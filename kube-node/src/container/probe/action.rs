@@ -1,0 +1,250 @@
+//! Runs a single probe attempt or lifecycle handler.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use k8s_openapi::{
+    api::core::v1::{Container, HTTPGetAction, LifecycleHandler, Probe},
+    apimachinery::pkg::util::intstr::IntOrString,
+};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+use super::http_get::{self, STATUS_FAILURE};
+use super::url::{ProbeUrl, request_target};
+use crate::{
+    Error, Result,
+    pod::expand::expand,
+    seam::{self, ContainerId, Runtime},
+};
+
+/// The maximum number of bytes read from a command's output or a response body.
+pub(super) const OUTPUT_LIMIT: usize = 10 * 1024;
+/// The number of attempts at a probe that cannot be run.
+const MAX_ATTEMPTS: usize = 3;
+
+/// The outcome of a probe that could be run, with the text for its event.
+#[derive(Debug)]
+pub(super) enum ProbeOutcome {
+    Success,
+    /// A success that is reported in an event.
+    Warning(String),
+    Failure(String),
+    /// The container has exited, which its status will report.
+    NotRunning,
+}
+
+impl From<Result<()>> for ProbeOutcome {
+    fn from(result: Result<()>) -> Self {
+        result.map_or_else(|error| Self::Failure(error.to_string()), |()| Self::Success)
+    }
+}
+
+/// The container that a probe or lifecycle handler runs against.
+#[derive(Clone)]
+pub(crate) struct ProbeTarget {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) id: ContainerId,
+    pub(crate) container: Arc<Container>,
+    pub(crate) ip: Option<IpAddr>,
+}
+
+impl ProbeTarget {
+    /// Runs a probe. An error means that it could not be run, which says nothing about the container.
+    pub(super) async fn probe(&self, probe: &Probe) -> Result<ProbeOutcome> {
+        for _ in 1..MAX_ATTEMPTS {
+            if let Ok(outcome) = self.attempt(probe).await {
+                return Ok(outcome);
+            }
+        }
+        self.attempt(probe).await
+    }
+
+    async fn attempt(&self, probe: &Probe) -> Result<ProbeOutcome> {
+        let timeout =
+            Duration::from_secs(u64::try_from(probe.timeout_seconds.unwrap_or(1)).unwrap_or(1).max(1));
+        let deadline = Instant::now() + timeout;
+
+        if let Some(exec) = &probe.exec {
+            let command = exec.command.iter().flatten().map(|word| self.expand_static(word));
+            return match self.exec(&Vec::from_iter(command), timeout).await {
+                Err(Error::NotFound { .. } | Error::Conflict(_)) => Ok(ProbeOutcome::NotRunning),
+                outcome => outcome,
+            };
+        }
+        if let Some(get) = &probe.http_get {
+            return self.http_probe(get, deadline).await;
+        }
+        if let Some(tcp) = &probe.tcp_socket {
+            let port = self.port(&tcp.port)?;
+            return Ok(with_deadline(deadline, self.tcp(tcp.host.as_deref(), port)).await.into());
+        }
+        if let Some(grpc) = &probe.grpc {
+            let port = self.port(&IntOrString::Int(grpc.port))?;
+            let service = grpc.service.as_deref().unwrap_or_default();
+            return Ok(with_deadline(deadline, self.grpc(port, service)).await.into());
+        }
+        Err(Error::Invalid("missing probe handler".to_owned()))
+    }
+
+    /// Expands `$(NAME)` from the literal values in `env`. As upstream, a variable with `valueFrom` is empty.
+    fn expand_static(&self, text: &str) -> String {
+        expand(text, |name| {
+            let variable = self.container.env.iter().flatten().rfind(|variable| variable.name == name)?;
+            Some(variable.value.clone().unwrap_or_default())
+        })
+    }
+
+    /// Runs a lifecycle handler, and fails if it exceeds `timeout`. Returns a warning if HTTPS fell back to HTTP.
+    pub(crate) async fn run_handler(
+        &self,
+        handler: &LifecycleHandler,
+        timeout: Duration,
+    ) -> Result<Option<String>> {
+        if let Some(exec) = &handler.exec {
+            return match self.exec(exec.command.as_deref().unwrap_or_default(), timeout).await? {
+                ProbeOutcome::Failure(output) => Err(Error::Failed(output)),
+                _ => Ok(None),
+            };
+        }
+        let attempt = async {
+            if let Some(get) = &handler.http_get {
+                return self.http_hook(get).await;
+            }
+            if let Some(sleep) = &handler.sleep {
+                tokio::time::sleep(Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or_default()))
+                    .await;
+                return Ok(None);
+            }
+            Err(Error::Invalid("invalid handler".to_owned()))
+        };
+        match tokio::time::timeout(timeout, attempt).await {
+            Ok(result) => result,
+            Err(_) => Err(Error::Deadline("lifecycle handler".to_owned())),
+        }
+    }
+
+    async fn exec(&self, command: &[String], timeout: Duration) -> Result<ProbeOutcome> {
+        let output = match self.runtime.exec_sync(&self.id, command, timeout).await {
+            Err(Error::Deadline(_)) => {
+                return Ok(ProbeOutcome::Failure(format!(
+                    "command timed out: {:?} timed out after {timeout:?}",
+                    command.join(" ")
+                )));
+            }
+            other => other?,
+        };
+        if output.exit_code == 0 {
+            return Ok(ProbeOutcome::Success);
+        }
+
+        let mut text = output.stdout;
+        text.extend_from_slice(&output.stderr);
+        text.truncate(OUTPUT_LIMIT);
+        Ok(ProbeOutcome::Failure(String::from_utf8_lossy(&text).into_owned()))
+    }
+
+    fn address(&self, host: Option<&str>) -> Result<String> {
+        match host.filter(|h| !h.is_empty()) {
+            Some(host) if host.parse::<std::net::Ipv6Addr>().is_ok() => Ok(format!("[{host}]")),
+            Some(host) => Ok(host.to_owned()),
+            None => match self.ip {
+                Some(IpAddr::V6(ip)) => Ok(format!("[{ip}]")),
+                Some(ip) => Ok(ip.to_string()),
+                None => Err(Error::Failed("the pod has no IP address".to_owned())),
+            },
+        }
+    }
+
+    fn port(&self, port: &IntOrString) -> Result<u16> {
+        let number = match port {
+            IntOrString::Int(number) => *number,
+            IntOrString::String(name) => {
+                let named = self.container.ports.iter().flatten().find(|p| p.name.as_deref() == Some(name));
+                let number = named.map(|p| p.container_port).or_else(|| name.parse().ok());
+                number.ok_or_else(|| Error::Invalid(format!("port {name} not found")))?
+            }
+        };
+        let port = u16::try_from(number).ok().filter(|port| *port > 0);
+        port.ok_or_else(|| Error::Invalid(format!("invalid port number: {number}")))
+    }
+
+    async fn tcp(&self, host: Option<&str>, port: u16) -> Result<()> {
+        match self.runtime.probe(&self.id, &seam::Probe::Tcp { port }).await {
+            Some(result) => result,
+            None => connect(&self.address(host)?, port).await.map(drop),
+        }
+    }
+
+    async fn grpc(&self, port: u16, service: &str) -> Result<()> {
+        match self.runtime.probe(&self.id, &seam::Probe::Grpc { port, service: service.to_owned() }).await {
+            Some(result) => result,
+            None => super::grpc::check(self.address(None)?, port, service).await,
+        }
+    }
+
+    fn url(&self, get: &HTTPGetAction) -> Result<ProbeUrl> {
+        Ok(ProbeUrl {
+            tls: get.scheme.as_deref() == Some("HTTPS"),
+            host: self.address(get.host.as_deref())?,
+            port: self.port(&get.port)?,
+            path: request_target(get.path.as_deref().unwrap_or_default()),
+        })
+    }
+
+    /// Returns the result of a request if the runtime answers it itself.
+    async fn http_in_runtime(&self, url: &ProbeUrl) -> Option<Result<()>> {
+        self.runtime.probe(&self.id, &seam::Probe::Http { port: url.port, path: url.path.clone() }).await
+    }
+
+    async fn http_probe(&self, get: &HTTPGetAction, deadline: Instant) -> Result<ProbeOutcome> {
+        let url = self.url(get)?;
+        let in_runtime =
+            with_deadline(deadline, async { self.http_in_runtime(&url).await.transpose() }).await;
+        match in_runtime.transpose() {
+            Some(result) => Ok(result.into()),
+            None => http_get::probe(&url, get.http_headers.as_deref().unwrap_or_default(), deadline).await,
+        }
+    }
+
+    async fn http_hook(&self, get: &HTTPGetAction) -> Result<Option<String>> {
+        let url = self.url(get)?;
+        match self.http_in_runtime(&url).await {
+            Some(Err(Error::Failed(text))) if text.starts_with(STATUS_FAILURE) => Ok(None),
+            Some(result) => result.map(|()| None),
+            None => http_get::hook(url, get.http_headers.as_deref().unwrap_or_default()).await,
+        }
+    }
+}
+
+pub(super) async fn with_deadline<T>(deadline: Instant, call: impl Future<Output = Result<T>>) -> Result<T> {
+    let result = tokio::time::timeout_at(deadline, call).await;
+    result.unwrap_or_else(|_| Err(Error::Failed("context deadline exceeded".to_owned())))
+}
+
+pub(super) async fn connect(host: &str, port: u16) -> Result<TcpStream> {
+    kube_api_dial::connect((host.trim_matches(['[', ']']), port)).await.map_err(|error| {
+        let text = error.to_string().to_lowercase();
+        let cause = text.split(" (os error").next().unwrap_or_default();
+        Error::Failed(format!("dial tcp {host}:{port}: connect: {cause}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Clock, runtime::fake::FakeRuntime};
+
+    #[tokio::test]
+    async fn ipv6_probe_host_is_bracketed() {
+        let target = ProbeTarget {
+            runtime: Arc::new(FakeRuntime::new(Clock::starting_at(jiff::Timestamp::UNIX_EPOCH), Vec::new())),
+            id: ContainerId::default(),
+            container: Arc::default(),
+            ip: "fd00::1".parse().ok(),
+        };
+
+        for (host, expected) in [("", "[fd00::1]"), ("::1", "[::1]"), ("[::1]", "[::1]"), ("web", "web")] {
+            assert_eq!(target.address(Some(host)).unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The tasks that probe one running container.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{ObjectReference, Probe};
+use tokio::{sync::mpsc, task::JoinSet};
+
+use super::{ProbeTarget, ProbeThresholdCounter, action::ProbeOutcome};
+use crate::{
+    pod::worker_state::ProbeType,
+    seam::ContainerId,
+    state::{
+        events::{KubeletEventRecorder, Level},
+        metrics::{KubeletMetrics, ProbeLabels},
+    },
+};
+
+/// The result of a probe that has reached its success or failure threshold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ProbeResult {
+    pub(crate) id: ContainerId,
+    pub(crate) kind: ProbeType,
+    pub(crate) success: bool,
+}
+
+/// The probe tasks of one container. Dropping this value aborts them.
+#[derive(Debug)]
+pub(crate) struct ProbeTasks {
+    /// The startup or liveness probe, whose failure kills the container.
+    startup_or_liveness: JoinSet<()>,
+    _readiness: JoinSet<()>,
+}
+
+/// The state shared by all probes of a container.
+#[derive(Clone)]
+pub(crate) struct Prober {
+    pub(crate) target: ProbeTarget,
+    /// How long the container has been running, which counts towards a probe's initial delay.
+    pub(crate) container_age: Duration,
+    /// The container's object reference, for events.
+    pub(crate) object_ref: ObjectReference,
+    pub(crate) events: KubeletEventRecorder,
+    pub(crate) metrics: KubeletMetrics,
+    pub(crate) results: mpsc::Sender<ProbeResult>,
+    /// How long a probe may fail without an Event, unless the failure restarts the container.
+    pub(crate) quiet_period: Duration,
+}
+
+impl ProbeTasks {
+    /// Starts the container's startup probe, if it has one.
+    pub(crate) fn startup(prober: Prober, jitter: f64) -> Self {
+        let mut startup_or_liveness = JoinSet::new();
+        if let Some(probe) = prober.target.container.startup_probe.clone() {
+            startup_or_liveness.spawn(prober.run(probe, ProbeType::Startup, jitter));
+        }
+        Self { startup_or_liveness, _readiness: JoinSet::new() }
+    }
+
+    /// Starts the liveness and readiness probes of a container that has started. `jitter`, in 0..1, delays
+    /// the first attempt by that share of the period, so that probes do not all run at once after a kubelet
+    /// restart.
+    pub(crate) fn liveness_and_readiness(prober: Prober, jitter: f64) -> Self {
+        let mut startup_or_liveness = JoinSet::new();
+        let mut readiness = JoinSet::new();
+        let container = prober.target.container.clone();
+        if let Some(probe) = container.liveness_probe.clone() {
+            startup_or_liveness.spawn(prober.clone().run(probe, ProbeType::Liveness, jitter));
+        }
+        if let Some(probe) = container.readiness_probe.clone() {
+            readiness.spawn(prober.run(probe, ProbeType::Readiness, jitter));
+        }
+        Self { startup_or_liveness, _readiness: readiness }
+    }
+
+    /// Aborts all probes except the readiness probe.
+    pub(crate) fn stop_all_but_readiness(&mut self) {
+        self.startup_or_liveness.abort_all();
+    }
+}
+
+fn seconds(n: Option<i32>, default: i32) -> Duration {
+    Duration::from_secs(u64::try_from(n.unwrap_or(default)).unwrap_or_default())
+}
+
+impl Prober {
+    fn metric_labels(&self, kind: ProbeType) -> ProbeLabels {
+        let ObjectReference { namespace, name, uid, .. } = self.object_ref.clone();
+        let [namespace, pod, uid] = [namespace, name, uid].map(Option::unwrap_or_default);
+        ProbeLabels {
+            namespace,
+            pod,
+            uid,
+            container: self.target.container.name.clone(),
+            kind: kind.as_str(),
+        }
+    }
+
+    fn warn(&self, kind: ProbeType, reason: &'static str, detail: &str) {
+        let message = format!("{} probe {detail}", kind.as_str());
+        self.events.send(self.object_ref.clone(), Level::Warning, reason, message);
+    }
+
+    async fn run(self, probe: Probe, kind: ProbeType, jitter: f64) {
+        let period = seconds(probe.period_seconds, 10).max(Duration::from_secs(1));
+        let initial_delay = seconds(probe.initial_delay_seconds, 0).saturating_sub(self.container_age);
+        tokio::time::sleep(initial_delay + period.mul_f64(jitter.clamp(0.0, 1.0))).await;
+        let mut ticks = tokio::time::interval(period);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut counter = ProbeThresholdCounter::new(
+            probe.success_threshold.unwrap_or(1),
+            probe.failure_threshold.unwrap_or(3),
+        );
+        let mut is_first = true;
+        let labels = self.metric_labels(kind);
+        let mut failing_since = None::<tokio::time::Instant>;
+        loop {
+            ticks.tick().await;
+            let start = tokio::time::Instant::now();
+            let result = match self.target.probe(&probe).await {
+                Ok(ProbeOutcome::NotRunning) => continue,
+                Ok(result) => result,
+                Err(error) => {
+                    self.warn(kind, "Unhealthy", &format!("errored and resulted in unknown state: {error}"));
+                    continue;
+                }
+            };
+            let has_failed = matches!(result, ProbeOutcome::Failure(_));
+
+            // The first attempt usually runs before the process listens, sooner than upstream's. Readiness is
+            // retried early, and the container still gets `failureThreshold` whole periods before it is killed.
+            if std::mem::take(&mut is_first) && has_failed {
+                if kind == ProbeType::Readiness {
+                    ticks.reset_after(Duration::from_secs(1));
+                } else if initial_delay.is_zero() && self.container_age < period {
+                    continue;
+                }
+            }
+
+            self.metrics.record_probe(&labels, !has_failed, start.elapsed());
+            let outcome = counter.record(!has_failed);
+            failing_since = has_failed.then(|| failing_since.unwrap_or(start));
+            let is_quiet = failing_since.is_some_and(|since| since.elapsed() < self.quiet_period)
+                && (kind == ProbeType::Readiness || outcome != Some(false));
+            match result {
+                ProbeOutcome::Warning(text) => self.warn(kind, "ProbeWarning", &format!("warning: {text}")),
+                ProbeOutcome::Failure(text) if !is_quiet => {
+                    self.warn(kind, "Unhealthy", &format!("failed: {text}"))
+                }
+                _ => {}
+            }
+
+            let Some(success) = outcome else { continue };
+            let probe_result = ProbeResult { id: self.target.id.clone(), kind, success };
+            // A startup result or a liveness failure is final: the container has either started or will be killed.
+            let is_last = kind == ProbeType::Startup || (kind == ProbeType::Liveness && !success);
+            if self.results.send(probe_result).await.is_err() || is_last {
+                return;
+            }
+        }
+    }
+}

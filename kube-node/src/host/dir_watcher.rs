@@ -1,0 +1,41 @@
+//! Watches a directory with inotify.
+
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+use kube_node_host::sys::{InotifyEvents, inotify};
+use tokio::io::unix::AsyncFd;
+
+use crate::{Error, Result};
+
+/// Signals when a file may have changed. It watches the file's directory with inotify, and so also detects
+/// rotation.
+pub(crate) struct DirWatcher {
+    events: AsyncFd<OwnedFd>,
+}
+
+impl DirWatcher {
+    pub(crate) fn for_file(path: &Path) -> Result<Self> {
+        Self::for_dir(path.parent().unwrap_or(path), InotifyEvents::Writes)
+    }
+
+    /// Watches a directory for these kinds of events.
+    #[expect(deprecated, reason = "an owned descriptor upholds what the unsafe successor asks for")]
+    pub(crate) fn for_dir(dir: &Path, kinds: InotifyEvents) -> Result<Self> {
+        let watch = || AsyncFd::new(inotify(dir, kinds)?);
+        let events = watch().map_err(Error::io(format!("watch {}", dir.display())))?;
+        Ok(Self { events })
+    }
+
+    /// Waits until the directory has changed since the previous call.
+    pub(crate) async fn changed(&mut self) -> Result<()> {
+        let wait = async {
+            let mut ready = self.events.readable().await?;
+            // Drain the events without parsing them, because the caller rereads the file anyway.
+            let mut events = [0_u8; 4096];
+            while ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut events)?)).is_ok() {}
+            Ok(())
+        };
+        wait.await.map_err(Error::io("watch a log"))
+    }
+}

@@ -1,0 +1,93 @@
+//! What a pod worker remembers between syncs, beside the pod and the runtime's state.
+//!
+//! Each part owns one concern and changes through its own methods. The plan and the status only read them.
+
+mod containers;
+mod operations;
+mod probes;
+mod resize;
+mod sandbox;
+#[cfg(test)]
+mod tests;
+mod volumes;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::ResourceStatus;
+use vecmap::VecMap;
+
+use super::{status::NewerStatusFields, termination::PodTermination};
+use crate::seam::{ContainerId, ContainerUser};
+
+pub(crate) use containers::{ContainerHistory, StopCause};
+pub(crate) use operations::{Operations, PodOperationKey};
+pub(crate) use probes::{ContainerProbeState, ProbeResults, ProbeType};
+pub(crate) use resize::{ResizeEvent, ResizeState};
+pub(crate) use sandbox::SandboxHistory;
+pub(crate) use volumes::VolumeState;
+
+/// The state that a pod worker keeps between syncs.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PodWorkerState {
+    /// When the pod worker started.
+    pub(crate) started_at: Option<Timestamp>,
+    /// Whether the runtime has listed the pod's containers, so that a missing one is known to be gone.
+    pub(crate) has_observed: bool,
+    pub(crate) operations: Operations,
+    pub(crate) volumes: VolumeState,
+    pub(crate) sandbox: SandboxHistory,
+    pub(crate) containers: ContainerHistory,
+    pub(crate) probes: ProbeResults,
+    pub(crate) resize: ResizeState,
+    pub(crate) details: StatusDetails,
+    /// Set if the kubelet is terminating this pod permanently.
+    pub(crate) termination: Option<PodTermination>,
+    /// When `termination` was set.
+    pub(crate) terminating_since: Option<Timestamp>,
+    /// Whether the pod is being stopped, in which case container exits do not trigger `RestartAllContainers`.
+    pub(crate) is_stopping: bool,
+}
+
+/// The facts that only go into the pod's status.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct StatusDetails {
+    /// The user that each container runs as, if the runtime reports it.
+    pub(crate) users: VecMap<ContainerId, Option<ContainerUser>>,
+    /// Whether the runtime supports recursive read-only mounts. Queried only for a pod that uses `IfPossible`.
+    pub(crate) supports_recursive_read_only: Option<bool>,
+    /// The health of each container's devices.
+    pub(crate) device_health: Vec<(String, Vec<ResourceStatus>)>,
+    /// The status fields that the API server drops, which would otherwise be resent forever.
+    pub(crate) dropped_fields: NewerStatusFields,
+}
+
+impl PodWorkerState {
+    /// Terminates the pod permanently. A pod that is already terminating keeps its first reason and gets the
+    /// shorter grace period. `pod_grace` is its `terminationGracePeriodSeconds`.
+    pub(crate) fn terminate(&mut self, termination: PodTermination, pod_grace: i64, now: Timestamp) {
+        let (Some(existing), Some(since)) = (&mut self.termination, self.terminating_since) else {
+            self.termination = Some(termination);
+            self.terminating_since = Some(now);
+            return;
+        };
+
+        if let Some(grace) = termination.grace {
+            let requested = now.duration_since(since).as_secs().saturating_add(grace);
+            existing.grace = Some(existing.grace.unwrap_or(pod_grace).min(requested));
+        }
+    }
+
+    /// Drops the state of containers that no longer exist.
+    pub(crate) fn retain_containers(&mut self, exists: impl Fn(&ContainerId) -> bool) {
+        self.containers.retain(&exists);
+        self.resize.applied.retain(|id, _| exists(id));
+        self.details.users.retain(|id, _| exists(id));
+    }
+
+    /// Ends all retry delays. A jump of the wall clock backwards would otherwise extend them by its length.
+    pub(crate) fn end_retry_delays(&mut self, now: Timestamp) {
+        self.operations.end_all_delays();
+        self.sandbox.retry_at = None;
+        self.volumes.retry_at = self.volumes.retry_at.map(|_| now);
+        self.containers.start_failures.values_mut().for_each(|failure| failure.retry_at = now);
+    }
+}

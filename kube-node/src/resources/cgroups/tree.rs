@@ -1,0 +1,112 @@
+//! Accesses the host's cgroups through the cgroupfs or systemd driver.
+
+use std::{io, path::Path, sync::Arc};
+
+use kube_node_host::cgroup::CgroupHierarchies;
+use kube_node_host::cgroup::resources::limits;
+
+use super::KUBEPODS;
+use crate::{
+    Config, Error, Result,
+    host::blocking::blocking,
+    seam::{CgroupDriver, Resources},
+};
+
+/// Creates, updates and removes cgroups. Names are given in cgroupfs form, such as
+/// `/kubepods/burstable/pod<uid>`, for both drivers.
+#[derive(Debug, Clone)]
+pub(crate) struct CgroupTree {
+    hierarchies: Arc<CgroupHierarchies>,
+    driver: CgroupDriver,
+}
+
+impl CgroupTree {
+    /// Returns `None` if this process cannot manage cgroups: it is not root, or the driver is `systemd` and
+    /// the host does not run systemd.
+    pub(crate) fn open(driver: CgroupDriver) -> Option<Self> {
+        let has_driver = driver == CgroupDriver::Cgroupfs || Path::new("/run/systemd/system").is_dir();
+        let hierarchies =
+            (has_driver && rustix::process::geteuid().is_root()).then(CgroupHierarchies::detect)?.ok()?;
+        Some(Self { hierarchies: Arc::new(hierarchies), driver })
+    }
+
+    /// Creates a cgroup if it is missing, and applies these resources unless they are already set.
+    pub(crate) async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
+        let desired = limits(resources);
+        let to_apply = limits(resources);
+        if self
+            .with_cgroup(group, move |all, name| Ok(all.exists(name) && all.has_limits(name, &desired)))
+            .await?
+        {
+            return Ok(());
+        }
+        // systemd rewrites a slice's settings on every reload, so it must be told about them. It applies them
+        // asynchronously, so they are also written directly.
+        #[cfg(feature = "logind")]
+        if self.driver == CgroupDriver::Systemd {
+            super::systemd::configure(&self.driver.parent(group), resources, self.hierarchies.is_unified())
+                .await?;
+        }
+        self.with_cgroup(group, move |all, name| {
+            all.create(name).and_then(|()| all.apply_limits(name, &to_apply))
+        })
+        .await
+    }
+
+    /// Returns whether the cgroup exists.
+    pub(crate) async fn exists(&self, group: &str) -> bool {
+        self.with_cgroup(group, |all, name| Ok(all.exists(name))).await.unwrap_or_default()
+    }
+
+    /// Removes a cgroup. The kernel refuses while the cgroup has processes.
+    pub(crate) async fn remove(&self, group: &str) -> Result<()> {
+        #[cfg(feature = "logind")]
+        if self.driver == CgroupDriver::Systemd {
+            super::systemd::stop(&self.driver.parent(group)).await?;
+        }
+        self.with_cgroup(group, |all, name| all.remove(name)).await
+    }
+
+    /// Keeps the containers in a cgroup from swapping if its limits do not already do so.
+    pub(crate) async fn avoid_swap(&self, group: &str) -> Result<()> {
+        self.with_cgroup(group, |all, name| all.disable_swappiness(name)).await
+    }
+
+    /// Sums the CPU shares of the child cgroups of `group` that have processes and are not in `own`.
+    pub(crate) async fn foreign_shares(&self, group: &str, own: &[String]) -> Result<u64> {
+        let own: Vec<String> = own.iter().map(|group| self.driver.parent(group)).collect();
+        self.with_cgroup(group, move |all, name| {
+            let inner = all.children(name).into_iter().map(|inner| format!("{name}/{inner}"));
+            let foreign = inner.filter(|inner| !own.contains(inner) && !all.procs(inner).is_empty());
+            Ok(foreign.filter_map(|inner| all.shares(&inner)).sum())
+        })
+        .await
+    }
+
+    async fn with_cgroup<T: Send + 'static>(
+        &self,
+        group: &str,
+        work: impl FnOnce(&CgroupHierarchies, &str) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let hierarchies = Arc::clone(&self.hierarchies);
+        let name = self.driver.parent(group);
+        blocking(move || work(&hierarchies, &name).map_err(Error::io(format!("cgroup {name}")))).await
+    }
+}
+
+/// Returns the name under which a cgroup exists on this host, for either driver, or `None` if it does not exist.
+pub(crate) fn find_cgroup(hierarchies: &CgroupHierarchies, group: &str) -> Option<String> {
+    let names = [CgroupDriver::Cgroupfs, CgroupDriver::Systemd].map(|driver| driver.parent(group));
+    let mut existing = names.into_iter().filter(|name| hierarchies.exists(name));
+    let first = existing.next()?;
+    let second = existing.next();
+    // The other driver's cgroup may be a leftover, so prefer the one that has processes.
+    second.filter(|_| hierarchies.procs(&first).is_empty()).or(Some(first))
+}
+
+/// Returns how many more bytes of memory all pods together may use, if memory is reserved. Does blocking I/O.
+pub(crate) fn pods_memory_available(config: &Config) -> Option<u64> {
+    let hierarchies = (config.reserved.memory_bytes > 0).then(CgroupHierarchies::detect)?.ok()?;
+    let usage = hierarchies.usage(&find_cgroup(&hierarchies, &config.cgroup_path(KUBEPODS))?);
+    Some(usage.limit?.saturating_sub(usage.working_set))
+}

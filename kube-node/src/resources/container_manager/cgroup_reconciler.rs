@@ -1,0 +1,191 @@
+//! Reconciles the node allocatable, QoS and pod cgroups.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::ContainerManager;
+use crate::{
+    Capacity, PodFilesMode, Result,
+    host::availability::pid_availability,
+    pod::{
+        resize::is_resize_settled,
+        resources::{QosClass, cgroup_parent, pod_cgroup_path},
+    },
+    resources::cgroups::{
+        CgroupTree, MemoryRequests,
+        plan::{self, BEST_EFFORT, BURSTABLE, KUBEPODS},
+    },
+    seam::Resources,
+    state::{events::Level, metrics::KubeletMetric, pod_table::PodTable},
+};
+
+/// The minimum interval between CPU weight updates, because pods arrive in bursts.
+const WEIGHT_UPDATE_INTERVAL: Duration = Duration::from_millis(100);
+
+struct CgroupReconciler<'a> {
+    manager: &'a ContainerManager,
+    table: &'a PodTable,
+    tree: CgroupTree,
+    /// The host's real capacity, regardless of the capacity that the node is configured to report.
+    capacity: Capacity,
+}
+
+/// Reconciles all cgroups every [`Config::relist`](crate::Config::relist), and CPU weights and protected
+/// memory whenever pods change. Returns only if pods do not run in this host's cgroups.
+pub(crate) async fn run_cgroup_reconciler(manager: &ContainerManager, table: &PodTable, capacity: Capacity) {
+    let Some(tree) = open_cgroup_tree(manager).await else { return };
+    set_oom_score_adj(manager.config.oom_score_adj);
+    let reconciler = CgroupReconciler { manager, table, tree, capacity };
+    let mut last_outcome = None;
+    loop {
+        let outcome = reconciler.reconcile_node_cgroups().await.map_err(|error| error.to_string());
+        if last_outcome.as_ref() != Some(&outcome) {
+            record_enforcement(manager, last_outcome.insert(outcome));
+        }
+        reconciler.reconcile_pod_cgroups().await;
+        reconciler.update_weights_until(Instant::now() + manager.config.relist).await;
+    }
+}
+
+/// Records the outcome of applying the node allocatable limits as an event.
+fn record_enforcement(manager: &ContainerManager, outcome: &Result<(), String>) {
+    let (level, reason, message) = match outcome {
+        Ok(()) => (
+            Level::Normal,
+            "NodeAllocatableEnforced",
+            "Updated Node Allocatable limit across pods".to_owned(),
+        ),
+        Err(error) => {
+            tracing::warn!(error, "failed to update the node's cgroups");
+            let message = format!("Failed to update Node Allocatable Limits: {error}");
+            (Level::Warning, "FailedNodeAllocatableEnforcement", message)
+        }
+    };
+    manager.events.node(&manager.config.node_name, level, reason, message);
+}
+
+async fn open_cgroup_tree(manager: &ContainerManager) -> Option<CgroupTree> {
+    if manager.config.files == PodFilesMode::Skip {
+        return None;
+    }
+    loop {
+        match manager.runtime.isolation("").await {
+            Ok(isolation) => return CgroupTree::open(isolation.cgroups?),
+            Err(error) => tracing::debug!(%error, "waiting for the runtime's cgroup driver"),
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Sets this process's `oom_score_adj`, so that the OOM killer picks it last.
+fn set_oom_score_adj(score: Option<i32>) {
+    if let Some(Err(error)) = score.map(|score| std::fs::write("/proc/self/oom_score_adj", score.to_string()))
+    {
+        // Lowering the score needs `CAP_SYS_RESOURCE`, which a containerized node may lack.
+        tracing::debug!(%error, "failed to set the kubelet's OOM score");
+    }
+}
+
+impl CgroupReconciler<'_> {
+    async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
+        let started = Instant::now();
+        let ensured = self.tree.ensure(group, resources).await;
+        self.manager.metrics.observe(KubeletMetric::CgroupManager, "update", started.elapsed());
+        ensured
+    }
+
+    async fn reconcile_node_cgroups(&self) -> Result<()> {
+        let config = &self.manager.config;
+        let requests = self.protected_memory();
+        // Set the QoS weights even if the kernel rejects the node allocatable limits.
+        let limited = self.update_kubepods(requests).await;
+        self.ensure(&config.cgroup_path(BEST_EFFORT), &plan::qos_resources(0, 0)).await?;
+        self.update_burstable(&self.burstable_pods(), requests).await?;
+        for group in [KUBEPODS, BURSTABLE, BEST_EFFORT] {
+            self.tree.avoid_swap(&config.cgroup_path(group)).await?;
+        }
+        limited
+    }
+
+    async fn update_kubepods(&self, requests: MemoryRequests) -> Result<()> {
+        let config = &self.manager.config;
+        let limits = plan::kubepods_resources(config, self.capacity, pid_availability().capacity);
+        let unified = requests.kubepods_settings(&config.resource_policies);
+        self.ensure(&config.cgroup_path(KUBEPODS), &Resources { unified, ..limits }).await
+    }
+
+    fn protected_memory(&self) -> MemoryRequests {
+        let requested = |class| {
+            let pods = self.table.matching(|pod| pod.qos == class && !pod.is_terminal);
+            pods.iter().map(|pod| pod.summary().memory_bytes).fold(0, i64::saturating_add)
+        };
+        let all = MemoryRequests {
+            guaranteed: requested(QosClass::Guaranteed),
+            burstable: requested(QosClass::Burstable),
+        };
+        all.protected(&self.manager.config.resource_policies)
+    }
+
+    /// Returns the cgroups of the node's Burstable pods and their total allocated CPU in millicores.
+    fn burstable_pods(&self) -> (Vec<String>, i64) {
+        let pods = self.table.matching(|pod| pod.qos == QosClass::Burstable && !pod.is_terminal);
+        let groups = pods.iter().map(|pod| {
+            self.manager.config.cgroup_path(&pod_cgroup_path(&pod.summary().pod_ref.uid, QosClass::Burstable))
+        });
+        (
+            groups.collect(),
+            pods.iter().map(|pod| pod.summary().allocated_cpu_millis).fold(0, i64::saturating_add),
+        )
+    }
+
+    /// Updates the Burstable cgroup. Other clusters on this host share it, so their pods count towards the CPU
+    /// weight too, and all kubelets write the same one.
+    async fn update_burstable(
+        &self,
+        (own, cpu_millis): &(Vec<String>, i64),
+        requests: MemoryRequests,
+    ) -> Result<()> {
+        let group = self.manager.config.cgroup_path(BURSTABLE);
+        let foreign = self.tree.foreign_shares(&group, own).await?;
+        let unified = requests.burstable_settings();
+        self.ensure(&group, &Resources { unified, ..plan::qos_resources(*cpu_millis, foreign) }).await
+    }
+
+    async fn update_weights_until(&self, deadline: Instant) {
+        let mut applied = None;
+        let mut protected = None;
+        while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
+            let pods = self.burstable_pods();
+            let requests = self.protected_memory();
+            // Ignore errors, since the next full cgroup reconciliation reports them.
+            if protected != Some(requests) && self.update_kubepods(requests).await.is_ok() {
+                applied = None;
+                protected = Some(requests);
+            }
+            if applied.as_ref() != Some(&pods) && self.update_burstable(&pods, requests).await.is_ok() {
+                applied = Some(pods);
+            }
+            sleep(WEIGHT_UPDATE_INTERVAL).await;
+        }
+    }
+
+    async fn reconcile_pod_cgroups(&self) {
+        for stored in self.table.matching(|pod| !pod.is_terminal) {
+            // Skip the pod instead of waiting while a resize is in progress, because its worker manages the
+            // cgroup then.
+            let Ok(_guard) = self.manager.cgroup_lock.try_write() else { continue };
+            let Some(pod) =
+                self.table.get(&stored.summary().pod_ref.uid).filter(|pod| is_resize_settled(pod))
+            else {
+                continue;
+            };
+            let group = self.manager.config.cgroup_path(&cgroup_parent(&pod));
+            if self.tree.exists(&group).await
+                && let Err(error) = self.ensure(&group, &self.manager.pod_resources(&pod)).await
+            {
+                tracing::warn!(pod = %stored.summary().pod_ref, %error, "failed to reconcile the pod's cgroup");
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The container manager, which applies the node's resource policies to pods, like upstream's `cm` package.
+
+mod assignment;
+mod cgroup_reconciler;
+mod cpusets;
+mod limits;
+
+use std::sync::Arc;
+
+use super::{devices::DeviceManager, resource_managers::ResourceManager};
+use crate::{
+    config::{Capacity, Config},
+    seam::Runtime,
+    state::{
+        events::KubeletEventRecorder, metrics::KubeletMetrics, termination_stages::PodTerminationTracker,
+    },
+};
+
+pub(crate) use cgroup_reconciler::run_cgroup_reconciler;
+pub(crate) use limits::check_runtime_support;
+
+/// Assigns CPUs, memory and devices to pods, computes their cgroup settings, and keeps those applied.
+pub(crate) struct ContainerManager {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) events: KubeletEventRecorder,
+    pub(crate) metrics: KubeletMetrics,
+    pub(crate) stages: PodTerminationTracker,
+    pub(crate) devices: Arc<DeviceManager>,
+    pub(crate) resource_manager: Arc<ResourceManager>,
+    /// The capacity that the node reports.
+    pub(crate) capacity: Capacity,
+    /// Pod workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it
+    /// exclusively.
+    pub(crate) cgroup_lock: tokio::sync::RwLock<()>,
+}

@@ -1,0 +1,119 @@
+//! A machine's topology with the policies and reservations that apply to it. Does no I/O.
+
+use super::cpu;
+use super::memory::MemoryBlock;
+use crate::{
+    Capacity, Config, Error, ResourcePolicies, Result,
+    host::{
+        cpu_set::{CpuSet, format_list},
+        topology::{MEMORY, Topology},
+    },
+};
+
+/// Every combination of NUMA nodes is considered for a pod, which takes too long with more.
+const MAX_NUMA_NODES: usize = 16;
+
+#[derive(Debug, Clone)]
+pub(super) struct Layout {
+    pub(super) policies: ResourcePolicies,
+    pub(super) topology: Topology,
+    pub(super) reserved_cpus: CpuSet,
+}
+
+impl Layout {
+    /// Fails with `Invalid` if the configuration does not suit the machine.
+    pub(super) fn new(config: &Config, topology: Topology) -> Result<Self> {
+        let policies = config.resource_policies.clone();
+        let reserved_cpus = reserved_cpus(config, &topology).map_err(Error::Invalid)?;
+        check_node_count(&policies, &topology).map_err(Error::Invalid)?;
+        if policies.pins_memory() {
+            check_reserved_memory(config, &topology).map_err(Error::Invalid)?;
+        }
+        Ok(Self { policies, topology, reserved_cpus })
+    }
+
+    /// Returns the CPUs that containers can get exclusively.
+    pub(super) fn allocatable_cpus(&self) -> CpuSet {
+        match self.policies.pins_cpus() {
+            true => &self.topology.all_cpus() - &self.reserved_cpus,
+            false => CpuSet::new(),
+        }
+    }
+
+    /// Returns the CPUs of the containers that have none of their own. An empty cpuset would mean all CPUs, so
+    /// even a strict reservation yields once every other CPU is exclusive.
+    pub(super) fn shared_pool(&self, exclusive: &CpuSet) -> CpuSet {
+        let unassigned = &self.allocatable_cpus() - exclusive;
+        match self.policies.strict_cpu_reservation && !unassigned.is_empty() {
+            true => unassigned,
+            false => &unassigned | &self.reserved_cpus,
+        }
+    }
+
+    /// Returns the memory and huge pages of each NUMA node that containers can get.
+    pub(super) fn allocatable_memory(&self) -> Vec<MemoryBlock> {
+        let nodes = self.topology.nodes.iter().filter(|_| self.policies.pins_memory());
+        let blocks = nodes.map(|(id, node)| {
+            let mut amounts = node.memory.clone();
+            let reserved = self.policies.reserved_memory.get(id);
+            if let Some((bytes, reserved)) = amounts.get_mut(MEMORY).zip(reserved) {
+                *bytes = bytes.saturating_sub(*reserved).max(0);
+            }
+            MemoryBlock { nodes: [*id].into_iter().collect(), amounts }
+        });
+        blocks.collect()
+    }
+}
+
+fn reserved_cpus(config: &Config, topology: &Topology) -> Result<CpuSet, String> {
+    let policies = &config.resource_policies;
+    let all = topology.all_cpus();
+    let online = format_list(&all);
+    if !policies.reserved_cpus.is_subset(&all) {
+        let listed = format_list(&policies.reserved_cpus);
+        return Err(format!("reservedSystemCPUs: {listed} is not a subset of the online CPUs {online}"));
+    }
+    if !policies.reserved_cpus.is_empty() || !policies.pins_cpus() {
+        return Ok(policies.reserved_cpus.clone());
+    }
+    let count = config.reserved.cpu_millis.unsigned_abs().div_ceil(1000) as usize;
+    let reserved = Some(cpu::pick(topology, policies, &all, count)).filter(|cpus| cpus.len() == count);
+    reserved.ok_or_else(|| format!("cpuManagerPolicy: cannot reserve {count} of the online CPUs {online}"))
+}
+
+fn check_node_count(policies: &ResourcePolicies, topology: &Topology) -> Result<(), String> {
+    let count = topology.nodes.len();
+    if (policies.aligns() || policies.pins_memory()) && count > MAX_NUMA_NODES {
+        return Err(format!(
+            "the machine has {count} NUMA nodes, and the memory and topology managers support {MAX_NUMA_NODES}"
+        ));
+    }
+    match policies.aligns() && count > policies.max_numa_nodes {
+        true => {
+            Err(format!("topologyManagerPolicy: {count} NUMA nodes need max-allowable-numa-nodes={count}"))
+        }
+        false => Ok(()),
+    }
+}
+
+/// Checks that the NUMA nodes keep back what the node's allocatable memory does, so that the scheduler and the
+/// memory manager agree on what fits.
+fn check_reserved_memory(config: &Config, topology: &Topology) -> Result<(), String> {
+    let by_node = &config.resource_policies.reserved_memory;
+    for (id, bytes) in by_node {
+        let node =
+            topology.nodes.get(id).ok_or_else(|| format!("reservedMemory: there is no NUMA node {id}"))?;
+        if !(0..=node.memory.get(MEMORY).copied().unwrap_or(0)).contains(bytes) {
+            return Err(format!("reservedMemory: NUMA node {id} does not have {bytes} bytes"));
+        }
+    }
+    let memory_bytes = topology.nodes.values().flat_map(|node| node.memory.values()).sum();
+    let threshold = config.eviction_hard.reserved_capacity(Capacity { memory_bytes, ..Capacity::default() });
+    let expected = config.reserved.memory_bytes.saturating_add(threshold.memory_bytes);
+    match by_node.values().sum::<i64>() {
+        total if total == expected => Ok(()),
+        total => Err(format!(
+            "reservedMemory: its total of {total} bytes must equal the {expected} of systemReserved, kubeReserved and evictionHard"
+        )),
+    }
+}

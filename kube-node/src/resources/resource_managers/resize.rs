@@ -1,0 +1,45 @@
+//! The in-place resizes that a node's resource policies rule out. Does no I/O.
+
+use k8s_openapi::api::core::v1::{Container, Pod};
+
+use crate::{
+    ResourcePolicies,
+    pod::{
+        resize::{CpuMemoryResources, PendingResize, PendingResizeReason},
+        resources::{QosClass, qos_class},
+        spec::containers,
+    },
+    resources::cgroups::may_swap,
+};
+
+/// Returns why a pod can never go from its `allocated` to its `desired` resources on this node.
+pub(crate) fn infeasible_resize(
+    policies: &ResourcePolicies,
+    desired: &Pod,
+    allocated: &Pod,
+) -> Option<PendingResize> {
+    let is_guaranteed = qos_class(desired) == QosClass::Guaranteed;
+    let mut pairs = containers(desired).into_iter().zip(containers(allocated));
+    let message = pairs.find_map(|(new, old)| {
+        let [to, from] =
+            [&new, &old].map(|one| CpuMemoryResources::from_requirements(one.spec.resources.as_ref()));
+        let changes_cpu = to.cpu[0] != from.cpu[0];
+        let changes_memory = to.memory[0] != from.memory[0];
+        let swaps = may_swap(policies, desired, &new.spec) || may_swap(policies, allocated, &old.spec);
+        if changes_memory && swaps && !restarts_for_memory(&old.spec) {
+            Some("In-place resize of containers with swap is not supported.")
+        } else if is_guaranteed && changes_cpu && policies.pins_cpus() {
+            Some("Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"")
+        } else if is_guaranteed && changes_memory && policies.pins_memory() {
+            Some("Resize is infeasible for Guaranteed Pods alongside Memory Manager policy \"Static\"")
+        } else {
+            None
+        }
+    })?;
+    Some(PendingResize { reason: PendingResizeReason::Infeasible, message: message.to_owned() })
+}
+
+fn restarts_for_memory(container: &Container) -> bool {
+    let mut policies = container.resize_policy.iter().flatten();
+    policies.any(|policy| policy.resource_name == "memory" && policy.restart_policy == "RestartContainer")
+}

@@ -1,0 +1,47 @@
+//! The termination progress of pods, for the components that wait for them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tokio::sync::watch;
+
+/// How far a pod's termination has progressed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PodTerminationStage {
+    /// Some part of the pod is running or may still start.
+    Running,
+    /// Nothing of the pod is running, and nothing will start again.
+    Terminated,
+    /// The pod is terminated, its volumes are unmounted, and its final status is reported.
+    Settled,
+}
+
+/// The termination stages of all pods that have a worker, by UID. Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PodTerminationTracker(Arc<watch::Sender<BTreeMap<String, PodTerminationStage>>>);
+
+impl PodTerminationTracker {
+    /// Returns whether any part of the pod is running or may still start.
+    pub(crate) fn is_running(&self, uid: &str) -> bool {
+        self.0.borrow().get(uid) == Some(&PodTerminationStage::Running)
+    }
+
+    pub(crate) fn is_settled(&self, uid: &str) -> bool {
+        self.0.borrow().get(uid) == Some(&PodTerminationStage::Settled)
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, PodTerminationStage>> {
+        self.0.subscribe()
+    }
+
+    pub(crate) fn set(&self, uid: &str, stage: PodTerminationStage) {
+        self.0.send_if_modified(|stages| match stages.get_mut(uid) {
+            Some(current) => std::mem::replace(current, stage) != stage,
+            None => stages.insert(uid.to_owned(), stage).is_none(),
+        });
+    }
+
+    /// Removes a pod whose worker has exited.
+    pub(crate) fn remove(&self, uid: &str) {
+        self.0.send_if_modified(|stages| stages.remove(uid).is_some());
+    }
+}

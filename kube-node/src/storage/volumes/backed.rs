@@ -1,0 +1,328 @@
+//! Volumes backed by storage outside the pod: PersistentVolumes of any source, NFS exports, and inline CSI volumes.
+
+use std::{
+    os::unix::fs::FileTypeExt,
+    path::{Path, PathBuf},
+};
+
+use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume};
+
+use super::MountError;
+use super::claim::{BoundClaim, claim_name, get_bound_claim};
+use super::filesystem::{self, with_option};
+use super::fs_group::{FsGroup, warn_while_slow};
+use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
+use super::{PodDirs, dir_names, host};
+use crate::{
+    Error, Result,
+    host::{
+        blocking::{self, blocking},
+        files::make_private,
+    },
+    state::events::{KubeletEventRecorder, Level},
+};
+
+/// The context for setting up one volume for one pod: the pod, its directories, and the read-only and
+/// `fsGroup` settings.
+pub(super) struct VolumeSetupContext<'a> {
+    pub(super) pod: &'a Pod,
+    /// The volume's name in the pod spec.
+    pub(super) name: &'a str,
+    pub(super) dirs: &'a PodDirs,
+    /// The name of the volume's directory, if it is named after its PV.
+    pv_dir_name: Option<String>,
+    pub(super) read_only: bool,
+    /// Whether none of the pod's containers has started yet.
+    is_new: bool,
+    /// The pod's `fsGroup`, but only until the first container starts, so that ownership changes made by
+    /// containers are preserved.
+    group: Option<FsGroup>,
+    events: Option<&'a KubeletEventRecorder>,
+}
+
+impl VolumeSetupContext<'_> {
+    /// Returns the `fsGroup` to apply to the volume's files, or `None` if the volume is read-only.
+    pub(super) fn group(&self) -> Option<FsGroup> {
+        self.group.filter(|_| !self.read_only)
+    }
+
+    /// Runs blocking work that applies [`Self::group`], and records events if it keeps the pod waiting.
+    pub(super) async fn change_ownership(
+        &self,
+        work: impl FnOnce() -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let warn = |message| {
+            if let Some(events) = self.events.filter(|_| self.group().is_some()) {
+                events.pod(self.pod, None, Level::Warning, "VolumePermissionChangeInProgress", message);
+            }
+        };
+        warn_while_slow(self.name, blocking(work), warn).await
+    }
+
+    /// Returns the volume's directory under the pod's.
+    pub(super) fn dir(&self, plugin: &str) -> PathBuf {
+        self.dirs.volume(plugin, self.pv_dir_name.as_deref().unwrap_or(self.name))
+    }
+
+    /// Names the volume's directory after its PV, unless the pod has the layout of an earlier release.
+    async fn named_after(self, volume: &Volume, bound: &BoundClaim) -> Result<Self> {
+        let name = dir_names::for_claim(self.pod, volume, &bound.name);
+        let dirs = self.dirs.clone();
+        let volume = volume.name.clone();
+        let record = move || {
+            let is_recorded =
+                dir_names::record(&dirs, &volume, &name).map_err(io("write", &dirs.volume_names()))?;
+            Ok(is_recorded.then_some(name))
+        };
+        Ok(Self { pv_dir_name: blocking(record).await?, ..self })
+    }
+
+    pub(super) fn setup_at(&self, path: PathBuf) -> VolumeSetupResult {
+        VolumeSetupResult::new(
+            path,
+            if self.read_only { VolumeWriteAccess::ReadOnly } else { VolumeWriteAccess::Containers },
+        )
+    }
+
+    /// Makes the volume read-only if its source specifies `readOnly`.
+    pub(super) fn with_read_only(self, read_only: Option<bool>) -> Self {
+        Self { read_only: self.read_only || read_only == Some(true), ..self }
+    }
+}
+
+impl VolumeManager {
+    pub(super) async fn set_up_backed(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        dirs: &PodDirs,
+    ) -> Result<VolumeSetupResult, MountError> {
+        let containers_dir = dirs.containers();
+        let is_new = blocking(move || Ok(!containers_dir.exists())).await?;
+        let pod_volume = VolumeSetupContext {
+            pod,
+            name: &volume.name,
+            dirs,
+            pv_dir_name: None,
+            read_only: false,
+            is_new,
+            group: FsGroup::from_pod(pod).filter(|_| is_new),
+            events: self.events.as_ref(),
+        };
+        match (claim_name(pod, volume), &volume.csi, &volume.nfs) {
+            (Some((claim, read_only)), ..) => {
+                let fetched = get_bound_claim(&self.client, pod, &claim, volume.ephemeral.is_some()).await;
+                let bound = BoundClaim::resolve(dirs, &claim, fetched).await?;
+                bound.check_mode(pod, &volume.name)?;
+                if is_new {
+                    bound.check_usable(&self.client, &self.config.node_name).await?;
+                }
+                self.reserve_exclusive(pod, &bound, dirs).await?;
+                let pod_volume =
+                    pod_volume.with_read_only(Some(read_only)).named_after(volume, &bound).await?;
+                self.set_up_claim(pod_volume, bound).await
+            }
+            (_, Some(source), _) => {
+                self.set_up_inline_csi(pod_volume.with_read_only(source.read_only), source).await
+            }
+            (_, _, Some(source)) => {
+                Ok(mount_nfs(pod_volume.with_read_only(source.read_only), source, &[]).await?)
+            }
+            _ => Err(Error::Unsupported("this kind of volume").into()),
+        }
+    }
+
+    async fn set_up_claim(
+        &self,
+        pod_volume: VolumeSetupContext<'_>,
+        bound: BoundClaim,
+    ) -> Result<VolumeSetupResult, MountError> {
+        let dirs = pod_volume.dirs;
+        let mut setup = self.set_up_persistent(pod_volume, &bound).await?;
+        setup.is_block = bound.is_block();
+        setup.gid = bound.gid;
+        setup.warn_of_read_only_expansion(&bound);
+
+        // Containers need neither the link nor the record, so a full disk must not fail the mount.
+        let name = bound.name.clone();
+        let warn = |error: &Error| tracing::warn!(volume = name, %error, "failed to record a volume");
+        if setup.is_block
+            && let Err(error) = link_device(setup.volume.path.clone(), dirs, &bound).await
+        {
+            warn(&error);
+        }
+
+        let is_first = bound.record(dirs).await.inspect_err(warn).unwrap_or_default();
+        if is_first && setup.is_block {
+            let message = format!("MapVolume.MapPodDevice succeeded for volume {name:?}");
+            setup.events.push((Level::Normal, "SuccessfulMountVolume", message));
+        }
+        Ok(setup)
+    }
+
+    async fn set_up_persistent(
+        &self,
+        pod_volume: VolumeSetupContext<'_>,
+        bound: &BoundClaim,
+    ) -> Result<VolumeSetupResult, MountError> {
+        let spec = &bound.spec;
+        if let Some(source) = &spec.csi {
+            return self.set_up_csi(pod_volume.with_read_only(source.read_only), source, Some(bound)).await;
+        }
+        match (&spec.local, &spec.host_path, &spec.nfs) {
+            (Some(source), ..) => self.set_up_local(pod_volume, source, bound).await,
+            _ if bound.is_block() => {
+                Err(Error::Unsupported("volumeMode Block of this kind of persistent volume").into())
+            }
+            (_, Some(source), _) => {
+                let path = self.set_up_host_path(pod_volume.pod, source).await?;
+                Ok(apply_host_path_options(pod_volume, path, bound).await?)
+            }
+            (_, _, Some(source)) => {
+                Ok(mount_nfs(pod_volume.with_read_only(source.read_only), source, bound.mount_options())
+                    .await?)
+            }
+            _ => Err(Error::Unsupported("this kind of persistent volume").into()),
+        }
+    }
+
+    /// Sets up a `local` PersistentVolume, which is a directory or a block device on the node.
+    async fn set_up_local(
+        &self,
+        pod_volume: VolumeSetupContext<'_>,
+        source: &LocalVolumeSource,
+        bound: &BoundClaim,
+    ) -> Result<VolumeSetupResult, MountError> {
+        let path = PathBuf::from(&source.path);
+        let is_device =
+            blocking::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
+        let setup = match (is_device, bound.is_block()) {
+            (true, true) => pod_volume.setup_at(path.clone()),
+            (true, false) => {
+                self.mount_device(pod_volume, &path, source.fs_type.as_deref().unwrap_or_default(), bound)
+                    .await?
+            }
+            (false, true) => {
+                return Err(MountError::Map(format!(
+                    "MapPodDevice failed for volume {:?} : path {:?} is not a block device",
+                    bound.name, source.path
+                )));
+            }
+            (false, false) => mount_local_dir(pod_volume, path.clone(), bound.mount_options()).await?,
+        };
+        Ok(self.expand_local(bound, is_device.then_some(&path), setup).await)
+    }
+
+    /// Mounts a block device's filesystem, and formats the device first if it is blank. Each pod gets its own
+    /// mount of the same filesystem.
+    async fn mount_device(
+        &self,
+        pod_volume: VolumeSetupContext<'_>,
+        device: &Path,
+        fs_type: &str,
+        bound: &BoundClaim,
+    ) -> Result<VolumeSetupResult> {
+        let target = pod_volume.dir(host::LOCAL_PLUGIN);
+        let _guard = self.device_locks.lock(&device.to_owned()).await;
+        if !filesystem::is_mounted(&target).await? && filesystem::disk_format(device).await?.is_none() {
+            if pod_volume.read_only {
+                return Err(Error::Failed(format!(
+                    "cannot mount unformatted disk {} read-only",
+                    device.display()
+                )));
+            }
+            filesystem::format(device, fs_type).await?;
+        }
+        filesystem::mount(device.as_os_str(), &target, fs_type, bound.mount_options()).await?;
+        if let Some(group) = pod_volume.group() {
+            let target = target.clone();
+            let dirs = pod_volume.dirs.clone();
+            pod_volume.change_ownership(move || host::prepare_local_dir(&target, &dirs, Some(group))).await?;
+        }
+        Ok(pod_volume.setup_at(target).relabelled())
+    }
+}
+
+/// Links a raw block volume into the pod's `volumeDevices` directory, where backup tools look for it.
+async fn link_device(device: PathBuf, dirs: &PodDirs, bound: &BoundClaim) -> Result<()> {
+    let plugin = if bound.spec.csi.is_some() { "csi" } else { host::LOCAL_PLUGIN };
+    let link = dirs.root().join(format!("volumeDevices/kubernetes.io~{plugin}")).join(&bound.name);
+    blocking(move || host::ensure_symlink(&device, &link)).await
+}
+
+/// Honours a `hostPath` PV's mount option `ro`, and warns of the others. They would need a bind mount, which hides
+/// the mounts below the path.
+async fn apply_host_path_options(
+    pod_volume: VolumeSetupContext<'_>,
+    path: PathBuf,
+    bound: &BoundClaim,
+) -> Result<VolumeSetupResult> {
+    let is_new = pod_volume.is_new;
+    let options = bound.mount_options().iter().flat_map(|list| list.split(','));
+    let (access, ignored): (Vec<_>, Vec<_>) = options.partition(|option| matches!(*option, "ro" | "rw"));
+
+    // A pod that started with write access has no marker, and keeps that access.
+    let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);
+    let is_marked = move || {
+        if is_new {
+            make_private(&marker).map_err(io("create", &marker))?;
+        }
+        Ok(marker.exists())
+    };
+    let read_only = access.last() == Some(&"ro") && blocking(is_marked).await?;
+
+    let mut setup = pod_volume.with_read_only(Some(read_only)).setup_at(path);
+    if is_new && !ignored.is_empty() {
+        let message = format!(
+            "hostPath volume {:?} ignores the mount options {ignored:?}: use a local volume",
+            bound.name
+        );
+        setup.events.push((Level::Warning, "UnsupportedMountOption", message));
+    }
+    Ok(setup)
+}
+
+/// Sets up a `local` PersistentVolume that is a directory.
+async fn mount_local_dir(
+    pod_volume: VolumeSetupContext<'_>,
+    path: PathBuf,
+    options: &[String],
+) -> Result<VolumeSetupResult> {
+    let dirs = pod_volume.dirs.clone();
+    let group = pod_volume.group();
+    let source = path.clone();
+    pod_volume.change_ownership(move || host::prepare_local_dir(&source, &dirs, group)).await?;
+    let source = path.clone();
+    let dir = pod_volume.dir(host::LOCAL_PLUGIN);
+    let target = match (&pod_volume.pv_dir_name, options) {
+        (Some(_), [_, ..]) => dir,
+        (Some(_), []) => blocking(move || host::bind_local_dir(&source, &dir).map(|()| source)).await?,
+        // Earlier releases put a symlink at the volume's directory, and mounted elsewhere.
+        (None, _) => {
+            blocking(move || host::ensure_symlink(&source, &dir)).await?;
+            let mount_point = pod_volume.dirs.legacy_mounts().join(pod_volume.name);
+            if options.is_empty() { path.clone() } else { mount_point }
+        }
+    };
+    if !options.is_empty() {
+        filesystem::mount(path.as_os_str(), &target, "none", &with_option(options, "bind", true)).await?;
+    }
+    Ok(pod_volume.setup_at(target).relabelled())
+}
+
+/// Mounts an NFS export. As upstream, `fsGroup` is not applied.
+async fn mount_nfs(
+    pod_volume: VolumeSetupContext<'_>,
+    source: &NFSVolumeSource,
+    options: &[String],
+) -> Result<VolumeSetupResult> {
+    let NFSVolumeSource { server, path, .. } = source;
+    let export = match server.parse::<std::net::Ipv6Addr>() {
+        Ok(_) => format!("[{server}]:{path}"),
+        Err(_) => format!("{server}:{path}"),
+    };
+    let target = pod_volume.dir("nfs");
+    filesystem::mount(export.as_ref(), &target, "nfs", &with_option(options, "ro", pod_volume.read_only))
+        .await?;
+    Ok(pod_volume.setup_at(target))
+}

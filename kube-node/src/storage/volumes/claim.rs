@@ -1,0 +1,192 @@
+//! Resolves a PVC to its PersistentVolume.
+
+use std::path::PathBuf;
+
+use k8s_openapi::api::core::v1::{
+    Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume,
+};
+use kube::{Api, Client, ResourceExt};
+use serde::{Deserialize, Serialize};
+
+use super::MountError;
+use super::{PodDirs, manager::io, vol_data::sha256_hex};
+use crate::{
+    Error, Result,
+    host::blocking::blocking,
+    pod::{
+        node_affinity::matches_term,
+        spec::{pod_ref, spec_of},
+    },
+    seam::PodRef,
+};
+
+const PROTECTION_FINALIZER: &str = "kubernetes.io/pvc-protection";
+/// The deprecated form of a PV's `mountOptions`. It takes precedence, but does not apply to CSI.
+const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
+
+/// A PVC and the PV that it is bound to.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct BoundClaim {
+    pub(super) claim: PersistentVolumeClaim,
+    pub(super) name: String,
+    pub(super) spec: PersistentVolumeSpec,
+    /// The supplemental group that the PV's annotation gives to its pods.
+    pub(super) gid: Option<u32>,
+}
+
+impl BoundClaim {
+    /// Returns the PVC as fetched, unless it no longer leads to the PV that the pod has mounted.
+    pub(super) async fn resolve(dirs: &PodDirs, name: &str, fetched: Result<Self>) -> Result<Self> {
+        let path = Self::record_path(dirs, name);
+        let text = blocking(move || Ok(std::fs::read(path).unwrap_or_default())).await?;
+
+        match (serde_json::from_slice::<Self>(&text), fetched) {
+            (Ok(mounted), Ok(fetched)) if mounted.name == fetched.name => Ok(fetched),
+            (Ok(mounted), _) => Ok(mounted),
+            (Err(_), fetched) => fetched,
+        }
+    }
+
+    /// Records a mounted PVC in the pod's directory, and returns whether it is new there.
+    pub(super) async fn record(mut self, dirs: &PodDirs) -> Result<bool> {
+        // A stale status must not start an expansion.
+        self.claim.status = None;
+        self.claim.metadata.managed_fields = None;
+        let path = Self::record_path(dirs, &self.claim.name_any());
+        let text = serde_json::to_vec(&self).map_err(|error| Error::Invalid(error.to_string()))?;
+
+        blocking(move || match path.exists() {
+            true => Ok(false),
+            false => {
+                kube_api_compat::file::replace(&path, 0o600, &text).map(|()| true).map_err(io("write", &path))
+            }
+        })
+        .await
+    }
+
+    /// The name is hashed because `claimName` is free text.
+    fn record_path(dirs: &PodDirs, name: &str) -> PathBuf {
+        dirs.root().join(format!("pvc-{}.json", sha256_hex(name)))
+    }
+
+    /// Fails if the PVC is about to disappear, or if the PV belongs to another PVC or to other nodes. A pod
+    /// with `nodeName` skips the scheduler's check.
+    pub(super) async fn check_usable(&self, client: &Client, node: &str) -> Result<(), MountError> {
+        let is_protected = self.claim.finalizers().iter().any(|it| it == PROTECTION_FINALIZER);
+        if self.claim.metadata.deletion_timestamp.is_some() && !is_protected {
+            return Err(Error::Failed(format!("PVC {} is being deleted", self.claim.name_any())).into());
+        }
+
+        let name = &self.name;
+        let owner = self.spec.claim_ref.as_ref().and_then(|claim| claim.uid.clone());
+        if owner.is_some() && owner != self.claim.uid() {
+            return Err(Error::Failed(format!("PV {name} is bound to another PVC")).into());
+        }
+
+        let required = self.spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref());
+        let Some(required) = required else { return Ok(()) };
+        let object = Api::<Node>::all(client.clone()).get(node).await?;
+        match required.node_selector_terms.iter().any(|term| matches_term(term, node, object.labels())) {
+            true => Ok(()),
+            false => Err(MountError::Mount(format!(
+                "NodeAffinity check failed for volume {name:?} : no matching NodeSelectorTerms"
+            ))),
+        }
+    }
+
+    pub(super) fn is_block(&self) -> bool {
+        self.spec.volume_mode.as_deref() == Some("Block")
+    }
+
+    pub(super) fn mount_options(&self) -> &[String] {
+        self.spec.mount_options.as_deref().unwrap_or_default()
+    }
+
+    /// Fails if a container lists a raw block volume in `volumeMounts`, or a filesystem volume in `volumeDevices`.
+    pub(super) fn check_mode(&self, pod: &Pod, volume: &str) -> Result<()> {
+        let spec = spec_of(pod);
+        let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+        let (is_misused, mode, field) = match self.is_block() {
+            true => (
+                containers.any(|c| c.volume_mounts.iter().flatten().any(|m| m.name == volume)),
+                "Block",
+                "volumeMounts",
+            ),
+            false => (
+                containers.any(|c| c.volume_devices.iter().flatten().any(|d| d.name == volume)),
+                "Filesystem",
+                "volumeDevices",
+            ),
+        };
+        match is_misused {
+            true => Err(Error::Invalid(format!(
+                "volume {volume} has volumeMode {mode}, but is specified in {field}"
+            ))),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Returns the name of the PVC behind a volume, if any, and whether the pod uses it read-only.
+pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
+    match (&volume.persistent_volume_claim, &volume.ephemeral) {
+        (Some(claim), _) => Some((claim.claim_name.clone(), claim.read_only.unwrap_or_default())),
+        (None, Some(_)) => Some((format!("{}-{}", pod_ref(pod).name, volume.name), false)),
+        (None, None) => None,
+    }
+}
+
+/// Returns the volumes that a container mounts or maps. The others are not set up.
+pub(crate) fn used_volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
+    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| !is_unused(pod, volume))
+}
+
+pub(super) fn is_unused(pod: &Pod, volume: &Volume) -> bool {
+    let spec = spec_of(pod);
+    let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let ephemeral =
+        spec.ephemeral_containers.iter().flatten().map(|it| (&it.volume_mounts, &it.volume_devices, &it.env));
+    let mut all = regular.map(|it| (&it.volume_mounts, &it.volume_devices, &it.env)).chain(ephemeral);
+    !all.any(|(mounts, devices, env)| {
+        let mut env_files =
+            env.iter().flatten().filter_map(|it| it.value_from.as_ref()?.file_key_ref.as_ref());
+        mounts.iter().flatten().any(|it| it.name == volume.name)
+            || env_files.any(|it| it.volume_name == volume.name)
+            || devices.iter().flatten().any(|it| it.name == volume.name)
+    })
+}
+
+/// Fetches a PVC in the pod's namespace and its bound PV. If `is_ephemeral`, the PVC must be controlled by the pod.
+pub(super) async fn get_bound_claim(
+    client: &Client,
+    pod: &Pod,
+    name: &str,
+    is_ephemeral: bool,
+) -> Result<BoundClaim> {
+    let PodRef { namespace, name: pod, uid } = pod_ref(pod);
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &namespace);
+    let claim = claims.get(name).await?;
+    let mut owners = claim.metadata.owner_references.iter().flatten();
+    if is_ephemeral && !owners.any(|owner| owner.controller == Some(true) && owner.uid == uid) {
+        let text =
+            format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)");
+        return Err(Error::Failed(text));
+    }
+    let is_bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
+    let bound = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()).filter(|_| is_bound);
+    let name = bound.ok_or_else(|| Error::Failed(format!("PVC {namespace}/{name} is not bound")))?;
+    let volume: PersistentVolume = Api::all(client.clone()).get(&name).await?;
+    // `volumeName` is free text that goes into the URL unescaped, and then names a directory on the node.
+    if volume.metadata.name.as_ref() != Some(&name) {
+        return Err(Error::Invalid(format!("volumeName {name:?} is not the name of a PersistentVolume")));
+    }
+    let gid = volume.annotations().get("pv.beta.kubernetes.io/gid").and_then(|gid| gid.parse().ok());
+    let options = volume.annotations().get(MOUNT_OPTIONS_ANNOTATION).cloned();
+    let mut spec = volume.spec.unwrap_or_default();
+    if let Some(options) = options.filter(|_| spec.csi.is_none()) {
+        spec.mount_options =
+            Some(options.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect());
+    }
+
+    Ok(BoundClaim { claim, name, spec, gid })
+}

@@ -1,0 +1,126 @@
+//! Volumes that the kubelet creates itself: emptyDir, configMap, secret, downwardAPI and projected. All
+//! functions do blocking I/O.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod, Volume};
+use kube_node_host::safe_dir::{DirEntryState, FileModeAndOwner, SafeDir};
+
+use super::atomic_writer;
+use super::manager::io as during;
+use super::memory::EmptyDirMedium;
+use crate::{
+    Error, Result,
+    host::files::make_private,
+    pod::{downward_api::DownwardApiContext, quantity, resources::pod_resources},
+};
+
+/// The volume types whose files come from the API server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProjectedVolumeKind {
+    ConfigMap,
+    Secret,
+    DownwardApi,
+    Projected,
+}
+
+impl ProjectedVolumeKind {
+    pub(super) fn from_volume(volume: &Volume) -> Self {
+        match (&volume.config_map, &volume.secret, &volume.downward_api) {
+            (Some(_), ..) => Self::ConfigMap,
+            (_, Some(_), _) => Self::Secret,
+            (_, _, Some(_)) => Self::DownwardApi,
+            _ => Self::Projected,
+        }
+    }
+
+    /// Returns the plugin name used in the volume's directory path.
+    pub(super) fn plugin_name(self) -> &'static str {
+        match self {
+            Self::ConfigMap => "configmap",
+            Self::Secret => "secret",
+            Self::DownwardApi => "downward-api",
+            Self::Projected => "projected",
+        }
+    }
+
+    /// Returns the medium of the volume at `path`, or `None` for the node's disk.
+    pub(super) fn medium(self, path: &Path, size: Option<i64>) -> Option<EmptyDirMedium> {
+        match self {
+            Self::ConfigMap => None,
+            // Earlier releases used the disk, and running containers would not see a new mount.
+            Self::DownwardApi if has_files_on_disk(path) => None,
+            _ => Some(EmptyDirMedium::Memory(size)),
+        }
+    }
+}
+
+fn has_files_on_disk(volume: &Path) -> bool {
+    let device = |path: &Path| path.symlink_metadata().ok().map(|meta| meta.dev());
+    let files = device(&volume.join("..data"));
+    files.is_some() && files == volume.parent().and_then(device)
+}
+
+/// Writes the files of a volume. New files belong to `group`.
+pub(super) fn write_files(
+    target: &Path,
+    medium: Option<&EmptyDirMedium>,
+    files: &atomic_writer::VolumePayload,
+    group: Option<u32>,
+    now: Timestamp,
+) -> Result<()> {
+    empty_dir(target, medium, group)?;
+    atomic_writer::write(target, files, group, now).map(|_| ())
+}
+
+/// Creates an emptyDir volume, which lasts as long as the pod.
+pub(super) fn empty_dir(path: &Path, medium: Option<&EmptyDirMedium>, group: Option<u32>) -> Result<()> {
+    create_volume_dir(path, group)?;
+    medium.map_or(Ok(()), |medium| medium.mount(path, group))
+}
+
+/// Returns the medium of an emptyDir, or `None` for the node's disk.
+pub(super) fn empty_dir_medium(
+    source: &EmptyDirVolumeSource,
+    pod: &Pod,
+    fields: &DownwardApiContext,
+) -> Result<Option<EmptyDirMedium>> {
+    match source.medium.as_deref().unwrap_or_default() {
+        "" => Ok(None),
+        "Memory" => {
+            let size_limit = source.size_limit.as_ref().map(quantity::value);
+            Ok(Some(EmptyDirMedium::Memory(tmpfs_size(size_limit, pod, fields))))
+        }
+        huge if huge.starts_with("HugePages") => EmptyDirMedium::huge_pages(huge, pod).map(Some),
+        other => Err(Error::Failed(format!("unknown storage medium {other:?}"))),
+    }
+}
+
+/// Returns the smallest of a volume's `sizeLimit`, the pod's memory limit and the node's allocatable memory.
+pub(super) fn tmpfs_size(size_limit: Option<i64>, pod: &Pod, fields: &DownwardApiContext) -> Option<i64> {
+    let node = fields.allocatable.get("memory").map(quantity::value);
+    let limits = [size_limit, pod_resources(pod).memory_limit, node].into_iter().flatten();
+    limits.filter(|size| *size > 0).min()
+}
+
+/// Creates a directory that any user in the pod can write to. It appears atomically with its mode and group,
+/// so an existing directory is left as containers have changed it.
+pub(super) fn create_volume_dir(path: &Path, group: Option<u32>) -> Result<()> {
+    let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
+    let create_atomically = || -> std::io::Result<()> {
+        make_private(parent)?;
+        let parent = SafeDir::open(parent)?;
+        if parent.entry_state(name)? != DirEntryState::Absent {
+            return Ok(());
+        }
+        // The temporary name starts with a dot, which no volume name can.
+        let temp_name = PathBuf::from(format!(".{}", name.display()));
+        parent.remove(temp_name.as_os_str())?;
+        let mode = if group.is_some() { 0o2777 } else { 0o777 };
+        parent.create_dir(&temp_name, FileModeAndOwner { mode, owner: None, group })?;
+        Ok(rustix::fs::renameat(&parent, &temp_name, &parent, name)?)
+    };
+    create_atomically().map_err(during("create", path))
+}

@@ -1,0 +1,367 @@
+//! Mounts and unmounts the volumes of pods.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{HostPathVolumeSource, ObjectReference, Pod, Volume};
+use kube::Client;
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio_util::sync::CancellationToken;
+
+use super::MountError;
+use super::{
+    AttachedVolumes, PodDirs, StoragePlugins, dir_names, dirs,
+    drivers::CsiVolumeManager,
+    fs_group::FsGroup,
+    host,
+    local::{self, ProjectedVolumeKind},
+    payload::payload,
+    propagation,
+    selinux::SeLinuxHost,
+    sources::VolumeContentFetcher,
+    teardown::{remove_pod_dir, remove_tree, unmount_below},
+    userns,
+};
+use crate::{
+    Clock, Error, Result,
+    config::{Config, PodFilesMode},
+    host::{blocking::blocking, files::make_private, locks::KeyedLocks},
+    pod::{
+        downward_api::DownwardApiContext,
+        security::has_user_namespace,
+        spec::{pod_ref, spec_of},
+    },
+    seam::IdRange,
+    state::{
+        events::{KubeletEventRecorder, Level},
+        metrics::VolumeMetrics,
+        objects::ReferencedObjectManager,
+    },
+};
+
+/// A volume that is set up on the host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MountedVolume {
+    pub(crate) path: PathBuf,
+    pub(crate) writer: VolumeWriteAccess,
+    /// Whether the runtime gives the files the container's SELinux label. Never set for files that the host or
+    /// another machine uses too.
+    pub(crate) selinux_relabel: bool,
+    /// Whether the files' owners are already host IDs, so that the mount needs no ID mapping.
+    pub(crate) host_ids: bool,
+}
+
+/// Write access to a volume: by containers, only by the kubelet, or none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum VolumeWriteAccess {
+    /// Containers may write, unless their volume mount is read-only.
+    Containers,
+    /// Only the kubelet writes, to replace the files when their sources change.
+    Kubelet,
+    /// The volume is read-only on this node.
+    ReadOnly,
+}
+
+/// The mounted volumes of a pod, by name.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct MountedVolumes {
+    pub(crate) volumes: BTreeMap<String, MountedVolume>,
+    /// The raw block volumes.
+    pub(crate) devices: BTreeMap<String, MountedVolume>,
+    /// The events to record for the pod.
+    pub(crate) events: Vec<VolumeEvent>,
+    /// The events to record for PVCs.
+    pub(crate) claim_events: Vec<(ObjectReference, VolumeEvent)>,
+    /// When to sync the volumes again, to renew a token or to recheck a CSI volume.
+    pub(crate) resync_at: Option<Timestamp>,
+    /// The host ID range of the pod's user namespace, if it has one.
+    pub(crate) users: Option<IdRange>,
+    /// The supplemental groups that PersistentVolumes ask for.
+    pub(crate) gids: Vec<i64>,
+}
+
+/// A pod event: its type, reason and message.
+pub(crate) type VolumeEvent = (Level, &'static str, String);
+
+/// The result of setting up one volume, which is merged into [`MountedVolumes`].
+pub(super) struct VolumeSetupResult {
+    pub(super) volume: MountedVolume,
+    pub(super) is_block: bool,
+    pub(super) gid: Option<u32>,
+    pub(super) resync_at: Option<Timestamp>,
+    pub(super) events: Vec<VolumeEvent>,
+    pub(super) claim_events: Vec<(ObjectReference, VolumeEvent)>,
+}
+
+impl VolumeSetupResult {
+    pub(super) fn new(path: PathBuf, writer: VolumeWriteAccess) -> Self {
+        let volume = MountedVolume { path, writer, selinux_relabel: false, host_ids: false };
+        Self {
+            volume,
+            is_block: false,
+            gid: None,
+            resync_at: None,
+            events: Vec::new(),
+            claim_events: Vec::new(),
+        }
+    }
+
+    /// Requests SELinux relabelling, unless the volume is read-only on this node.
+    pub(super) fn relabelled(mut self) -> Self {
+        self.volume.selinux_relabel = self.volume.writer != VolumeWriteAccess::ReadOnly;
+        self
+    }
+}
+
+impl MountedVolumes {
+    fn add(&mut self, name: &str, setup: VolumeSetupResult) {
+        let kind = if setup.is_block { &mut self.devices } else { &mut self.volumes };
+        kind.insert(name.to_owned(), setup.volume);
+        self.resync_at = self.resync_at.into_iter().chain(setup.resync_at).min();
+        self.events.extend(setup.events);
+        self.claim_events.extend(setup.claim_events);
+        self.gids.extend(setup.gid.map(i64::from));
+    }
+}
+
+/// Sets up and tears down pod volumes. All methods are idempotent, so mounting again updates the contents.
+pub(crate) struct VolumeManager {
+    pub(super) client: Client,
+    pub(super) config: Arc<Config>,
+    pub(super) clock: Clock,
+    pub(super) sources: VolumeContentFetcher,
+    pub(super) drivers: CsiVolumeManager,
+    pub(super) attached: AttachedVolumes,
+    pub(super) selinux: SeLinuxHost,
+    /// Per-device locks, so that a device is formatted only once.
+    pub(super) device_locks: KeyedLocks<PathBuf>,
+    /// Per-PV locks that serialize the check that only one pod uses a `ReadWriteOncePod` volume.
+    pub(super) reservation_locks: KeyedLocks<String>,
+    /// The `hostPath` volumes that are set up, by pod UID.
+    host_paths: Mutex<BTreeMap<String, Vec<HostPathVolumeSource>>>,
+    /// Set once the kubelet's root directory has been restricted to its owner.
+    root_restricted: OnceCell<()>,
+    pub(super) metrics: VolumeMetrics,
+    /// Records the events that cannot wait until a mount returns.
+    pub(super) events: Option<KubeletEventRecorder>,
+}
+
+pub(super) fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+    Error::io(format!("{action} {}", path.display()))
+}
+
+impl VolumeManager {
+    pub(crate) fn new(
+        client: Client,
+        config: Arc<Config>,
+        clock: Clock,
+        objects: ReferencedObjectManager,
+        plugins: StoragePlugins,
+    ) -> Self {
+        let sources = VolumeContentFetcher::new(client.clone(), clock, objects);
+        let drivers = CsiVolumeManager::new(plugins, config.root_dir.clone());
+        let attached = AttachedVolumes::default();
+        Self {
+            client,
+            config,
+            clock,
+            sources,
+            drivers,
+            attached,
+            selinux: SeLinuxHost::default(),
+            device_locks: KeyedLocks::default(),
+            reservation_locks: KeyedLocks::default(),
+            host_paths: Mutex::default(),
+            root_restricted: OnceCell::new(),
+            metrics: VolumeMetrics::default(),
+            events: None,
+        }
+    }
+
+    /// Sets the tracker of attached volumes, which a mount uses to wait until its volume is attached to the node.
+    pub(crate) fn with_attached_volumes(self, attached: AttachedVolumes) -> Self {
+        Self { attached, ..self }
+    }
+
+    pub(crate) fn with_metrics(self, metrics: VolumeMetrics) -> Self {
+        Self { metrics, ..self }
+    }
+
+    pub(crate) fn with_events(self, events: KubeletEventRecorder) -> Self {
+        Self { events: Some(events), ..self }
+    }
+
+    pub(super) fn dirs(&self, uid: &str) -> PodDirs {
+        PodDirs::new(&self.config.root_dir, uid)
+    }
+
+    /// Restricts the kubelet's root directory to its owner, once.
+    async fn restrict_root_dir(&self) -> Result<()> {
+        let root = self.config.root_dir.clone();
+        self.root_restricted
+            .get_or_try_init(|| blocking(move || dirs::restrict_root_dir(&root)))
+            .await
+            .copied()
+    }
+
+    /// Mounts all volumes of a pod, or updates them. The error names the volume, as upstream's event does.
+    pub(crate) async fn mount(
+        &self,
+        pod: &Pod,
+        fields: DownwardApiContext,
+    ) -> Result<MountedVolumes, MountError> {
+        if self.config.files == PodFilesMode::Skip {
+            self.sources.check(pod, fields).await?;
+            return Ok(MountedVolumes {
+                users: has_user_namespace(pod).then_some(userns::SIMULATED_RANGE),
+                ..MountedVolumes::default()
+            });
+        }
+        let dirs = self.dirs(&pod_ref(pod).uid);
+        self.restrict_root_dir().await?;
+        let pod_dirs = dirs.clone();
+        let has_users = has_user_namespace(pod);
+        let spec = spec_of(pod);
+        let volumes = spec.volumes.as_deref().unwrap_or_default();
+        let has_claims = volumes.iter().any(|volume| super::claim_name(pod, volume).is_some());
+        let users = blocking(move || {
+            make_private(pod_dirs.root()).map_err(io("create", pod_dirs.root()))?;
+            if has_claims {
+                dir_names::choose_layout(&pod_dirs).map_err(io("create", &pod_dirs.volume_names()))?;
+            }
+            has_users.then(|| userns::allocate(&pod_dirs)).transpose()
+        });
+        let users = users.await?;
+        // Image volumes are mounted by the container runtime.
+        let volumes =
+            Vec::from_iter(super::used_volumes(pod).filter(|volume| volume.image.is_none()).cloned());
+        let mut mounted = MountedVolumes { users, ..MountedVolumes::default() };
+        // Mount the volumes concurrently, so that one that hangs or fails does not block updates of the others.
+        let uid = pod_ref(pod).uid;
+        let all = volumes.iter().map(|volume| {
+            self.metrics.mount(&uid, volume, Box::pin(self.mount_one(pod, volume, &dirs, &fields, users)))
+        });
+        let mut setups = Vec::from_iter(futures::future::join_all(all).await.into_iter().zip(&volumes));
+        // An error that fails the pod takes precedence over those that are retried.
+        setups.sort_by_key(|(setup, _)| !matches!(setup, Err(MountError::AttachmentLimit(_))));
+        for (setup, volume) in setups {
+            mounted.add(&volume.name, setup.map_err(|error| error.for_volume(volume))?);
+        }
+        Ok(mounted)
+    }
+
+    async fn mount_one(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        dirs: &PodDirs,
+        fields: &DownwardApiContext,
+        users: Option<IdRange>,
+    ) -> Result<VolumeSetupResult, MountError> {
+        let group = FsGroup::from_pod(pod).map(|group| group.id);
+        let shift = userns::shift_in_memory(users);
+        let shifted = |id: Option<u32>| shift.map_or(id, |range| range.map_to_host(id?));
+        let (inputs, resync_at) =
+            self.sources.fetch_inputs(pod, std::slice::from_ref(volume), fields.clone()).await?;
+
+        if let Some(mut files) = payload(pod, volume, &inputs)? {
+            let kind = ProjectedVolumeKind::from_volume(volume);
+            let path = dirs.volume(kind.plugin_name(), &volume.name);
+            let target = path.clone();
+            let size = local::tmpfs_size(None, pod, fields);
+            let medium = blocking(move || Ok(kind.medium(&target, size))).await?;
+            let group = if medium.is_some() { shifted(group) } else { group };
+            let host_ids = medium.is_some() && shift.is_some();
+            if host_ids {
+                files.values_mut().for_each(|file| file.owner = shifted(file.owner.or(Some(0))));
+            }
+            let now = self.clock.now();
+            let target = path.clone();
+            blocking(move || local::write_files(&target, medium.as_ref(), &files, group, now)).await?;
+            let mut setup = VolumeSetupResult::new(path, VolumeWriteAccess::Kubelet).relabelled();
+            setup.volume.host_ids = host_ids;
+            return Ok(VolumeSetupResult { resync_at, ..setup });
+        }
+        if let Some(source) = &volume.empty_dir {
+            let path = dirs.volume("empty-dir", &volume.name);
+            let target = path.clone();
+            let medium = local::empty_dir_medium(source, pod, fields)?;
+            let group = if medium.is_some() { shifted(group) } else { group };
+            let host_ids = medium.is_some() && shift.is_some();
+            let is_shared = propagation::is_bidirectional(pod, &volume.name);
+            let set_up = move || {
+                local::empty_dir(&target, medium.as_ref(), group)?;
+                if is_shared {
+                    propagation::make_shared(&target).map_err(io("share", &target))
+                } else {
+                    Ok(())
+                }
+            };
+            blocking(set_up).await?;
+            let mut setup = VolumeSetupResult::new(path, VolumeWriteAccess::Containers).relabelled();
+            setup.volume.host_ids = host_ids;
+            return Ok(setup);
+        }
+        if let Some(source) = &volume.host_path {
+            let path = self.set_up_host_path(pod, source).await?;
+            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Containers));
+        }
+        Box::pin(self.set_up_backed(pod, volume, dirs)).await
+    }
+
+    /// Checks or creates a host path once for each pod. Repeating that could put a directory in the place of a
+    /// socket whose server is restarting.
+    pub(super) async fn set_up_host_path(&self, pod: &Pod, source: &HostPathVolumeSource) -> Result<PathBuf> {
+        let uid = pod_ref(pod).uid;
+        if self.host_paths.lock().get(&uid).is_some_and(|done| done.contains(source)) {
+            return Ok(PathBuf::from(&source.path));
+        }
+
+        let owned = source.clone();
+        let path = blocking(move || host::host_path(&owned)).await?;
+        self.host_paths.lock().entry(uid).or_default().push(source.clone());
+        Ok(path)
+    }
+
+    /// Unmounts all volumes of a pod and removes its directory.
+    pub(crate) async fn unmount(&self, uid: &str) -> Result<()> {
+        self.metrics.unmount(uid, Box::pin(self.tear_down(uid))).await
+    }
+
+    async fn tear_down(&self, uid: &str) -> Result<()> {
+        self.sources.forget(uid);
+        self.host_paths.lock().remove(uid);
+        if self.config.files == PodFilesMode::Skip || uid.is_empty() {
+            return Ok(());
+        }
+        let dirs = self.dirs(uid);
+        // Unmount subPaths first, because their bind mounts would keep a driver from unpublishing the volume.
+        let subpaths = dirs.subpaths();
+        blocking(move || unmount_below(&subpaths)).await?;
+        // Remove emptyDirs and unpublish CSI volumes concurrently, so that a hung driver does not keep an
+        // evicted pod's emptyDirs on disk.
+        let empty_dirs = dirs.volume("empty-dir", "");
+        let (removed, unpublished) =
+            tokio::join!(blocking(move || remove_tree(&empty_dirs)), self.drivers.unpublish_all(&dirs));
+        unpublished.and(removed)?;
+        blocking(move || remove_pod_dir(&dirs)).await?;
+        self.drivers.trigger_unstage();
+        Ok(())
+    }
+
+    /// Unstages volumes that no pod on the node uses, periodically and whenever a pod is removed, including
+    /// those left by an earlier kubelet. Pod deletion does not wait for this, so a driver that cannot unstage
+    /// a volume does not block it.
+    pub(crate) async fn unstage_unused(&self, interval: Duration, shutdown: CancellationToken) {
+        if self.config.files == PodFilesMode::Skip {
+            return;
+        }
+        shutdown.run_until_cancelled(self.drivers.unstage_unused(interval, &self.attached)).await;
+    }
+}

@@ -1,0 +1,259 @@
+//! Computes the files of configMap, secret, downwardAPI and projected volumes, without I/O.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Component, Path},
+};
+
+use k8s_openapi::api::core::v1::{
+    ConfigMap, DownwardAPIVolumeFile, KeyToPath, Pod, Secret, Volume, VolumeProjection,
+};
+
+use super::{
+    atomic_writer::{FileProjection, VolumePayload},
+    certificate::PodCertificateCredential,
+    trust_bundle::trust_anchors,
+};
+use crate::{
+    Error, Result,
+    pod::{
+        downward_api::{DownwardApiContext, resolve_field_ref, resolve_resource_field_ref},
+        security::pod_security_context,
+        spec::{PodContainer, containers},
+    },
+    state::objects::{ObjectDependency, TrustBundle},
+};
+
+const DEFAULT_MODE: i32 = 0o644;
+
+/// The API objects, tokens and pod fields from which volume files are built.
+#[derive(Debug, Default)]
+pub(super) struct VolumePayloadInputs {
+    pub(super) config_maps: BTreeMap<String, Option<ConfigMap>>,
+    pub(super) secrets: BTreeMap<String, Option<Secret>>,
+    /// ServiceAccount tokens, by volume name and path.
+    pub(super) tokens: BTreeMap<(String, String), String>,
+    /// Pod certificates, by volume name and index in the volume's sources.
+    pub(super) credentials: BTreeMap<(String, usize), PodCertificateCredential>,
+    pub(super) trust_bundles: Vec<TrustBundle>,
+    pub(super) fields: DownwardApiContext,
+}
+
+/// Returns the API objects that a pod's volumes refer to.
+pub(crate) fn references(pod: &Pod) -> BTreeSet<ObjectDependency> {
+    let volumes = pod.spec.iter().flat_map(|s| s.volumes.iter().flatten());
+    volumes.flat_map(volume_references).collect()
+}
+
+/// Returns whether any volume uses the downward API, whose values (labels, resources) may change while the
+/// pod runs.
+pub(crate) fn uses_downward_api(pod: &Pod) -> bool {
+    let mut volumes = pod.spec.iter().flat_map(|s| s.volumes.iter().flatten());
+    volumes.any(|volume| {
+        let mut parts = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
+        volume.downward_api.is_some() || parts.any(|part| part.downward_api.is_some())
+    })
+}
+
+pub(super) fn volume_references(volume: &Volume) -> Vec<ObjectDependency> {
+    let mut out = Vec::new();
+    out.extend(volume.config_map.as_ref().map(|s| ObjectDependency::ConfigMap(s.name.clone())));
+    out.extend(volume.secret.as_ref().and_then(|s| s.secret_name.clone()).map(ObjectDependency::Secret));
+    for source in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()) {
+        out.extend(source.config_map.as_ref().map(|s| ObjectDependency::ConfigMap(s.name.clone())));
+        out.extend(source.secret.as_ref().map(|s| ObjectDependency::Secret(s.name.clone())));
+        out.extend(source.cluster_trust_bundle.as_ref().map(|_| ObjectDependency::TrustBundles));
+    }
+    out
+}
+
+/// Returns the files of a volume, or `None` if it is of another type. A missing object or key that is not
+/// optional is an error with upstream's message.
+pub(super) fn payload(
+    pod: &Pod,
+    volume: &Volume,
+    inputs: &VolumePayloadInputs,
+) -> Result<Option<VolumePayload>> {
+    let mut out = VolumePayload::new();
+    if let Some(source) = &volume.config_map {
+        let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
+        keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), &mut out)?;
+    } else if let Some(source) = &volume.secret {
+        let name = source.secret_name.clone().unwrap_or_default();
+        let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
+        keys.add_files("secret", &name, secret_data(inputs, &name), &mut out)?;
+    } else if let Some(source) = &volume.downward_api {
+        let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
+        add_downward_api(pod, source.items.as_deref().unwrap_or_default(), mode, inputs, &mut out)?;
+    } else if let Some(source) = &volume.projected {
+        let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
+        let parts = source.sources.iter().flatten().enumerate();
+        let errors = parts.filter_map(|part| add_projection(pod, volume, part, mode, inputs, &mut out).err());
+        aggregate(errors.collect())?;
+    } else {
+        return Ok(None);
+    }
+    Ok(Some(out))
+}
+
+/// Fails with all distinct errors, if there are any.
+fn aggregate(mut errors: Vec<Error>) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    errors.retain(|error| seen.insert(error.to_string()));
+    if errors.len() <= 1 {
+        return errors.pop().map_or(Ok(()), Err);
+    }
+
+    let messages = Vec::from_iter(errors.iter().map(Error::to_string));
+    Err(Error::Failed(format!("[{}]", messages.join(", "))))
+}
+
+fn add_projection(
+    pod: &Pod,
+    volume: &Volume,
+    (index, part): (usize, &VolumeProjection),
+    mode: i32,
+    inputs: &VolumePayloadInputs,
+    out: &mut VolumePayload,
+) -> Result<()> {
+    if let Some(source) = &part.config_map {
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
+        keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), out)?;
+    }
+    if let Some(source) = &part.secret {
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
+        keys.add_files("secret", &source.name, secret_data(inputs, &source.name), out)?;
+    }
+    if let Some(source) = &part.downward_api {
+        add_downward_api(pod, source.items.as_deref().unwrap_or_default(), mode, inputs, out)?;
+    }
+    if let Some(source) = &part.service_account_token {
+        let token = inputs.tokens.get(&(volume.name.clone(), source.path.clone()));
+        let token = token.ok_or_else(|| Error::not_found("service account token", &source.path))?;
+        insert_private(pod, out, &source.path, token.clone(), mode);
+    }
+    if let Some(source) = &part.cluster_trust_bundle {
+        insert_private(pod, out, &source.path, trust_anchors(source, &inputs.trust_bundles)?, mode);
+    }
+    if let Some(source) = &part.pod_certificate {
+        let credential = inputs.credentials.get(&(volume.name.clone(), index));
+        let PodCertificateCredential { key, chain, .. } =
+            credential.ok_or_else(|| Error::not_found("pod certificate", &source.signer_name))?;
+        let paths = [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path];
+        for (path, text) in paths.into_iter().zip([format!("{key}{chain}"), key.clone(), chain.clone()]) {
+            if let Some(path) = path.as_deref().filter(|path| !path.is_empty()) {
+                insert_private(pod, out, path, text, mode);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds a file that is readable only by the pod's user or `fsGroup`, if the pod has either.
+fn insert_private(pod: &Pod, out: &mut VolumePayload, path: &str, text: String, mode: i32) {
+    let owner = common_run_as_user(pod);
+    // Group read permission is added later, when `fsGroup` is applied.
+    let mode = if owner.is_some() || pod_security_context(pod).fs_group.is_some() { 0o600 } else { mode };
+    insert_with_owner(owner, out, path, text.into_bytes(), mode);
+}
+
+fn insert(out: &mut VolumePayload, path: &str, data: Vec<u8>, mode: i32) {
+    insert_with_owner(None, out, path, data, mode);
+}
+
+fn insert_with_owner(owner: Option<u32>, out: &mut VolumePayload, path: &str, data: Vec<u8>, mode: i32) {
+    // Normalize the path: `./a//b` becomes `a/b`.
+    let path = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
+    out.insert(path, FileProjection { data, mode: mode.cast_unsigned() & 0o777, owner });
+}
+
+/// Returns the `runAsUser` that all containers of the pod share, if there is one. That user owns the pod's tokens.
+fn common_run_as_user(pod: &Pod) -> Option<u32> {
+    let pod_user = pod_security_context(pod).run_as_user;
+    let user = |c: &PodContainer| c.spec.security_context.as_ref().and_then(|s| s.run_as_user).or(pod_user);
+    let all: BTreeSet<Option<i64>> = containers(pod).iter().map(user).collect();
+    all.first().copied().flatten().filter(|_| all.len() == 1).and_then(|user| u32::try_from(user).ok())
+}
+
+/// The data of a ConfigMap or Secret by key, or `None` if the object does not exist.
+type ConfigMapOrSecretData = Option<BTreeMap<String, Vec<u8>>>;
+
+fn config_map_data(inputs: &VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData {
+    let map = inputs.config_maps.get(name)?.clone()?;
+    let text = map.data.into_iter().flatten().map(|(k, v)| (k, v.into_bytes()));
+    let binary = map.binary_data.into_iter().flatten().map(|(k, v)| (k, v.0));
+    Some(text.chain(binary).collect())
+}
+
+fn secret_data(inputs: &VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData {
+    let secret = inputs.secrets.get(name)?.clone()?;
+    Some(secret.data.into_iter().flatten().map(|(k, v)| (k, v.0)).collect())
+}
+
+/// Selects which keys of a ConfigMap or Secret become files.
+struct KeyToPathSelection<'a> {
+    /// The selected keys and their paths. If empty, every key becomes a file of the same name.
+    items: &'a [KeyToPath],
+    mode: i32,
+    optional: bool,
+}
+
+impl<'a> KeyToPathSelection<'a> {
+    fn new(items: Option<&'a [KeyToPath]>, mode: i32, optional: Option<bool>) -> Self {
+        Self { items: items.unwrap_or_default(), mode, optional: optional.unwrap_or_default() }
+    }
+
+    /// Adds a file for each selected key. `kind` and `name` identify the object in errors.
+    fn add_files(
+        &self,
+        kind: &str,
+        name: &str,
+        data: ConfigMapOrSecretData,
+        out: &mut VolumePayload,
+    ) -> Result<()> {
+        let data = match data {
+            Some(data) => data,
+            None if self.optional => return Ok(()),
+            None => return Err(Error::Failed(format!("{kind} {name:?} not found"))),
+        };
+        if self.items.is_empty() {
+            data.into_iter().for_each(|(key, value)| insert(out, &key, value, self.mode));
+            return Ok(());
+        }
+        for item in self.items {
+            match data.get(&item.key) {
+                Some(value) => insert(out, &item.path, value.clone(), item.mode.unwrap_or(self.mode)),
+                None if self.optional => {}
+                None => {
+                    let key = &item.key;
+                    let text = match kind {
+                        "secret" => format!("references non-existent secret key: {key}"),
+                        _ => format!("configmap references non-existent config key: {key}"),
+                    };
+                    return Err(Error::Failed(text));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn add_downward_api(
+    pod: &Pod,
+    items: &[DownwardAPIVolumeFile],
+    mode: i32,
+    inputs: &VolumePayloadInputs,
+    out: &mut VolumePayload,
+) -> Result<()> {
+    for item in items {
+        let value = match (&item.field_ref, &item.resource_field_ref) {
+            (Some(selector), _) => resolve_field_ref(pod, selector, &inputs.fields)?,
+            (None, Some(selector)) => resolve_resource_field_ref(pod, selector, None, &inputs.fields)?,
+            (None, None) => continue,
+        };
+        insert(out, &item.path, value.into_bytes(), item.mode.unwrap_or(mode));
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! A node's storage plugins: the built-in ones, and the CSI drivers that register with the kubelet.
+
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+
+use async_trait::async_trait;
+use k8s_openapi::api::storage::v1::CSIDriver;
+use kube::Client;
+use kube_ctrl_informer::{Source, seed_for};
+use tokio::sync::watch;
+
+use super::csi_node::CsiNodeInfoManager;
+use super::volume_limit::VolumeLimitUpdater;
+use crate::{
+    Error, Result,
+    host::plugins::{DiscoveredPlugin, PluginHandler},
+    seam::StoragePlugin,
+    storage::csi::CsiPlugin,
+};
+
+/// A storage plugin, either built in or registered over a socket.
+#[derive(Clone)]
+pub(super) struct StorageDriver {
+    pub(super) plugin: Arc<dyn StoragePlugin>,
+    /// The socket of a registered CSI driver, or `None` for a built-in plugin. Registered drivers get
+    /// upstream's defaults, whereas a built-in plugin without a CSIDriver object handles everything itself.
+    pub(super) socket: Option<PathBuf>,
+    /// Updates the volume limit of a registered CSI driver.
+    pub(super) limit: Option<Arc<VolumeLimitUpdater>>,
+}
+
+/// The storage plugins by name. Clones share their state.
+#[derive(Clone, Default)]
+pub(crate) struct StoragePlugins(watch::Sender<BTreeMap<String, StorageDriver>>);
+
+impl StoragePlugins {
+    pub(crate) fn new(plugins: Vec<Arc<dyn StoragePlugin>>) -> Self {
+        let all = Self::default();
+        plugins.into_iter().for_each(|plugin| all.add(plugin));
+        all
+    }
+
+    pub(crate) fn add(&self, plugin: Arc<dyn StoragePlugin>) {
+        self.insert(StorageDriver { plugin, socket: None, limit: None });
+    }
+
+    fn insert(&self, driver: StorageDriver) {
+        self.0.send_modify(|all| drop(all.insert(driver.plugin.name().to_owned(), driver)));
+    }
+
+    pub(super) fn get(&self, name: &str) -> Result<StorageDriver> {
+        let found = self.0.borrow().get(name).cloned();
+        found.ok_or_else(|| {
+            Error::Failed(format!("driver name {name} not found in the list of registered CSI drivers"))
+        })
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<BTreeMap<String, StorageDriver>> {
+        self.0.subscribe()
+    }
+
+    /// Returns the registration handler for plugins of type `CSIPlugin`, and the future that keeps the node's
+    /// CSINode in sync.
+    pub(crate) fn registration_handler(
+        &self,
+        client: Client,
+        node: &str,
+        root: PathBuf,
+    ) -> (Arc<dyn PluginHandler>, impl Future<Output = ()> + use<>) {
+        let drivers = Source::all::<CSIDriver>(client.clone(), seed_for(node));
+        let csi_node = Arc::new(CsiNodeInfoManager::new(client, node));
+        let built_in: Vec<_> = self.0.borrow().values().map(|driver| Arc::clone(&driver.plugin)).collect();
+        let registrar =
+            CsiRegistrationHandler { plugins: self.clone(), csi_node: Arc::clone(&csi_node), drivers, root };
+        (Arc::new(registrar), async move { csi_node.run(&built_in).await })
+    }
+}
+
+struct CsiRegistrationHandler {
+    plugins: StoragePlugins,
+    csi_node: Arc<CsiNodeInfoManager>,
+    /// The source of CSIDriver objects.
+    drivers: Source,
+    root: PathBuf,
+}
+
+#[async_trait]
+impl PluginHandler for CsiRegistrationHandler {
+    async fn register(&self, info: &DiscoveredPlugin) -> Result<()> {
+        let DiscoveredPlugin { name, endpoint, versions } = info;
+        if !versions.iter().any(|version| version.trim_start_matches('v').split('.').next() == Some("1")) {
+            return Err(Error::Invalid(format!(
+                "none of the CSI versions {versions:?} of driver {name:?} is supported, only 1.x is"
+            )));
+        }
+        // The driver name is used as a directory name.
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.bytes().all(is_allowed) {
+            return Err(Error::Invalid(format!("{name:?} is not a valid CSI driver name")));
+        }
+        if self.plugins.get(name).is_ok_and(|existing| existing.socket.is_none()) {
+            return Err(Error::Conflict(format!("driver {name} is built into this kubelet")));
+        }
+        let plugin =
+            CsiPlugin::connect_registered(name.clone(), endpoint.clone()).await?.with_root_alias(&self.root);
+        self.csi_node.add(name, plugin.node_info().await?).await?;
+        let plugin: Arc<dyn StoragePlugin> = Arc::new(plugin);
+        let limit =
+            VolumeLimitUpdater::start(Arc::clone(&plugin), Arc::clone(&self.csi_node), self.drivers.clone());
+        self.plugins.insert(StorageDriver {
+            plugin,
+            socket: Some(endpoint.clone()),
+            limit: Some(Arc::new(limit)),
+        });
+        Ok(())
+    }
+
+    fn deregister(&self, info: &DiscoveredPlugin) {
+        // Compare the socket as well as the name, because a new instance of the CSI driver may already have
+        // registered on another socket.
+        let is_same_driver = |_: &String, driver: &mut StorageDriver| {
+            driver.plugin.name() == info.name && driver.socket.as_ref() == Some(&info.endpoint)
+        };
+        if self.plugins.0.send_if_modified(|all| all.extract_if(.., is_same_driver).count() > 0) {
+            self.csi_node.remove(&info.name);
+        }
+    }
+}

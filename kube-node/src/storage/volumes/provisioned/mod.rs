@@ -1,0 +1,206 @@
+//! The built-in storage driver for node-local volumes.
+
+mod image;
+mod plugin;
+#[cfg(test)]
+mod tests;
+
+use std::{io::ErrorKind, path::PathBuf, sync::Arc};
+
+use async_trait::async_trait;
+
+use super::{VolumeFolders, manager::io};
+use crate::{
+    Error, Result,
+    host::{blocking::blocking, locks::KeyedLocks},
+    seam::{NewVolume, NodeInfo, VolumeProvisioner},
+};
+
+/// Volumes on a node's own disk: a [`StoragePlugin`](crate::seam::StoragePlugin) and its [`VolumeProvisioner`].
+///
+/// A volume is either a directory, which has no size limit, or an image: a preallocated file that is used
+/// through a loop device, as a raw block device or with ext4 or XFS. Images enforce their size and support
+/// online expansion. They need root, util-linux, and e2fsprogs or xfsprogs.
+///
+/// [`create`](VolumeProvisioner::create) creates an image, unless the size is 0 or the parameter `sized` is
+/// `false`. Staging never recreates a missing volume, and an existing volume is never formatted.
+///
+/// # Example
+/// ```
+/// use kube_node::seam::{NewVolume, VolumeProvisioner};
+/// use kube_node::{LocalVolumes, VolumeFolders};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let scratch = tempfile::tempdir()?;
+/// # let dir = scratch.path();
+/// let volumes = LocalVolumes::new(VolumeFolders::new(dir)).named("disk.example.com").on_node("n1");
+/// volumes.create(&NewVolume::new("data", 0)).await?;
+/// assert!(volumes.path("data")?.is_dir());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct LocalVolumes {
+    folders: VolumeFolders,
+    name: String,
+    node: NodeInfo,
+    locks: Arc<KeyedLocks<String>>,
+}
+
+/// The on-disk form of a local volume.
+enum LocalVolumeBacking {
+    Directory(PathBuf),
+    /// An image file and its size in bytes.
+    Image(PathBuf, u64),
+}
+
+impl std::fmt::Debug for LocalVolumes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LocalVolumes").field("folders", &self.folders).finish_non_exhaustive()
+    }
+}
+
+impl LocalVolumes {
+    /// The driver's default name.
+    pub const DRIVER: &str = "local.kube-node";
+
+    /// Creates a driver that stores its volumes in the directory that `folders` manages.
+    pub fn new(folders: VolumeFolders) -> Self {
+        Self { folders, name: Self::DRIVER.to_owned(), node: NodeInfo::default(), locks: Arc::default() }
+    }
+
+    /// Overrides the driver's name.
+    #[must_use]
+    pub fn named(self, name: impl Into<String>) -> Self {
+        Self { name: name.into(), ..self }
+    }
+
+    /// Sets the node ID and the topology key `local.kube-node/node`, with which external-provisioner pins
+    /// volumes to the node.
+    #[must_use]
+    pub fn on_node(mut self, node: &str) -> Self {
+        self.node.topology = [(format!("{}/node", Self::DRIVER), node.to_owned())].into();
+        node.clone_into(&mut self.node.id);
+        self
+    }
+
+    /// Returns the path at which a volume is created, whether or not it exists.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if `name` is not a valid file name.
+    pub fn path(&self, name: &str) -> Result<PathBuf> {
+        self.folders.path(name)
+    }
+
+    /// Like [`path`](Self::path), but finds a volume in a [former directory](VolumeFolders::with_former_dirs) too.
+    ///
+    /// # Errors
+    /// Also fails if two directories have the volume, or one cannot be read.
+    pub async fn locate(&self, name: &str) -> Result<PathBuf> {
+        self.folders.locate(name).await
+    }
+
+    /// Detaches the loop devices of all images, for a node that has no pods left. The volumes are kept.
+    ///
+    /// # Errors
+    /// Fails if `losetup` fails.
+    pub async fn detach_all(&self) -> Result<()> {
+        for dir in self.folders.dirs() {
+            let Ok(mut entries) = tokio::fs::read_dir(dir).await else { continue };
+            while let Ok(Some(entry)) = entries.next_entry().await {
+                let is_file = entry.file_type().await.is_ok_and(|kind| kind.is_file());
+                if is_file && VolumeFolders::is_volume(&entry.path()).await? {
+                    image::detach(&entry.path()).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether an existing volume is a directory without entries, or an image without a size.
+    pub(crate) async fn is_empty(&self, name: &str) -> Result<bool> {
+        match self.find(name).await? {
+            LocalVolumeBacking::Image(_, bytes) => Ok(bytes == 0),
+            LocalVolumeBacking::Directory(path) => {
+                blocking(move || Ok(path.read_dir().map_err(io("list", &path))?.next().is_none())).await
+            }
+        }
+    }
+
+    async fn find(&self, name: &str) -> Result<LocalVolumeBacking> {
+        let missing = Error::not_found("volume", name);
+        let path = match self.locate(name).await {
+            Err(Error::Invalid(_)) => return Err(missing),
+            path => path?,
+        };
+        blocking(move || match path.metadata() {
+            Ok(found) if found.is_dir() => Ok(LocalVolumeBacking::Directory(path)),
+            Ok(found) => Ok(LocalVolumeBacking::Image(path, found.len())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(missing),
+            Err(error) => Err(io("look at", &path)(error)),
+        })
+        .await
+    }
+}
+
+/// Returns the image size for a create request, or 0 for a directory volume.
+fn requested_size(volume: &NewVolume) -> Result<u64> {
+    let unknown = |key: &&String| *key != "sized" && !key.starts_with("csi.storage.k8s.io/");
+    if let Some(key) = volume.parameters.keys().find(unknown) {
+        return Err(Error::Invalid(format!("unknown parameter {key:?}")));
+    }
+    let is_sized = volume.bytes > 0 && volume.parameters.get("sized").is_none_or(|sized| sized != "false");
+    match (is_sized, volume.block) {
+        (true, _) => image::round_up_size(volume.bytes),
+        (false, true) => Err(Error::Invalid("a raw block volume needs a size".to_owned())),
+        (false, false) => Ok(0),
+    }
+}
+
+#[async_trait]
+impl VolumeProvisioner for LocalVolumes {
+    async fn create(&self, volume: &NewVolume) -> Result<u64> {
+        let name = &volume.name;
+        let bytes = requested_size(volume)?;
+        let _guard = self.locks.lock(name).await;
+        match self.capacity(name).await {
+            Ok(existing) if existing >= bytes && (existing == 0) == (bytes == 0) => return Ok(existing),
+            Ok(existing) => {
+                return Err(Error::Conflict(format!(
+                    "volume {name:?} exists, with a size of {existing} bytes"
+                )));
+            }
+            Err(error) if !error.is_not_found() => return Err(error),
+            Err(_) if bytes == 0 => drop(self.folders.make(name).await?),
+            Err(_) => {
+                self.folders.record(name).await?;
+                let fs_type = (!volume.block).then_some(&volume.fs_type);
+                if let Err(error) = image::create(self.path(name)?, bytes, fs_type).await {
+                    let _harmless_if_left = self.folders.remove_if_volume(name).await;
+                    return Err(error);
+                }
+            }
+        }
+        Ok(bytes)
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        let _guard = self.locks.lock(&name.to_owned()).await;
+        match self.find(name).await {
+            Ok(LocalVolumeBacking::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
+                Err(Error::Conflict(format!("volume {name:?} is still staged")))
+            }
+            Ok(_) => self.folders.remove_if_volume(name).await,
+            Err(error) if error.is_not_found() => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn capacity(&self, name: &str) -> Result<u64> {
+        Ok(match self.find(name).await? {
+            LocalVolumeBacking::Directory(_) => 0,
+            LocalVolumeBacking::Image(_, bytes) => bytes,
+        })
+    }
+}

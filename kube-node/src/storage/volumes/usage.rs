@@ -1,0 +1,79 @@
+//! Locates a pod's volumes for disk usage measurement, and queries CSI volume stats.
+
+use std::path::{Path, PathBuf};
+
+use super::{PodDirs, StoragePlugins, dir_names::volume_name, host::LOCAL_PLUGIN, vol_data};
+use crate::{
+    host::blocking::blocking,
+    seam::{VolumeRef, VolumeStats},
+};
+
+/// The timeout for `NodeGetVolumeStats`.
+const STATS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+/// Volume plugins whose files the kubelet does not walk: CSI drivers report their own stats, and NFS exports
+/// are remote.
+const UNMEASURED_PLUGINS: [&str; 2] = ["kubernetes.io~csi", "kubernetes.io~nfs"];
+
+/// Returns the names and paths of the pod's volumes whose usage the kubelet measures itself.
+pub(crate) fn measured_volume_paths(dirs: &PodDirs) -> Vec<(String, PathBuf)> {
+    let entries = |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten();
+    let plugin_dirs = entries(&dirs.volumes())
+        .filter(|plugin_dir| !UNMEASURED_PLUGINS.iter().any(|name| plugin_dir.file_name() == *name));
+    let volumes = plugin_dirs.flat_map(|plugin_dir| entries(&plugin_dir.path()));
+    let named = volumes.filter_map(|volume| {
+        let name = match volume.path().starts_with(dirs.volume(LOCAL_PLUGIN, "")) {
+            true => volume_name(dirs, &volume.file_name()),
+            false => volume.file_name().into_string().ok()?,
+        };
+        Some((name, volume.path()))
+    });
+    named.filter(|(name, _)| !name.starts_with('.')).collect()
+}
+
+/// Returns the stats of a pod's CSI volumes by name. A volume whose driver fails or times out is omitted.
+pub(crate) async fn csi_volume_stats(plugins: &StoragePlugins, dirs: &PodDirs) -> Vec<(String, VolumeStats)> {
+    let dirs = dirs.clone();
+    let list = move || {
+        let name = |dir: &Path| volume_name(&dirs, dir.file_name().unwrap_or_default());
+        Ok(Vec::from_iter(
+            vol_data::in_pod(&dirs.volumes())?.into_iter().map(|found| (name(&found.0), found)),
+        ))
+    };
+    let recorded = blocking(list).await.unwrap_or_default();
+    let query = |(name, (dir, vol_data)): (String, (PathBuf, vol_data::CsiVolumeData))| async move {
+        let driver = plugins.get(&vol_data.driver_name).ok()?;
+        let target = dir.join(vol_data::TARGET_DIR);
+        let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
+        let stats =
+            tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
+        Some((name, stats))
+    };
+    futures::future::join_all(recorded.into_iter().map(query)).await.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::symlink};
+
+    use kube_node_host::usage::measure_dir;
+
+    use super::*;
+
+    #[test]
+    fn measured_volume_paths_exclude_csi_volumes() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = PodDirs::new(root.path(), "uid");
+        let dir = root.path().join("folder");
+        assert!(measured_volume_paths(&dirs).is_empty());
+        for path in [&dirs.volume("empty-dir", "scratch"), &dirs.volume("csi", "data"), &dir] {
+            fs::create_dir_all(path).unwrap();
+        }
+        fs::create_dir_all(dirs.volume("local-volume", "")).unwrap();
+        symlink(&dir, dirs.volume("local-volume", "disk")).unwrap();
+        let mut found = measured_volume_paths(&dirs);
+        found.sort();
+        let [(_, disk), (_, scratch)] = found.try_into().expect("a driver's volume is not among them");
+        assert_eq!(measure_dir(&disk).unwrap().files, 1, "a link of the kubelet's leads to the volume");
+        assert_eq!(scratch, dirs.volume("empty-dir", "scratch"));
+    }
+}

@@ -1,0 +1,59 @@
+//! A pod worker's writes to the API server.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::{
+    Resource,
+    api::{DeleteParams, Patch, PatchParams, Preconditions, Request},
+};
+use serde_json::{Value, json};
+
+use super::{PodOperationResult, PodSnapshot, claims};
+use crate::{
+    Error, Result,
+    pod::{mirror::is_static, spec::pod_ref},
+};
+
+/// Sends a status patch. For a finished pod, unprepares its ResourceClaims first.
+pub(crate) async fn send_status(
+    snapshot: PodSnapshot,
+    change: Value,
+    is_terminal: bool,
+) -> PodOperationResult {
+    if is_terminal && snapshot.running.is_empty() {
+        claims::unprepare(&snapshot).await;
+    }
+    PodOperationResult::Reported(patch_status(&snapshot, change).await)
+}
+
+/// Sends a strategic merge patch of the status, and returns the updated pod as JSON.
+async fn patch_status(snapshot: &PodSnapshot, status: Value) -> Result<String> {
+    let reference = pod_ref(&snapshot.pod);
+    let mut patch = match is_static(&snapshot.pod) {
+        // A static pod's mirror pod has a different UID, so no UID precondition is sent.
+        true => json!({}),
+        // The UID ensures that a new pod with the same name is not patched.
+        false => json!({"metadata": {"uid": reference.uid}}),
+    };
+    patch["status"] = status;
+    let pods = Request::new(Pod::url_path(&(), Some(&reference.namespace)));
+    let request =
+        pods.patch_subresource("status", &reference.name, &PatchParams::default(), &Patch::Strategic(patch));
+    Ok(snapshot.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?)
+}
+
+/// Deletes a fully terminated pod from the API server. Succeeds if the pod is already gone.
+pub(super) async fn delete_pod(snapshot: &PodSnapshot) -> Result<()> {
+    let reference = pod_ref(&snapshot.pod);
+    let pods = Request::new(Pod::url_path(&(), Some(&reference.namespace)));
+    let params = DeleteParams {
+        grace_period_seconds: Some(0),
+        preconditions: Some(Preconditions { uid: Some(reference.uid), resource_version: None }),
+        ..DeleteParams::default()
+    };
+    let request = pods.delete(&reference.name, &params).map_err(kube::Error::BuildRequest)?;
+    match snapshot.context.client.request_text(request).await {
+        Ok(_) => Ok(()),
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+        Err(error) => Err(Error::from(error)),
+    }
+}

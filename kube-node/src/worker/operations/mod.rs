@@ -1,0 +1,122 @@
+//! The operations that carry out a pod's plan. Each runs in its own task, on a snapshot of the pod, and returns
+//! its result to the worker.
+
+mod api;
+mod claims;
+mod hooks;
+mod mounts;
+mod pull;
+mod resize;
+mod sandbox;
+mod snapshot;
+mod start;
+mod stop;
+mod volumes;
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
+
+use crate::{
+    Result,
+    pod::{
+        plan::PodAction,
+        resize::{PodLevelResources, pod_level_resources},
+        start_failure::ContainerStartError,
+        worker_state::PodOperationKey,
+    },
+    seam::ContainerId,
+    state::metrics::KubeletMetric,
+    storage::volumes::{MountError, MountedVolumes},
+};
+
+pub(super) use api::send_status;
+pub(super) use hooks::probe_target;
+pub(super) use snapshot::PodSnapshot;
+
+/// The result of a pod worker's background operation.
+#[derive(Debug)]
+pub(crate) enum PodOperationResult {
+    Mounted(Result<MountedVolumes, MountError>),
+    Unmounted(Result<()>),
+    /// The result of creating a sandbox.
+    SandboxCreated(Result<()>),
+    /// The result of stopping or removing a sandbox.
+    SandboxTornDown(Result<()>),
+    /// The result of starting a container: its ID and the resources it was started with.
+    Started(String, Result<(ContainerId, ResourceRequirements), ContainerStartError>),
+    /// A preStop hook has finished.
+    PreStopFinished,
+    /// The containers that were resized, and the new pod-level resources or the error that stopped the resize.
+    Resized(Vec<(ContainerId, ResourceRequirements)>, Result<PodLevelResources>),
+    Stopped(ContainerId, Result<()>),
+    Removed(ContainerId, Result<()>),
+    Deleted(Result<()>),
+    /// The result of a status patch: the updated pod as JSON.
+    Reported(Result<String>),
+}
+
+/// Returns the key under which a pod action is tracked while it runs, so that conflicting actions do not run
+/// concurrently.
+pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
+    Some(match action {
+        PodAction::Mount | PodAction::Unmount => PodOperationKey::Volumes,
+        PodAction::RunSandbox { .. } | PodAction::StopSandbox(_) | PodAction::RemoveSandbox(_) => {
+            PodOperationKey::Sandbox
+        }
+        PodAction::Start { name, .. } => PodOperationKey::Start(name.clone()),
+        PodAction::PreStop { id, .. } => PodOperationKey::PreStop(id.clone()),
+        PodAction::Stop { id, .. } => PodOperationKey::Stop(id.clone()),
+        PodAction::Resize(_) => PodOperationKey::Resize,
+        PodAction::RemoveContainer(id) => PodOperationKey::Remove(id.clone()),
+        PodAction::DeletePod => PodOperationKey::Delete,
+        PodAction::Forget => return None,
+    })
+}
+
+/// Executes a planned action.
+pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOperationResult {
+    let runtime = snapshot.context.runtime.clone();
+    let metrics = snapshot.context.metrics.clone();
+    match action {
+        PodAction::Mount => PodOperationResult::Mounted(volumes::mount(&snapshot).await),
+        PodAction::Unmount | PodAction::Forget => {
+            PodOperationResult::Unmounted(volumes::unmount(&snapshot).await)
+        }
+        PodAction::RunSandbox { attempt } => {
+            PodOperationResult::SandboxCreated(sandbox::run_sandbox(&snapshot, attempt).await)
+        }
+        PodAction::StopSandbox(id) => PodOperationResult::SandboxTornDown(
+            metrics.instrument_operation("stop_podsandbox", runtime.stop_sandbox(&id)).await,
+        ),
+        PodAction::RemoveSandbox(id) => {
+            PodOperationResult::SandboxTornDown(sandbox::remove_sandbox(&snapshot, &id).await)
+        }
+        PodAction::Start { name, attempt } => {
+            let result = start::start(&snapshot, &name, attempt).await;
+            if result.is_err() && attempt == 0 {
+                sandbox::count_user_namespaced(&snapshot, KubeletMetric::UserNamespacedErrors);
+            }
+            PodOperationResult::Started(name, result)
+        }
+        PodAction::PreStop { id, name, grace, message } => {
+            stop::pre_stop(&snapshot, &id, &name, grace, message).await;
+            PodOperationResult::PreStopFinished
+        }
+        PodAction::Resize(changes) => {
+            let (applied, result) = resize::resize(&snapshot, &changes).await;
+            PodOperationResult::Resized(applied, result.map(|()| pod_level_resources(&snapshot.pod)))
+        }
+        PodAction::Stop { id, name, grace, message, hooks, .. } => {
+            let result = stop::stop(&snapshot, &id, &name, grace, message, hooks).await;
+            PodOperationResult::Stopped(id, result)
+        }
+        PodAction::RemoveContainer(id) => {
+            let result =
+                metrics.instrument_operation("remove_container", runtime.remove_container(&id)).await;
+            PodOperationResult::Removed(id, result)
+        }
+        PodAction::DeletePod => {
+            claims::unprepare(&snapshot).await;
+            PodOperationResult::Deleted(api::delete_pod(&snapshot).await)
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The registry credentials that a pod has for an image.
+
+use k8s_openapi::api::core::v1::Secret;
+use sha2::{Digest, Sha256};
+
+use super::{docker_config, keyring, plugins};
+use crate::{
+    container::image::CredentialFingerprint,
+    pod::spec::{pod_ref, spec_of},
+    seam::RegistryAuth,
+    worker::operations::PodSnapshot,
+};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct PullCredential {
+    pub(super) auth: RegistryAuth,
+    /// The fingerprints that identify the credential in the records of which credentials pulled an image.
+    /// Empty for a node-wide credential, which every pod may use.
+    pub(super) fingerprints: Vec<CredentialFingerprint>,
+    /// Whether the credential is from the node's Docker configuration, where it may be a forgotten login.
+    pub(super) is_docker_login: bool,
+}
+
+impl PullCredential {
+    /// Creates a credential from an image pull Secret. A copy of the Secret matches by content hash, and the
+    /// Secret itself matches by UID even after its password is rotated.
+    pub(super) fn from_secret(auth: RegistryAuth, secret: &Secret) -> Self {
+        let RegistryAuth { username, password, identity_token, registry_token } = &auth;
+        let content = serde_json::json!([username, password, identity_token, registry_token]).to_string();
+        let digest = hex::encode(Sha256::digest(content));
+        let object = secret.metadata.uid.as_ref().map(|uid| format!("secret:{uid}"));
+        Self {
+            fingerprints: object.into_iter().chain([format!("sha256:{digest}")]).collect(),
+            auth,
+            is_docker_login: false,
+        }
+    }
+
+    /// Creates a credential from a provider plugin. `account` is the UID of the ServiceAccount whose token
+    /// the plugin received, if any.
+    pub(super) fn from_plugin(auth: RegistryAuth, account: Option<&str>) -> Self {
+        Self {
+            auth,
+            fingerprints: account.map(|uid| format!("serviceaccount:{uid}")).into_iter().collect(),
+            is_docker_login: false,
+        }
+    }
+
+    pub(super) fn from_docker_config(auth: RegistryAuth) -> Self {
+        Self { auth, fingerprints: Vec::new(), is_docker_login: true }
+    }
+}
+
+/// The Kubernetes minor version from which missing pull Secrets are reported only if a pull fails.
+const REPORTS_AFTER_FAILURE_SINCE: u32 = 37;
+
+/// The credentials that a pod has for an image.
+pub(super) struct ImageCredentials {
+    pub(super) found: Vec<PullCredential>,
+    /// The names of the missing pull Secrets that have not been reported yet.
+    pub(super) missing_secrets: Vec<String>,
+}
+
+/// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, then those
+/// from the node's Docker configuration and from credential provider plugins.
+pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> ImageCredentials {
+    let (secrets, mut missing_secrets) = pull_secrets(snapshot).await;
+    if snapshot.context.emulated_minor.borrow().is_some_and(|minor| minor < REPORTS_AFTER_FAILURE_SINCE) {
+        warn_of_missing_secrets(snapshot, &std::mem::take(&mut missing_secrets));
+    }
+    let mut found = keyring::matching(&secrets, image);
+    found.extend(docker_config::credentials(&snapshot.context.config, image).await);
+    found.extend(Box::pin(plugins::credentials(snapshot, image)).await);
+    ImageCredentials { found, missing_secrets }
+}
+
+/// Returns the pod's pull Secrets, and the names of those that cannot be read.
+async fn pull_secrets(snapshot: &PodSnapshot) -> (Vec<Secret>, Vec<String>) {
+    let namespace = pod_ref(&snapshot.pod).namespace;
+    let spec = spec_of(&snapshot.pod);
+    let mut secrets = Vec::new();
+    let mut missing = Vec::new();
+    for reference in spec.image_pull_secrets.iter().flatten() {
+        match snapshot.context.objects.secret(&namespace, &reference.name).await {
+            Ok(Some(secret)) => secrets.push(secret),
+            Ok(None) | Err(_) => missing.push(reference.name.clone()),
+        }
+    }
+    (secrets, missing)
+}
+
+pub(super) fn warn_of_missing_secrets(snapshot: &PodSnapshot, names: &[String]) {
+    if !names.is_empty() {
+        let names = names.join(", ");
+        let text = format!(
+            "Unable to retrieve some image pull secrets ({names}); attempting to pull the image may not succeed."
+        );
+        snapshot.warn("FailedToRetrieveImagePullSecret", text);
+    }
+}

@@ -1,0 +1,98 @@
+//! Creates and removes a pod's sandboxes.
+
+use std::time::Duration;
+
+use super::{PodSnapshot, claims};
+use crate::{
+    Error, PodFilesMode, Result,
+    container::dns::is_cluster_first,
+    node::network_error,
+    pod::{
+        config::check_hostname,
+        isolation::check_pod,
+        security::has_user_namespace,
+        spec::{full_name, host_network, pod_ref},
+    },
+    seam::SandboxId,
+    state::{events::Level, metrics::KubeletMetric},
+    worker::PodWorkerContext,
+};
+
+/// How long a new sandbox waits for the pod network before it is attempted anyway, and the failure reported.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
+    wait_for_network(snapshot).await;
+    claims::prepare(snapshot).await?;
+
+    if attempt > 0 {
+        let text = "Pod sandbox changed, it will be killed and re-created.".to_owned();
+        snapshot.context.events.pod(&snapshot.pod, None, Level::Normal, "SandboxChanged", text);
+    }
+    count_user_namespaced(snapshot, KubeletMetric::UserNamespaced);
+    warn_missing_cluster_dns(snapshot);
+
+    let created = create_sandbox(snapshot, attempt).await;
+    if let Err(error) = &created {
+        count_user_namespaced(snapshot, KubeletMetric::UserNamespacedErrors);
+        warn_sandbox_failed(snapshot, error).await;
+    }
+    created.map(|_| ())
+}
+
+/// Waits briefly for the pod network of a node that is not Ready. A starting kubelet may see its pods before its
+/// pod CIDRs, which is no reason for a warning or a retry delay.
+async fn wait_for_network(snapshot: &PodSnapshot) {
+    let mut node_ready = snapshot.context.node_ready.clone();
+    if host_network(&snapshot.pod) || *node_ready.borrow() {
+        return;
+    }
+    if snapshot.context.runtime.info().await.is_ok_and(|info| !info.network_ready) {
+        let _ = tokio::time::timeout(NETWORK_TIMEOUT, node_ready.wait_for(|is_ready| *is_ready)).await;
+    }
+}
+
+async fn warn_sandbox_failed(snapshot: &PodSnapshot, error: &Error) {
+    match snapshot.context.runtime.info().await {
+        Ok(info) if info.ready && !info.network_ready && !host_network(&snapshot.pod) => {
+            snapshot.warn("NetworkNotReady", format!("network is not ready: {}", network_error(&info)));
+        }
+        _ => snapshot.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}")),
+    }
+}
+
+/// Warns if the pod asks for cluster DNS and the node has none. Simulated pods resolve no names.
+fn warn_missing_cluster_dns(snapshot: &PodSnapshot) {
+    const MESSAGE: &str = "kubelet does not have ClusterDNS IP configured and cannot create Pod using \
+        \"ClusterFirst\" policy. Falling back to \"Default\" policy.";
+    let PodWorkerContext { config, events, .. } = &*snapshot.context;
+    if config.files == PodFilesMode::Write && config.cluster_dns.is_empty() && is_cluster_first(&snapshot.pod)
+    {
+        events.node(&config.node_name, Level::Warning, "MissingClusterDNS", MESSAGE.to_owned());
+        snapshot
+            .warn("MissingClusterDNS", format!("pod: {:?}. {MESSAGE}", full_name(&pod_ref(&snapshot.pod))));
+    }
+}
+
+pub(super) fn count_user_namespaced(snapshot: &PodSnapshot, metric: KubeletMetric) {
+    if has_user_namespace(&snapshot.pod) {
+        snapshot.context.metrics.observe(metric, "", Duration::ZERO);
+    }
+}
+
+async fn create_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<SandboxId> {
+    let runtime = &snapshot.context.runtime;
+    let config = snapshot.sandbox_config(attempt).await?;
+    check_hostname(&config.hostname)?;
+    check_pod(&snapshot.pod, &config.runtime_handler, runtime.isolation(&config.runtime_handler).await?)?;
+    snapshot.context.metrics.instrument_operation("run_podsandbox", runtime.run_sandbox(&config)).await
+}
+
+/// Removes a sandbox that is no longer needed.
+pub(super) async fn remove_sandbox(snapshot: &PodSnapshot, id: &SandboxId) -> Result<()> {
+    snapshot
+        .context
+        .metrics
+        .instrument_operation("remove_podsandbox", snapshot.context.runtime.remove_sandbox(id))
+        .await
+}

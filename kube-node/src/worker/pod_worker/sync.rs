@@ -1,0 +1,304 @@
+//! One sync of a pod: plan, report the status, and start the planned actions. It never waits.
+
+use std::{sync::Arc, time::Duration};
+
+use jiff::{SignedDuration, Timestamp};
+use tokio::time::Instant;
+
+use super::PodWorker;
+use crate::{
+    config::PodFilesMode,
+    pod::{
+        plan::{DesiredPodState, PodAction, PodSyncInput, desired_state, plan},
+        resize::{is_resize_in_progress, with_actual_resources},
+        spec::pod_ref,
+        status::{self, NewerStatusFields},
+        termination::{PodTermination, TerminationReason},
+        worker_state::{PodOperationKey, StopCause},
+    },
+    seam::{ContainerState, SandboxState},
+    state::termination_stages::PodTerminationStage,
+    worker::{
+        events,
+        operations::{PodSnapshot, operation_key, perform, send_status},
+        status_reporter::StatusStep,
+        trace::SyncKind,
+    },
+};
+
+/// The resync interval of a pod that receives no updates.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// The resync interval of a pod in `ImagePullBackOff`, because its image may be loaded by other means.
+const IMAGE_RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+
+impl PodWorker {
+    /// Runs one sync. Returns the latest time for the next one, or `None` once the pod is fully removed.
+    pub(super) fn sync(&mut self) -> Option<Instant> {
+        let now = self.context.clock.now();
+        self.handle_clock_step();
+        self.handle_version_change();
+        self.check_active_deadline(now);
+
+        let snapshot = self.snapshot(now);
+        self.probes.sync(&snapshot, self.observer.observed(), &mut self.state);
+
+        let desired = desired_state(&self.input(now), self.pod.deleted_at());
+        let kind = sync_kind(&self.input(now), desired);
+        self.state.is_stopping |= kind != SyncKind::Running || self.input(now).is_terminal();
+        self.span.open(&self.context.tracer, &self.pod, kind);
+        self.track_resize(now);
+
+        let planned = plan(&self.input(now), desired);
+        let held_until = self.status.held_until(&self.input(now), desired, &planned.actions);
+        let is_reported = held_until.is_none() && self.report_status(&snapshot, desired, kind, now);
+
+        if kind != SyncKind::Terminated {
+            self.remount(&snapshot, now);
+        }
+        if kind != SyncKind::Running {
+            self.tasks.abort_starts();
+        }
+        let is_removed = planned.actions.contains(&PodAction::Forget);
+        self.start_actions(&snapshot, planned.actions, is_reported, now);
+
+        self.publish_stage(desired, is_reported, now);
+        self.record_backoff_events(now);
+        if self.state.operations.is_idle() {
+            self.span.close();
+        }
+        (!is_removed).then(|| self.next_sync([planned.wake, held_until], now))
+    }
+
+    fn handle_clock_step(&mut self) {
+        let clock = self.context.clock;
+        if clock.has_stepped_since(self.clock_step) {
+            self.clock_step = clock.step();
+            self.status.end_retry_delay();
+            self.state.end_retry_delays(clock.now());
+        }
+    }
+
+    /// Reports the fields that the API server dropped again once its version has changed.
+    fn handle_version_change(&mut self) {
+        if self.status.set_server_minor(*self.context.emulated_minor.borrow()) {
+            self.state.details.dropped_fields = NewerStatusFields::default();
+        }
+    }
+
+    fn check_active_deadline(&mut self, now: Timestamp) {
+        if self.active_deadline().is_some_and(|at| now >= at) && !self.input(now).is_terminal() {
+            let message = "Pod was active on the node longer than the specified deadline".to_owned();
+            self.terminate(PodTermination::new(TerminationReason::DeadlineExceeded, message));
+        }
+    }
+
+    fn active_deadline(&self) -> Option<Timestamp> {
+        let pod = self.pod.current();
+        let limit = pod.spec.as_ref()?.active_deadline_seconds?;
+        let start = pod.status.as_ref()?.start_time.as_ref()?.0;
+        start.checked_add(SignedDuration::from_secs(limit)).ok()
+    }
+
+    fn snapshot(&self, now: Timestamp) -> PodSnapshot {
+        let input = self.input(now);
+        let running = input.observed.containers().iter().filter(|c| c.state == ContainerState::Running);
+        PodSnapshot {
+            context: Arc::clone(&self.context),
+            pod: Arc::clone(self.pod.current()),
+            containers: Arc::clone(self.pod.containers()),
+            sandbox: input.observed.ready_sandbox().cloned(),
+            mounted: Arc::clone(&self.volumes.mounted),
+            running: Arc::new(running.map(|c| (c.name.clone(), c.id.clone())).collect()),
+            round: input.restart_round(),
+            is_evicted: input.is_evicted(),
+            actuated_pod: with_actual_resources(&input).map(Arc::new),
+        }
+    }
+
+    /// Completes a resize once all containers run with their allocated resources.
+    fn track_resize(&mut self, now: Timestamp) {
+        let input = self.input(now);
+        if self.state.is_stopping {
+            self.state.resize.generation = None;
+        } else if is_resize_in_progress(&input) {
+            self.state.resize.generation = self.state.resize.generation.or(input.pod.metadata.generation);
+        } else if !is_restarting_any(&input)
+            && let Some(event) = self.state.resize.complete()
+        {
+            events::record_resize(&self.context.events, &self.pod, event);
+        }
+    }
+
+    /// Computes the pod's status and sends it if it has changed. Returns whether the API server already has it.
+    fn report_status(
+        &mut self,
+        snapshot: &PodSnapshot,
+        desired: DesiredPodState,
+        kind: SyncKind,
+        now: Timestamp,
+    ) -> bool {
+        let status =
+            status::compute(&self.input(now), desired, kind == SyncKind::Terminated, &self.context.facts);
+        self.pod.set_status(status);
+        if let Some(registry) = &self.context.pod_registry {
+            registry.publish(self.pod.current());
+        }
+
+        match self.status.next_step(&self.pod, now) {
+            StatusStep::Done => true,
+            StatusStep::Wait => false,
+            StatusStep::Send { patch, is_terminal } => {
+                self.tasks.spawn(None, send_status(snapshot.clone(), patch, is_terminal));
+                false
+            }
+        }
+    }
+
+    fn remount(&mut self, snapshot: &PodSnapshot, now: Timestamp) {
+        if self.state.volumes.needs_remount(self.volumes.mounted.resync_at, now)
+            && !self.state.operations.is_running(&PodOperationKey::Volumes)
+            && self.pod.deleted_at().is_none()
+        {
+            self.start_action(snapshot, PodOperationKey::Volumes, PodAction::Mount, now);
+        }
+    }
+
+    /// Starts the planned actions that do not have to wait.
+    fn start_actions(
+        &mut self,
+        snapshot: &PodSnapshot,
+        actions: Vec<PodAction>,
+        is_reported: bool,
+        now: Timestamp,
+    ) {
+        self.state.operations.end_expired_delays(now);
+
+        for action in actions {
+            let Some(key) = operation_key(&action) else { continue };
+            let must_wait = match &action {
+                // The final status must be reported before the pod is deleted.
+                PodAction::DeletePod => !is_reported,
+                PodAction::Start { name, .. } => {
+                    self.writes_files() && self.volumes.are_awaited_by(self.pod.current(), name)
+                }
+                _ => false,
+            };
+            if !must_wait && !self.state.operations.is_delayed(&key) {
+                self.start_action(snapshot, key, action, now);
+            }
+        }
+    }
+
+    fn start_action(
+        &mut self,
+        snapshot: &PodSnapshot,
+        key: PodOperationKey,
+        action: PodAction,
+        now: Timestamp,
+    ) {
+        self.state.operations.begin(key.clone());
+        self.record_begin(&action, now);
+        self.tasks.spawn(Some(key), self.span.get().instrument(perform(snapshot.clone(), action)));
+    }
+
+    /// Tells the part that an action concerns that it has begun.
+    fn record_begin(&mut self, action: &PodAction, now: Timestamp) {
+        let deadline = |grace: &Duration| now + SignedDuration::try_from(*grace).unwrap_or_default();
+        let pod = self.pod.current();
+
+        match action {
+            PodAction::Mount => {
+                self.state.volumes.begin_mount();
+                if self.writes_files() {
+                    self.volumes.watch_sources(&self.context.objects, pod);
+                }
+            }
+            PodAction::RunSandbox { attempt: 1.. } => self.state.sandbox.record_replacement(now),
+            PodAction::Start { name, .. } => {
+                let max_backoff = self.context.config.max_container_restart_period;
+                self.state.containers.begin_start(name, self.observer.observed(), max_backoff, now);
+                self.state.resize.begin_start(pod, name);
+            }
+            PodAction::PreStop { id, grace, .. } => self.state.containers.begin_pre_stop(id, deadline(grace)),
+            PodAction::Stop { id, grace, replaced, .. } => {
+                let cause = match self.state.probes.failure(id) {
+                    _ if *replaced => StopCause::Replacement,
+                    Some(_) => StopCause::FailedProbe,
+                    None => StopCause::Termination,
+                };
+                self.state.containers.begin_stop(id, cause, deadline(grace));
+            }
+            _ => {}
+        }
+    }
+
+    fn writes_files(&self) -> bool {
+        self.context.config.files == PodFilesMode::Write
+    }
+
+    fn publish_stage(&mut self, desired: DesiredPodState, is_reported: bool, now: Timestamp) {
+        let stage = termination_stage(&self.input(now), desired, is_reported);
+        if self.stage.replace(stage) != Some(stage) {
+            self.context.stages.set(&pod_ref(self.pod.current()).uid, stage);
+        }
+    }
+
+    fn record_backoff_events(&mut self, now: Timestamp) {
+        if !self.state.is_stopping {
+            let input = self.pod.input(self.observer.observed(), &self.state, now);
+            self.backoff_events.record(&self.context.events, &input);
+        }
+    }
+
+    /// Returns the earliest of the `planned` times and those that the parts wait for, or else the periodic resync.
+    fn next_sync(&self, planned: [Option<Timestamp>; 2], now: Timestamp) -> Instant {
+        let awaited = [
+            self.status.retry_at(),
+            self.volumes.mounted.resync_at,
+            self.state.volumes.retry_at,
+            self.active_deadline(),
+        ];
+        let times = planned.into_iter().chain(awaited).flatten().chain(self.state.operations.retry_times());
+        let earliest = times.filter(|at| *at > now).min();
+
+        let lacks_image = !self.state.containers.absent_images.is_empty();
+        let resync_at = Instant::now() + if lacks_image { IMAGE_RESYNC_INTERVAL } else { RESYNC_INTERVAL };
+        earliest.map_or(resync_at, |at| self.context.clock.instant(at).min(resync_at))
+    }
+}
+
+fn sync_kind(input: &PodSyncInput<'_>, desired: DesiredPodState) -> SyncKind {
+    match desired {
+        DesiredPodState::Run => SyncKind::Running,
+        _ if input.is_stopped() => SyncKind::Terminated,
+        _ => SyncKind::Terminating,
+    }
+}
+
+/// Returns whether a container is being started or is about to be replaced by a new instance.
+fn is_restarting_any(input: &PodSyncInput<'_>) -> bool {
+    let history = &input.state.containers;
+    input.containers.iter().map(|container| container.name()).any(|name| {
+        let is_replaced = input.observed.latest(name).is_some_and(|c| history.replaced.contains(&c.id));
+        input.state.operations.is_starting(name)
+            || (is_replaced && !history.start_failures.contains_key(name))
+    })
+}
+
+/// `is_reported` is whether the API server has the pod's current status.
+fn termination_stage(
+    input: &PodSyncInput<'_>,
+    desired: DesiredPodState,
+    is_reported: bool,
+) -> PodTerminationStage {
+    let is_terminating = desired != DesiredPodState::Run || input.is_terminal();
+    let has_sandbox = input.observed.sandboxes().iter().any(|sandbox| sandbox.state == SandboxState::Ready);
+
+    if !is_terminating || !input.is_stopped() || has_sandbox || input.state.operations.is_sandbox_busy() {
+        PodTerminationStage::Running
+    } else if is_reported && input.state.volumes.is_unmounted() {
+        PodTerminationStage::Settled
+    } else {
+        PodTerminationStage::Terminated
+    }
+}

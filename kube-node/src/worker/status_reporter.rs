@@ -1,0 +1,192 @@
+//! Decides when a pod's status is sent to the API server. Does no I/O.
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::PodStatus;
+use kube_ctrl_informer::ObjectIdentity;
+use serde_json::Value;
+
+use super::{RETRY_DELAY, tracked_pod::TrackedPod};
+use crate::{
+    pod::{
+        mirror::is_static,
+        phase::has_terminal_phase,
+        plan::{DesiredPodState, PodAction, PodSyncInput},
+        status::{NewerStatusFields, patch::status_patch},
+    },
+    seam::ContainerState,
+};
+
+/// How long status updates are held back while a pod starts or stops. If it finishes in that time, watchers
+/// see one update instead of two.
+const COALESCE_WINDOW: SignedDuration = SignedDuration::from_millis(500);
+
+/// The next step for a pod's status.
+#[derive(Debug, PartialEq)]
+pub(super) enum StatusStep {
+    /// The API server has the status, or has no object to keep it in.
+    Done,
+    /// An earlier patch is in flight, or the retry of one is not due yet.
+    Wait,
+    Send {
+        patch: Value,
+        is_terminal: bool,
+    },
+}
+
+/// A status patch that has no response yet.
+#[derive(Default)]
+struct SentPatch {
+    /// The pod's resourceVersion when the patch was sent.
+    base_version: String,
+    newer_fields: NewerStatusFields,
+}
+
+/// Sends one status patch at a time, and holds back those of a pod that is starting or stopping.
+#[derive(Default)]
+pub(super) struct StatusReporter {
+    in_flight: Option<SentPatch>,
+    retry_at: Option<Timestamp>,
+    /// When the pod was created or deleted, for as long as no status has been computed for that change.
+    held_since: Option<Timestamp>,
+    /// The API server's minor version at the last sync.
+    server_minor: Option<u32>,
+}
+
+impl StatusReporter {
+    /// Starts to hold back updates, for a pod that has just been created or deleted.
+    pub(super) fn hold(&mut self, now: Timestamp) {
+        self.held_since = Some(now);
+    }
+
+    /// Returns until when updates are held back, because the pod's startup or termination is proceeding normally.
+    pub(super) fn held_until(
+        &self,
+        input: &PodSyncInput<'_>,
+        desired: DesiredPodState,
+        planned: &[PodAction],
+    ) -> Option<Timestamp> {
+        let until = self.held_since?.checked_add(COALESCE_WINDOW).ok().filter(|until| input.now < *until)?;
+        // The status has to record how the containers of an evicted pod ended before they are removed.
+        if input.is_evicted() {
+            return None;
+        }
+
+        let is_busy =
+            planned.iter().any(|action| *action != PodAction::DeletePod) || !input.state.operations.is_idle();
+        let has_ended = input.observed.containers().iter().any(|c| c.state == ContainerState::Exited);
+        (is_busy && (desired != DesiredPodState::Run || !has_ended)).then_some(until)
+    }
+
+    pub(super) fn retry_at(&self) -> Option<Timestamp> {
+        self.retry_at
+    }
+
+    pub(super) fn end_retry_delay(&mut self) {
+        self.retry_at = None;
+    }
+
+    /// Records the API server's minor version, and returns whether it has changed.
+    pub(super) fn set_server_minor(&mut self, minor: Option<u32>) -> bool {
+        std::mem::replace(&mut self.server_minor, minor) != minor
+    }
+
+    /// Returns the next step for a freshly computed status. A patch counts as in flight from now on.
+    pub(super) fn next_step(&mut self, pod: &TrackedPod, now: Timestamp) -> StatusStep {
+        self.held_since = None;
+        if self.in_flight.is_some() {
+            return StatusStep::Wait;
+        }
+
+        // A static pod without a mirror pod has no object to patch, and its name may belong to another pod.
+        let version = &pod.current().metadata.resource_version;
+        let lacks_mirror = is_static(pod.current()) && version.is_none();
+        if lacks_mirror || pod.deleted_at().is_some() || pod.is_fully_reported() {
+            return StatusStep::Done;
+        }
+
+        let none = PodStatus::default();
+        let [reported, status] =
+            [pod.reported(), pod.current()].map(|pod| pod.status.as_ref().unwrap_or(&none));
+        let Some(patch) = status_patch(reported, status) else { return StatusStep::Done };
+        if self.retry_at.is_some_and(|at| at > now) {
+            return StatusStep::Wait;
+        }
+
+        let base_version = version.clone().unwrap_or_default();
+        self.in_flight = Some(SentPatch { base_version, newer_fields: NewerStatusFields::of(status) });
+        StatusStep::Send { patch, is_terminal: has_terminal_phase(status) }
+    }
+
+    /// Records the response to the patch, which `pod` already reflects. Adds the fields that the API server did
+    /// not store to `dropped`.
+    pub(super) fn record_response(
+        &mut self,
+        response: &str,
+        pod: &TrackedPod,
+        dropped: &mut NewerStatusFields,
+        now: Timestamp,
+    ) {
+        let sent = self.in_flight.take().unwrap_or_default();
+        let stored = pod.reported().status.as_ref().map(NewerStatusFields::of).unwrap_or_default();
+        dropped.add_missing(sent.newer_fields, stored);
+
+        // Delay the next attempt, or a patch that changes nothing would be resent in a hot loop.
+        let is_unchanged = ObjectIdentity::of(response).version == sent.base_version;
+        self.retry_at = is_unchanged.then(|| now + RETRY_DELAY);
+    }
+
+    pub(super) fn record_failure(&mut self, now: Timestamp) {
+        self.in_flight = None;
+        self.retry_at = Some(now + RETRY_DELAY);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::worker::tracked_pod::tests::{pod, running};
+
+    const NOW: Timestamp = Timestamp::UNIX_EPOCH;
+
+    fn unreported() -> TrackedPod {
+        let mut tracked = TrackedPod::new(pod(1, "web"));
+        tracked.set_status(running());
+        tracked
+    }
+
+    fn send() -> StatusStep {
+        StatusStep::Send { patch: json!({"phase": "Running"}), is_terminal: false }
+    }
+
+    #[test]
+    fn status_patches_go_one_at_a_time_and_are_retried_after_a_delay() {
+        let mut reporter = StatusReporter::default();
+        assert_eq!(reporter.next_step(&unreported(), NOW), send());
+        assert_eq!(reporter.next_step(&unreported(), NOW), StatusStep::Wait);
+
+        reporter.record_failure(NOW);
+        assert_eq!(reporter.next_step(&unreported(), NOW), StatusStep::Wait);
+        assert_eq!(reporter.next_step(&unreported(), NOW + RETRY_DELAY), send());
+    }
+
+    #[test]
+    fn status_patch_that_changed_nothing_delays_the_next() {
+        for (version, expected) in [(1, StatusStep::Wait), (2, send())] {
+            let mut reporter = StatusReporter::default();
+            reporter.next_step(&unreported(), NOW);
+
+            let response = serde_json::to_string(&*pod(version, "web")).unwrap();
+            reporter.record_response(&response, &unreported(), &mut NewerStatusFields::default(), NOW);
+            assert_eq!(reporter.next_step(&unreported(), NOW), expected);
+        }
+    }
+
+    #[test]
+    fn deleted_pod_gets_no_status_patch() {
+        let mut pod = unreported();
+        pod.mark_deleted(NOW);
+        assert_eq!(StatusReporter::default().next_step(&pod, NOW), StatusStep::Done);
+    }
+}

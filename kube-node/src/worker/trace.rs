@@ -1,0 +1,51 @@
+//! The spans of pod syncs.
+
+use kube_api_trace::{Span, Tracer};
+
+use super::tracked_pod::TrackedPod;
+
+/// The three kinds of sync, which upstream has as separate functions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SyncKind {
+    Running,
+    Terminating,
+    Terminated,
+}
+
+/// The span of the sync in progress. Upstream's sync blocks on its operations. Here each operation ends in another sync,
+/// so the span is kept until none is running, and a pod's start is one trace.
+#[derive(Default)]
+pub(super) struct SyncSpan(Option<(SyncKind, Span)>);
+
+impl SyncSpan {
+    pub(super) fn get(&self) -> Span {
+        self.0.as_ref().map(|(_, span)| span.clone()).unwrap_or_default()
+    }
+
+    /// Starts a span, unless one of the same kind is open.
+    pub(super) fn open(&mut self, tracer: &Tracer, pod: &TrackedPod, kind: SyncKind) {
+        if !tracer.is_enabled() || self.0.as_ref().is_some_and(|(open, _)| *open == kind) {
+            return;
+        }
+
+        let span_name = match kind {
+            SyncKind::Running => "syncPod",
+            SyncKind::Terminating => "syncTerminatingPod",
+            SyncKind::Terminated => "syncTerminatedPod",
+        };
+        let metadata = &pod.current().metadata;
+        let [namespace, name, uid] = [&metadata.namespace, &metadata.name, &metadata.uid]
+            .map(|field| field.as_deref().unwrap_or_default());
+
+        let mut span = tracer.start(span_name).with("k8s.pod.uid", uid).with("k8s.pod.name", name);
+        span = span.with("k8s.pod", format_args!("{namespace}/{name}")).with("k8s.namespace.name", namespace);
+        if kind == SyncKind::Running {
+            span = span.with("k8s.pod.update_type", if pod.is_new() { "create" } else { "sync" });
+        }
+        self.0 = Some((kind, span));
+    }
+
+    pub(super) fn close(&mut self) {
+        self.0 = None;
+    }
+}
