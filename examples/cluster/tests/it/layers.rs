@@ -1,57 +1,94 @@
-//! Tests that a crate's top-level modules form layers. Cycles inside one top-level module are allowed.
+//! Tests that the top-level modules of every crate form layers. Cycles inside one top-level module are allowed.
 //!
-//! The check reads `crate::` and `super::` paths, so it does not see method calls.
+//! The check reads `crate::` and `super::` paths outside tests, so it does not see method calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Each module may use only earlier ones. `parse` holds only re-exports.
-const MACHINE_LAYERS: [&str; 10] =
-    ["config", "state", "host", "resolve", "components", "procedures", "machine", "named", "entry", "parse"];
+/// Pairs of modules in which the first uses the second.
+type Edges = BTreeSet<(String, String)>;
+
+/// The layers that a crate's front page lists, lowest first. Each module may use only earlier ones.
+const LAYERS: [(&str, &str); 6] = [
+    ("examples/cluster/machine", "config state host resolve components procedures machine named entry parse"),
+    ("examples/cluster/programs", "failure output system storage network flags node roles binaries"),
+    ("kube-api/cel", "type_system scalars error values program interpreter compiler"),
+    (
+        "kube-ctrl",
+        "error leader config objects metrics runner workloads networking storage nodes devices auth api_machinery \
+         manager cloud testing",
+    ),
+    (
+        "kube-netproxy/ingress",
+        "config error metrics protocol resources backends forwarding annotations routing server controller",
+    ),
+    (
+        "kube-node",
+        "pod host config state resources storage container node api worker agent adapter runtime identity",
+    ),
+];
+
+/// The modules that may form a cycle, by crate.
+const NATURAL_CYCLES: [(&str, &str); 1] = [
+    // A kind's strategy has a converter, which looks up other kinds. All three signatures are public.
+    ("kube-api/kinds", "convert kinds lookup"),
+];
 
 #[test]
-fn compose_modules_have_no_cycle() {
-    assert_no_cycle("compose/src");
+fn modules_of_every_crate_form_only_the_listed_cycles() {
+    let manifest = fs::read_to_string(workspace().join("Cargo.toml")).unwrap();
+    let members = manifest.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).unwrap().0;
+    let libraries = members.split('"').skip(1).step_by(2).filter(|path| source(path).join("lib.rs").exists());
+
+    let cycles = libraries.map(|path| (path, modules_in_cycles(module_edges(path))));
+    let found: BTreeMap<_, _> = cycles.filter(|(_, modules)| !modules.is_empty()).collect();
+    let listed = NATURAL_CYCLES.map(|(path, modules)| (path, modules.to_owned()));
+    assert_eq!(found, listed.into());
 }
 
 #[test]
-fn kube_api_modules_have_no_cycle() {
-    assert_no_cycle("../../kube-api/src");
+fn modules_use_only_earlier_layers() {
+    for (path, layers) in LAYERS {
+        let rank = |module: &str| layers.split(' ').position(|layer| layer == module);
+
+        let mut edges = module_edges(path);
+        assert!(!edges.is_empty(), "found no imports in {path}");
+        edges.retain(|(from, to)| rank(from).zip(rank(to)).is_none_or(|(from, to)| from < to));
+        assert!(edges.is_empty(), "these imports (from, to) in {path} break the order `{layers}`: {edges:?}");
+    }
 }
 
-#[test]
-fn machine_modules_use_only_earlier_layers() {
-    let rank = |module: &str| MACHINE_LAYERS.iter().position(|layer| *layer == module);
-
-    let mut edges = module_edges("machine/src");
-    edges.retain(|(from, to)| rank(from).zip(rank(to)).is_none_or(|(from, to)| from < to));
-    assert!(edges.is_empty(), "these imports (from, to) break the order {MACHINE_LAYERS:?}: {edges:?}");
+fn workspace() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn assert_no_cycle(src: &str) {
-    let mut edges = module_edges(src);
+fn source(member: &str) -> PathBuf {
+    workspace().join(member).join("src")
+}
 
+/// Returns the names of the modules that lie on a cycle or between two, sorted and joined by spaces.
+fn modules_in_cycles(mut edges: Edges) -> String {
     // An edge of a cycle has both a predecessor and a successor.
     for _ in 0..edges.len() {
         let (importers, imported): (Vec<_>, Vec<_>) = edges.iter().cloned().unzip();
         edges.retain(|(from, to)| imported.contains(from) && importers.contains(to));
     }
-    assert!(edges.is_empty(), "these imports (from, to) form a cycle in {src}: {edges:?}");
+
+    let modules: BTreeSet<_> = edges.into_iter().map(|(from, _)| from).collect();
+    Vec::from_iter(modules).join(" ")
 }
 
-/// Returns the pairs of top-level modules in which the first uses the second.
-fn module_edges(src: &str) -> BTreeSet<(String, String)> {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join(src);
+/// Returns the imports among the top-level modules of a workspace member.
+fn module_edges(member: &str) -> Edges {
+    let src = source(member);
     let text = fs::read_to_string(src.join("lib.rs")).unwrap();
     let mut imports = Imports::default();
     imports.scan(&src, &[], &tokenize(&text));
 
     let Imports { owners, uses } = imports;
     let resolved = uses.into_iter().filter_map(|(from, name)| Some((from, owners.get(&name)?.clone())));
-    let edges: BTreeSet<_> = resolved.filter(|(from, to)| from != to && owners.get(to) == Some(to)).collect();
-    assert!(!edges.is_empty(), "found no imports in {}", src.display());
-    edges
+    resolved.filter(|(from, to)| from != to && owners.get(to) == Some(to)).collect()
 }
 
 #[derive(Default)]

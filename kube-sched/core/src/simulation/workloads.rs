@@ -257,7 +257,9 @@ impl Simulation {
         self.pending.iter().map(|pod| Arc::clone(&pod.key)).collect()
     }
 
-    pub(super) fn all_pods(&self) -> impl Iterator<Item = &Arc<PodInfo>> {
+    /// Returns the pods on nodes, and then the pending ones.
+    #[doc(hidden)]
+    pub fn all_pods(&self) -> impl Iterator<Item = &Arc<PodInfo>> {
         self.snapshot().nodes().flat_map(|node| node.pods()).chain(self.pending())
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Round<'a> {
 
 impl Controllers {
     pub(super) fn reconcile_queued(&mut self, cluster: &mut Simulation) -> Changes {
-        self.input.members.get_or_init(|| by_owner(all_pods(cluster)).into_iter().collect());
+        self.input.members.get_or_init(|| by_owner(cluster.all_pods()).into_iter().collect());
         let waiting = self.waiting.get_or_insert_with(|| {
             let mut sets = by_owner(cluster.pending().iter());
             sets.retain(|owner, _| owner.kind == "StatefulSet");
@@ -140,7 +140,13 @@ impl Controllers {
         workload.reconcile(&members, self.input.minor_version).map_err(|error| error.to_string())
     }
 
-    fn delete_all(&mut self, round: &mut Round<'_>, key: &OwnerKey, deletions: &[Deletion], pods: &[Arc<PodInfo>]) {
+    fn delete_all(
+        &mut self,
+        round: &mut Round<'_>,
+        key: &OwnerKey,
+        deletions: &[Deletion],
+        pods: &[Arc<PodInfo>],
+    ) {
         for deletion in deletions {
             let pod = match deletion {
                 Deletion::Named(name) => pods.iter().find(|pod| pod.name() == name),
@@ -161,10 +167,6 @@ impl Round<'_> {
     pub(super) fn pod(&self, key: &str) -> Option<&Arc<PodInfo>> {
         self.cluster.snapshot().pod(key).or_else(|| self.pending.get(key))
     }
-}
-
-fn all_pods(cluster: &Simulation) -> impl Iterator<Item = &Arc<PodInfo>> {
-    cluster.snapshot().nodes().flat_map(|node| node.pods()).chain(cluster.pending())
 }
 
 fn by_owner<'a>(pods: impl Iterator<Item = &'a Arc<PodInfo>>) -> BTreeMap<OwnerKey, Vec<Arc<str>>> {
