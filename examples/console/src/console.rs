@@ -4,19 +4,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, header};
-use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
+use http_body_util::{BodyExt, Limited};
 use kube::Client;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
+use crate::body::{Body, full_body};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::{Access, assets, calls, terminal};
-
-/// The body of the console's responses.
-pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// The maximum body size of an API request, in bytes. An edit holds its object twice.
 const MAX_REQUEST_BYTES: usize = 8 << 20;
@@ -35,12 +32,12 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
 /// prefix that is stripped.
 #[derive(Clone)]
 pub struct Console {
-    pub(crate) client: Client,
+    client: Client,
     access: Arc<Access>,
-    pub(crate) title: Arc<str>,
-    pub(crate) has_editor: bool,
+    title: Arc<str>,
+    has_editor: bool,
     /// The permits for open terminals, if terminals are enabled.
-    pub(crate) terminals: Option<Arc<Semaphore>>,
+    terminals: Option<Arc<Semaphore>>,
 }
 
 impl std::fmt::Debug for Console {
@@ -77,6 +74,14 @@ impl Console {
         Self { terminals: Some(Arc::new(Semaphore::new(terminal::MAX_TERMINALS))), ..self }
     }
 
+    fn page_settings(&self) -> calls::PageSettings<'_> {
+        calls::PageSettings {
+            title: &self.title,
+            has_editor: self.has_editor,
+            has_terminal: self.terminals.is_some(),
+        }
+    }
+
     async fn handle<B>(self, request: Request<B>) -> Result<Response<Body>>
     where
         B: http_body::Body<Error: Into<tower::BoxError>>,
@@ -92,7 +97,8 @@ impl Console {
                 self.access.check_api_request(&host, &head.headers)?;
                 let input =
                     Limited::new(body, MAX_REQUEST_BYTES).collect().await.map_err(invalid)?.to_bytes();
-                let (content_type, body) = calls::call(&self, name, &input).await?;
+                let (content_type, body) =
+                    calls::call(&self.client, self.page_settings(), name, &input).await?;
                 Ok(respond(content_type, body))
             }
             (Method::GET | Method::HEAD, None) => {
@@ -133,8 +139,4 @@ fn respond(content_type: &'static str, body: Body) -> Response<Body> {
     let headers = HEADERS.into_iter().chain([(header::CONTENT_TYPE, content_type)]);
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
-}
-
-pub(crate) fn full_body(content: impl Into<Bytes>) -> Body {
-    Full::new(content.into()).boxed_unsync()
 }

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, StreamBody};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use crate::console::Body;
+use crate::body::Body;
 use crate::error::Result;
 
 /// The heartbeat interval. The page treats two missed heartbeats as a lost connection.

@@ -38,11 +38,12 @@
 //! | `diagnosis`, `summary` | pure functions from an object and its related objects to findings and a page |
 //! | `driver`, `ingress_client`, [`why`] | the requests that a diagnosis needs; the diagnosis as a report, without the page |
 //! | `edit`, `terminal` | merging and comparing edits; the WebSocket relay to `pods/exec` |
-//! | `target`, `feed` | Kubernetes API paths and paginated lists; streaming responses |
+//! | `target`, `body`, `feed` | Kubernetes API paths and paginated lists; whole and streaming responses |
 //! | `assets/` | the page: ES modules with JSDoc types, served without a build step |
 
 mod access;
 mod assets;
+mod body;
 mod calls;
 mod console;
 mod diagnosis;
@@ -57,7 +58,8 @@ mod terminal;
 pub mod why;
 
 pub use access::Access;
-pub use console::{Body, Console};
+pub use body::Body;
+pub use console::Console;
 
 // Dependencies whose types appear in the API.
 pub use {bytes, http, kube, tower};

@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use crate::console::{Body, full_body};
+use crate::body::{Body, full_body};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::target::ResourceRef;
 

@@ -73,7 +73,6 @@ pub use storage::corruption;
 #[doc(hidden)]
 pub use storage::data_dir;
 pub use storage::etcd;
-pub use storage::etcd_member;
 #[doc(hidden)]
 pub use storage::json_file;
 pub use storage::kubeconfig;
@@ -88,5 +87,24 @@ pub use system::host;
 pub use system::process_state;
 #[doc(hidden)]
 pub use system::systemd;
+
+/// An etcd-compatible store member for embedding in another process, and the `main` of [`binaries::etcd`].
+pub mod etcd_member {
+    pub use crate::binaries::etcd::main;
+    pub use crate::storage::etcd_member::{
+        BoundListener, GroupMember, InitialClusterConfig, MAX_REQUEST_BYTES, identity, listen, mutual_tls,
+        pki_dir, serve,
+    };
+    #[doc(hidden)]
+    pub use crate::storage::etcd_member::{MemberRemovedError, client_tls};
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `BoundListener`")]
+    pub type Place = BoundListener;
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `InitialClusterConfig`")]
+    pub type Origin = InitialClusterConfig;
+}
 #[doc(hidden)]
 pub use system::tls_provider::install_tls_provider;

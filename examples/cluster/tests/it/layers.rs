@@ -39,7 +39,9 @@ const NATURAL_CYCLES: [(&str, &str); 1] = [
 fn modules_of_every_crate_form_only_the_listed_cycles() {
     let manifest = fs::read_to_string(workspace().join("Cargo.toml")).unwrap();
     let members = manifest.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).unwrap().0;
-    let libraries = members.split('"').skip(1).step_by(2).filter(|path| source(path).join("lib.rs").exists());
+    let members = members.split('"').skip(1).step_by(2);
+    // The fuzz targets include files of other crates by path.
+    let libraries = members.filter(|path| *path != "examples/fuzz" && source(path).join("lib.rs").exists());
 
     let cycles = libraries.map(|path| (path, modules_in_cycles(module_edges(path))));
     let found: BTreeMap<_, _> = cycles.filter(|(_, modules)| !modules.is_empty()).collect();

@@ -8,18 +8,17 @@ use http::Request;
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::Console;
+use super::PageSettings;
 use crate::error::{Result, invalid};
 use crate::target::{fetch, items, text};
 
 /// The discovery timeout per API group version, so that a hung aggregated API server hides only its own kinds.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn discover(console: &Console) -> Result<Value> {
-    let client = &console.client;
+pub(super) async fn discover(client: &Client, settings: PageSettings<'_>) -> Result<Value> {
     let kinds = list(client).await?;
-    Ok(json!({"title": &*console.title, "kinds": kinds, "home": client.default_namespace(),
-        "hasEditor": console.has_editor, "hasTerminal": console.terminals.is_some()}))
+    Ok(json!({"title": settings.title, "kinds": kinds, "home": client.default_namespace(),
+        "hasEditor": settings.has_editor, "hasTerminal": settings.has_terminal}))
 }
 
 /// Returns the kinds at their preferred versions, sorted by group.

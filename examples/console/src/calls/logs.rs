@@ -4,7 +4,7 @@ use kube::Client;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::console::Body;
+use crate::body::Body;
 use crate::feed::{JsonLinesSender, read_line};
 use crate::target::ResourceRef;
 

@@ -14,22 +14,35 @@ mod usage;
 mod watch;
 mod workload_logs;
 
+use kube::Client;
 use serde::de::DeserializeOwned;
 
-use crate::console::{Body, Console, full_body};
+use crate::body::{Body, full_body};
 use crate::error::{ConsoleError, Result, invalid};
 pub(crate) use crate::target::JSON;
 
 const NDJSON: &str = "application/x-ndjson";
 
+/// What the console's owner has set for the page.
+#[derive(Clone, Copy)]
+pub(crate) struct PageSettings<'a> {
+    pub(crate) title: &'a str,
+    pub(crate) has_editor: bool,
+    pub(crate) has_terminal: bool,
+}
+
 /// Dispatches an API request by name, and returns the response's media type and body.
-pub(crate) async fn call(console: &Console, name: &str, input: &[u8]) -> Result<(&'static str, Body)> {
-    let client = &console.client;
+pub(crate) async fn call(
+    client: &Client,
+    settings: PageSettings<'_>,
+    name: &str,
+    input: &[u8],
+) -> Result<(&'static str, Body)> {
     let response = match name {
         "watch" => return Ok((NDJSON, watch::watch(client.clone(), parse_input(input)?))),
         "logs" => return Ok((NDJSON, logs::stream(client.clone(), parse_input(input)?))),
         "workloadLogs" => return Ok((NDJSON, workload_logs::stream(client.clone(), parse_input(input)?))),
-        "kinds" => kinds::discover(console).await,
+        "kinds" => kinds::discover(client, settings).await,
         "allowed" => allowed::review(client, parse_input(input)?).await,
         "object" => object::show(client, parse_input(input)?).await,
         "summary" => summary::summary(client, parse_input(input)?).await,
@@ -39,7 +52,7 @@ pub(crate) async fn call(console: &Console, name: &str, input: &[u8]) -> Result<
         "pending" => pending::explain(client, parse_input(input)?).await,
         "reach" => reach::decide(client, parse_input(input)?).await,
         "act" => act::perform(client, parse_input(input)?).await,
-        "edit" if console.has_editor => edit::update(client, parse_input(input)?).await,
+        "edit" if settings.has_editor => edit::update(client, parse_input(input)?).await,
         _ => Err(ConsoleError::NotFound),
     };
     Ok((JSON, full_body(response?.to_string())))

@@ -7,7 +7,7 @@ use futures::future::select_all;
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::console::Body;
+use crate::body::Body;
 use crate::error::{ConsoleError, Result, invalid};
 use crate::feed::{JsonLinesSender, read_line};
 use crate::target::{ResourceRef, items, text, with_accept};

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::logs::MAX_LINE_BYTES;
-use crate::console::Body;
+use crate::body::Body;
 use crate::diagnosis::Container;
 use crate::diagnosis::kind::POD;
 use crate::diagnosis::object::{created, name};

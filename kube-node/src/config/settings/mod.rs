@@ -17,7 +17,7 @@ use kube_api_compat::yaml;
 use serde_json::Value;
 
 use self::document::{API_VERSION, KIND, KubeletConfiguration};
-use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
+use crate::{Config, Error, Result, seam::CgroupDriver};
 
 /// The settings of a kubelet and its process, from a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1`.
 ///

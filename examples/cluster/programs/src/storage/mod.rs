@@ -15,7 +15,7 @@ pub mod corruption;
 pub mod data_dir;
 pub(crate) mod dir_lock;
 pub mod etcd;
-pub mod etcd_member;
+pub(crate) mod etcd_member;
 #[doc(hidden)]
 pub mod json_file;
 pub mod kubeconfig;

@@ -12,7 +12,6 @@ use kube_store::EtcdServer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use crate::binaries::etcd::main;
 pub use group::GroupMember;
 pub use initial_cluster::InitialClusterConfig;
 pub(crate) use listen::bind_unix;
@@ -22,14 +21,6 @@ pub use removed::MemberRemovedError;
 #[doc(hidden)]
 pub use tls::client_tls;
 pub use tls::{identity, mutual_tls, pki_dir};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BoundListener`")]
-pub type Place = BoundListener;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InitialClusterConfig`")]
-pub type Origin = InitialClusterConfig;
 
 /// The maximum etcd request size: the API server's largest request body plus some overhead.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
