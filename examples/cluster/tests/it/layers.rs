@@ -25,7 +25,7 @@ const LAYERS: [(&str, &str); 6] = [
     ),
     (
         "kube-node",
-        "pod host config state resources storage container node api worker agent adapter runtime identity",
+        "pod host config state resources storage container node identity api worker agent adapter runtime",
     ),
 ];
 
