@@ -27,7 +27,8 @@
 //! ```
 //!
 //! # Start here
-//! - [`ControllerManager`] runs the controllers that [`controllers()`] lists. [`Config`] selects and tunes them.
+//! - [`ControllerManager`] runs the controllers that [`controllers()`] lists. [`Config`] selects and tunes them, and
+//!   [`ControllerManager::evicting`] sets how fast failed nodes are tainted.
 //! - [`runner::Reconcile`] is the trait of a controller: it reads [`runner::Informers`] and returns a [`runner::Plan`].
 //!   [`ControllerManager::with`] adds your own, or the [`localpath`] provisioner.
 //! - [`cloud::CloudProvider`] is the trait of a cloud, and [`cloud::attach`] adds its controllers.

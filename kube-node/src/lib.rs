@@ -72,7 +72,7 @@
 //!
 //! | layer | holds |
 //! |---|---|
-//! | `pod` | Decisions about one pod, without I/O: its next actions (`plan`), phase, conditions and `status`, the state that its worker keeps, backoffs, and the runtime's configuration for its spec. |
+//! | `pod` | Decisions about one pod, without I/O: when its containers start, restart and stop (`plan`), its phase, conditions and `status`, the state that its worker keeps, backoffs, and the runtime's configuration for its spec. |
 //! | `host` | The machine: free memory, disk and PIDs, CPU topology, blocking file access, gRPC over Unix sockets, plugin discovery and credential provider programs. |
 //! | `config` | [`Config`] with its eviction thresholds and resource policies, and the fields of a `KubeletConfiguration` (`settings`). |
 //! | `state` | What all components share: the pod table, cached ConfigMaps and Secrets, the event recorder and the kubelet's own metrics. |

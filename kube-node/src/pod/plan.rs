@@ -38,6 +38,27 @@ pub(crate) enum DesiredPodState {
     Gone { deadline: Timestamp },
 }
 
+/// The three kinds of sync, which upstream has as separate functions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SyncKind {
+    /// The pod should run, although it may have finished by itself.
+    Running,
+    /// The pod should not run, but a container still does or has an operation.
+    Terminating,
+    /// The pod should not run, and its containers have stopped.
+    Terminated,
+}
+
+impl SyncKind {
+    pub(crate) fn of(input: &PodSyncInput<'_>, desired: DesiredPodState) -> Self {
+        match desired {
+            DesiredPodState::Run => Self::Running,
+            _ if input.is_stopped() => Self::Terminated,
+            _ => Self::Terminating,
+        }
+    }
+}
+
 /// One operation on a pod. The pod worker runs each in its own task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PodAction {

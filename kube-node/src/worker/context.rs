@@ -35,7 +35,7 @@ pub(crate) struct PodWorkerContext {
     pub(crate) events: KubeletEventRecorder,
     pub(crate) objects: ReferencedObjectManager,
     pub(crate) volumes: VolumeManager,
-    pub(crate) facts: PodStatusContext,
+    pub(crate) status_context: PodStatusContext,
     pub(crate) random: Mutex<fastrand::Rng>,
     /// Whether the node is under memory, disk or PID pressure.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
@@ -50,10 +50,10 @@ pub(crate) struct PodWorkerContext {
     /// The pods for the Pods API, if it is served.
     pub(crate) pod_registry: Option<Arc<crate::api::podsapi::PodRegistry>>,
     pub(crate) metrics: crate::state::metrics::KubeletMetrics,
-    pub(crate) model: CompressionDictionary,
+    pub(crate) dictionary: CompressionDictionary,
     pub(crate) claims: Arc<DraManager>,
     pub(crate) container_manager: ContainerManager,
-    pub(crate) ledger: PodOwnershipRecords,
+    pub(crate) ownership: PodOwnershipRecords,
     pub(crate) pulls: ImagePullManager,
 }
 
@@ -64,7 +64,7 @@ impl PodWorkerContext {
         HostMemory::read(&self.config).apply_to_allocatable(&mut allocatable);
         DownwardApiContext {
             node_name: self.config.node_name.clone(),
-            node_ips: self.facts.node_ips.clone(),
+            node_ips: self.status_context.node_ips.clone(),
             pod_ips,
             allocatable,
         }

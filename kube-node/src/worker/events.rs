@@ -13,7 +13,7 @@ use crate::{
         resize::{PendingResize, PendingResizeReason},
         spec::{ContainerKind, PodContainer, full_name, pod_ref},
         start_failure::ImagePullBackoff,
-        termination::{PodTermination, TerminationReason},
+        termination::TerminationReason,
         worker_state::ResizeEvent,
     },
     seam::ContainerState,
@@ -21,13 +21,18 @@ use crate::{
 };
 
 /// Records that the kubelet terminates a pod. A node shutdown has only the node's event.
-pub(super) fn record_termination(events: &KubeletEventRecorder, pod: &Pod, termination: &PodTermination) {
-    let level = match termination.reason {
+pub(super) fn record_termination(
+    events: &KubeletEventRecorder,
+    pod: &Pod,
+    reason: TerminationReason,
+    message: &str,
+) {
+    let level = match reason {
         TerminationReason::NodeShutdown => return,
         TerminationReason::DeadlineExceeded => Level::Normal,
         TerminationReason::Evicted | TerminationReason::Rejected(_) => Level::Warning,
     };
-    events.pod(pod, None, level, termination.reason.as_str(), termination.message.clone());
+    events.pod(pod, None, level, reason.as_str(), message.to_owned());
 }
 
 pub(super) fn record_resize(events: &KubeletEventRecorder, pod: &TrackedPod, event: ResizeEvent) {

@@ -9,13 +9,15 @@
 //!    does not wait for them. Each result is recorded in the [state](crate::pod::worker_state) and causes the
 //!    next sync.
 //! 4. Every sync also computes the [status](crate::pod::status::compute), and sends it if it has changed.
-//! 5. Once the pod is deleted and nothing of it is left, the plan says `Forget`, and the worker exits.
+//! 5. For a pod that is deleted or terminated, the plan stops the containers and the sandbox and unmounts the
+//!    volumes. A deleted pod is removed from the API server once that has its final status.
+//! 6. When the pod is gone from there and from the runtime, the plan says `Forget`, and the worker exits.
 //!
 //! # The parts of a worker
 //! | part | owns | upstream |
 //! |---|---|---|
 //! | [`tracked_pod`] | the pod, with its own and the API server's status | the pod manager's entry |
-//! | [`observer`] | the sandboxes and containers in the runtime | the PLEG's pod cache |
+//! | [`observer`] | the sandboxes and containers in the runtime; it drops the state and files of those that are gone | the PLEG's pod cache |
 //! | [`worker_state`](crate::pod::worker_state) | backoffs, failures, probe results and resizes, without I/O | backoff and reason caches |
 //! | [`tasks`] | the running operations | |
 //! | [`volumes`] | the mounted volumes, and the watches on their sources | the volume manager's state |

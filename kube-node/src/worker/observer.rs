@@ -58,11 +58,13 @@ impl RuntimeObserver {
         if state.has_observed {
             self.count_terminations(context, pod, &observed);
         }
-        let has_changed = std::mem::replace(&mut self.observed, observed) != self.observed;
+        let has_changed = observed != self.observed;
+        self.observed = observed;
 
         state.has_observed = true;
         state.containers.restore_restart_counts(pod.current(), &self.observed);
-        refresh_device_health(context, pod.current(), &mut state.details) || has_changed
+        let has_new_health = refresh_device_health(context, pod.current(), &mut state.details);
+        has_changed || has_new_health
     }
 
     async fn observe(
@@ -206,7 +208,12 @@ async fn detect_recursive_read_only(
 fn refresh_device_health(context: &PodWorkerContext, pod: &Pod, details: &mut StatusDetails) -> bool {
     let mut health = context.devices.health(pod.metadata.uid.as_deref().unwrap_or_default());
     context.claims.add_health(pod, &mut health);
-    !health.is_empty() && std::mem::replace(&mut details.device_health, health) != details.device_health
+
+    let has_changed = !health.is_empty() && health != details.device_health;
+    if has_changed {
+        details.device_health = health;
+    }
+    has_changed
 }
 
 async fn read_termination_message(dirs: &PodDirs, status: &ContainerStatus) -> String {

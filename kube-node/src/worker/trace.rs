@@ -3,14 +3,7 @@
 use kube_api_trace::{Span, Tracer};
 
 use super::tracked_pod::TrackedPod;
-
-/// The three kinds of sync, which upstream has as separate functions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SyncKind {
-    Running,
-    Terminating,
-    Terminated,
-}
+use crate::pod::plan::SyncKind;
 
 /// The span of the sync in progress. Upstream's sync blocks on its operations. Here each operation ends in another sync,
 /// so the span is kept until none is running, and a pod's start is one trace.

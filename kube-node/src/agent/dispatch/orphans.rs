@@ -26,7 +26,7 @@ impl PodDispatcher {
     /// to remove them.
     pub(in crate::agent) async fn clean_up_orphans(&mut self) -> Result<()> {
         let started_at = Instant::now();
-        let mut survey = self.context.ledger.inventory().await?;
+        let mut survey = self.context.ownership.inventory().await?;
         survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
         let mut orphans = self.runtime_pods(&survey).await?;
         self.record_ownership(&mut survey, &orphans).await;
@@ -71,7 +71,7 @@ impl PodDispatcher {
         if desired.pods.is_empty() && desired.is_complete {
             return Ok(retained);
         }
-        let mut survey = self.context.ledger.inventory().await?;
+        let mut survey = self.context.ownership.inventory().await?;
         survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
         let own = self.runtime_pods(&survey).await?;
         for sandbox in self.context.runtime.sandboxes(&SandboxFilter::default()).await? {
@@ -142,7 +142,7 @@ impl PodDispatcher {
         let own = self.workers.keys().chain(&self.unreadable).chain(runtime_pods.keys()).chain(inherited);
         let new: PodUidSet = own.filter(|uid| !survey.owned.contains(*uid)).cloned().collect();
         survey.owned.extend(new.clone());
-        let ledger = &self.context.ledger;
+        let ledger = &self.context.ownership;
         let mut recorded = ledger.claim(new).await;
         if recorded.is_ok() && self.unclaimed.is_some() {
             recorded = ledger.mark_adoption_done().await;
@@ -179,7 +179,7 @@ impl PodDispatcher {
         // Keep the file that marks a pod as this kubelet's until a later cleanup has seen that the pod's logs
         // are gone.
         survey.logs.iter().for_each(|(uid, _)| _ = gone.remove(uid));
-        if let Err(error) = self.context.ledger.release(gone).await {
+        if let Err(error) = self.context.ownership.release(gone).await {
             tracing::debug!(%error, "failed to delete the records of removed pods");
         }
     }

@@ -50,7 +50,7 @@ struct KubeletSharedState {
     pressures: watch::Receiver<[bool; 3]>,
     devices: Arc<DeviceManager>,
     closing: watch::Receiver<bool>,
-    ledger: PodOwnershipRecords,
+    ownership: PodOwnershipRecords,
 }
 
 impl Kubelet {
@@ -81,12 +81,12 @@ impl Kubelet {
         };
         let pods = async {
             let Some(name) = shutdown.run_until_cancelled(self.wait_for_runtime()).await else { return };
-            let (ledger, unclaimed) = PodOwnershipRecords::open(&self.config, &name).await;
+            let (ownership, unclaimed) = PodOwnershipRecords::open(&self.config, &name).await;
             let shared = KubeletSharedState {
                 pressures: pressures_rx,
                 devices: Arc::clone(&devices),
                 closing,
-                ledger,
+                ownership,
             };
             let context = Arc::new(self.worker_context(&machine, events, name, shared, &shutdown).await);
             let collector = self.image_gc_manager(&context);
@@ -270,7 +270,7 @@ impl Kubelet {
         machine: &MachineInfo,
         events: KubeletEventRecorder,
         name: String,
-        KubeletSharedState { pressures, devices, closing, ledger }: KubeletSharedState,
+        KubeletSharedState { pressures, devices, closing, ownership }: KubeletSharedState,
         shutdown: &CancellationToken,
     ) -> PodWorkerContext {
         let objects =
@@ -295,7 +295,7 @@ impl Kubelet {
             events,
             objects,
             pulls: ImagePullManager::open(&self.config, &name).await,
-            facts: PodStatusContext { node_ips: self.config.node_ips.clone(), runtime_name: name },
+            status_context: PodStatusContext { node_ips: self.config.node_ips.clone(), runtime_name: name },
             random: Mutex::new(fastrand::Rng::with_seed(self.config.seed)),
             pressures,
             devices,
@@ -305,10 +305,10 @@ impl Kubelet {
             stages: container_manager.stages.clone(),
             pod_registry: self.pod_registry.clone(),
             metrics: self.metrics.clone(),
-            model: CompressionDictionary::default(),
+            dictionary: CompressionDictionary::default(),
             claims: Arc::clone(&self.claims),
             container_manager,
-            ledger,
+            ownership,
             config: Arc::clone(&self.config),
         }
     }

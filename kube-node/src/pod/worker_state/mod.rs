@@ -1,6 +1,9 @@
 //! What a pod worker remembers between syncs, beside the pod and the runtime's state.
 //!
-//! Each part owns one concern and changes through its own methods. The plan and the status only read them.
+//! Each part owns one concern, and its transitions are its methods. The plan and the status only read them.
+//!
+//! A failed mount, sandbox or container start has its retry time in its own part, where the plan waits for it.
+//! [`Operations`] holds back all other failed operations.
 
 mod containers;
 mod operations;
@@ -15,7 +18,10 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ResourceStatus;
 use vecmap::VecMap;
 
-use super::{status::NewerStatusFields, termination::PodTermination};
+use super::{
+    status::NewerStatusFields,
+    termination::{PodRejection, PodTermination},
+};
 use crate::seam::{ContainerId, ContainerUser};
 
 pub(crate) use containers::{ContainerHistory, StopCause};
@@ -74,6 +80,13 @@ impl PodWorkerState {
             let requested = now.duration_since(since).as_secs().saturating_add(grace);
             existing.grace = Some(existing.grace.unwrap_or(pod_grace).min(requested));
         }
+    }
+
+    /// Terminates a pod that failed admission, unless it is terminating already.
+    pub(crate) fn reject(&mut self, PodRejection { reason, message }: PodRejection, now: Timestamp) {
+        self.terminating_since.get_or_insert(now);
+        self.termination
+            .get_or_insert_with(|| PodTermination::new(reason, format!("Pod was rejected: {message}")));
     }
 
     /// Drops the state of containers that no longer exist.

@@ -85,6 +85,16 @@ impl ResizeState {
         }
     }
 
+    /// Records that the containers lack their allocated resources, as after a restart in the middle of a resize.
+    pub(crate) fn mark_in_progress(&mut self, pod: &Pod) {
+        self.generation = self.generation.or(pod.metadata.generation);
+    }
+
+    /// Gives up the resize of a pod that is stopping.
+    pub(crate) fn abandon(&mut self) {
+        self.generation = None;
+    }
+
     /// Ends the resize in progress, if there is one.
     pub(crate) fn complete(&mut self) -> Option<ResizeEvent> {
         self.generation.take()?;

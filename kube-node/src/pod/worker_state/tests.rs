@@ -197,3 +197,13 @@ fn second_termination_keeps_the_reason_and_can_only_shorten_the_grace_period() {
     state.terminate(termination(TerminationReason::NodeShutdown, Some(20)), 30, at(5));
     assert_eq!(state.termination, Some(termination(TerminationReason::DeadlineExceeded, Some(6))));
 }
+
+#[test]
+fn rejection_leaves_an_earlier_eviction_as_it_is() {
+    let eviction = PodTermination::new(TerminationReason::Evicted, "low on memory".to_owned());
+    let mut state = PodWorkerState::default();
+
+    state.terminate(eviction.clone(), 30, at(0));
+    state.reject(PodRejection::new("VolumeAttachmentLimitExceeded", "full"), at(1));
+    assert_eq!((state.termination, state.terminating_since), (Some(eviction), Some(at(0))));
+}

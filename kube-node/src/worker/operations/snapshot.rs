@@ -90,7 +90,7 @@ impl PodSnapshot {
     /// Returns the pod's IPs: the sandbox's, or the node's for a `hostNetwork` pod.
     pub(crate) fn ips(&self) -> Vec<std::net::IpAddr> {
         match host_network(&self.pod) {
-            true => self.context.facts.node_ips.clone(),
+            true => self.context.status_context.node_ips.clone(),
             false => self.sandbox.as_ref().map(|s| s.ips.clone()).unwrap_or_default(),
         }
     }

@@ -11,7 +11,7 @@ use crate::{
 pub(super) async fn mount(snapshot: &PodSnapshot) -> Result<MountedVolumes, MountError> {
     let fields = snapshot.context.fields(snapshot.ips());
     // Record that this kubelet owns the pod's directories before any of its files are written.
-    let mounted = match snapshot.context.ledger.claim([pod_ref(&snapshot.pod).uid].into()).await {
+    let mounted = match snapshot.context.ownership.claim([pod_ref(&snapshot.pod).uid].into()).await {
         Ok(()) => snapshot.context.volumes.mount(&snapshot.pod, fields).await,
         Err(error) => Err(error.into()),
     };

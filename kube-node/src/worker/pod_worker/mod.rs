@@ -30,7 +30,7 @@ use crate::{
     pod::{
         plan::{PodSyncInput, termination_grace_seconds},
         stored::CompressiblePod,
-        termination::{PodRejection, PodTermination},
+        termination::{PodRejection, PodTermination, TerminationReason},
         worker_state::{PodWorkerState, ResizeState},
     },
     state::{metrics::KubeletMetric, termination_stages::PodTerminationStage},
@@ -104,8 +104,15 @@ impl PodWorker {
 
         loop {
             let start = Instant::now();
-            let has_changed = next != NextStep::Sync && self.observe().await;
-            if has_changed || next != NextStep::Observe {
+            let needs_sync = match next {
+                NextStep::Sync => true,
+                NextStep::Observe => self.observe().await,
+                NextStep::ObserveAndSync => {
+                    self.observe().await;
+                    true
+                }
+            };
+            if needs_sync {
                 let next_sync = self.sync();
                 self.record_sync_metrics(start, &mut first_seen);
                 let Some(next_sync) = next_sync else { return };
@@ -178,7 +185,7 @@ impl PodWorker {
     /// Drops the decoded pod to save memory, if no operation is running and the status is fully reported.
     fn pack(&mut self, updates: &watch::Receiver<PodUpdate>) -> Option<CompressiblePod> {
         let ApiPodState::Pod(stored) = updates.borrow().state.clone() else { return None };
-        if !self.tasks.is_empty() || !self.pod.pack(&stored, &self.context.model) {
+        if !self.tasks.is_empty() || !self.pod.pack(&stored, &self.context.dictionary) {
             return None;
         }
 
@@ -220,19 +227,20 @@ impl PodWorker {
         self.pod.input(self.observer.observed(), &self.state, now)
     }
 
-    /// Terminates a pod that failed admission. Its status has a prefix that its event lacks, as upstream.
-    fn reject(&mut self, PodRejection { reason, message }: PodRejection) {
-        self.terminate(PodTermination::new(reason, message));
-        if let Some(termination) = &mut self.state.termination {
-            termination.message.insert_str(0, "Pod was rejected: ");
+    fn reject(&mut self, rejection: PodRejection) {
+        self.record_first_termination(rejection.reason, &rejection.message);
+        self.state.reject(rejection, self.context.clock.now());
+    }
+
+    fn record_first_termination(&self, reason: TerminationReason, message: &str) {
+        if self.state.termination.is_none() {
+            events::record_termination(&self.context.events, self.pod.current(), reason, message);
         }
     }
 
     fn terminate(&mut self, termination: PodTermination) {
-        let pod = self.pod.current();
-        if self.state.termination.is_none() {
-            events::record_termination(&self.context.events, pod, &termination);
-        }
-        self.state.terminate(termination, termination_grace_seconds(pod), self.context.clock.now());
+        self.record_first_termination(termination.reason, &termination.message);
+        let grace = termination_grace_seconds(self.pod.current());
+        self.state.terminate(termination, grace, self.context.clock.now());
     }
 }

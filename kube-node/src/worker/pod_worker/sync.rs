@@ -9,7 +9,7 @@ use super::PodWorker;
 use crate::{
     config::PodFilesMode,
     pod::{
-        plan::{DesiredPodState, PodAction, PodSyncInput, desired_state, plan},
+        plan::{DesiredPodState, PodAction, PodSyncInput, SyncKind, desired_state, plan},
         resize::{is_resize_in_progress, with_actual_resources},
         spec::pod_ref,
         status::{self, NewerStatusFields},
@@ -22,7 +22,6 @@ use crate::{
         events,
         operations::{PodSnapshot, operation_key, perform, send_status},
         status_reporter::StatusStep,
-        trace::SyncKind,
     },
 };
 
@@ -43,14 +42,17 @@ impl PodWorker {
         self.probes.sync(&snapshot, self.observer.observed(), &mut self.state);
 
         let desired = desired_state(&self.input(now), self.pod.deleted_at());
-        let kind = sync_kind(&self.input(now), desired);
+        let kind = SyncKind::of(&self.input(now), desired);
         self.state.is_stopping |= kind != SyncKind::Running || self.input(now).is_terminal();
         self.span.open(&self.context.tracer, &self.pod, kind);
         self.track_resize(now);
 
         let planned = plan(&self.input(now), desired);
         let held_until = self.status.held_until(&self.input(now), desired, &planned.actions);
-        let is_reported = held_until.is_none() && self.report_status(&snapshot, desired, kind, now);
+        let is_reported = match held_until {
+            Some(_) => false,
+            None => self.report_status(&snapshot, desired, kind, now),
+        };
 
         if kind != SyncKind::Terminated {
             self.remount(&snapshot, now);
@@ -119,9 +121,9 @@ impl PodWorker {
     fn track_resize(&mut self, now: Timestamp) {
         let input = self.input(now);
         if self.state.is_stopping {
-            self.state.resize.generation = None;
+            self.state.resize.abandon();
         } else if is_resize_in_progress(&input) {
-            self.state.resize.generation = self.state.resize.generation.or(input.pod.metadata.generation);
+            self.state.resize.mark_in_progress(self.pod.current());
         } else if !is_restarting_any(&input)
             && let Some(event) = self.state.resize.complete()
         {
@@ -137,8 +139,12 @@ impl PodWorker {
         kind: SyncKind,
         now: Timestamp,
     ) -> bool {
-        let status =
-            status::compute(&self.input(now), desired, kind == SyncKind::Terminated, &self.context.facts);
+        let status = status::compute(
+            &self.input(now),
+            desired,
+            kind == SyncKind::Terminated,
+            &self.context.status_context,
+        );
         self.pod.set_status(status);
         if let Some(registry) = &self.context.pod_registry {
             registry.publish(self.pod.current());
@@ -264,14 +270,6 @@ impl PodWorker {
         let lacks_image = !self.state.containers.absent_images.is_empty();
         let resync_at = Instant::now() + if lacks_image { IMAGE_RESYNC_INTERVAL } else { RESYNC_INTERVAL };
         earliest.map_or(resync_at, |at| self.context.clock.instant(at).min(resync_at))
-    }
-}
-
-fn sync_kind(input: &PodSyncInput<'_>, desired: DesiredPodState) -> SyncKind {
-    match desired {
-        DesiredPodState::Run => SyncKind::Running,
-        _ if input.is_stopped() => SyncKind::Terminated,
-        _ => SyncKind::Terminating,
     }
 }
 

@@ -23,8 +23,10 @@ use crate::{
     },
 };
 
-/// The delay before a failed resize or sandbox creation is retried, or a successful deletion is repeated.
-const SLOW_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+const RESIZE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+const SANDBOX_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+/// How long the pod watch has to report a deletion, before the delete request is sent again.
+const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
 /// A container and the resources that were applied to it.
 type AppliedResources = (ContainerId, ResourceRequirements);
@@ -186,7 +188,8 @@ impl PodWorker {
         let pod = pod_ref(self.pod.current());
         tracing::warn!(%pod, %error, "sandbox");
 
-        let delay = if matches!(error, Error::Unavailable { .. }) { RETRY_DELAY } else { SLOW_RETRY_DELAY };
+        let delay =
+            if matches!(error, Error::Unavailable { .. }) { RETRY_DELAY } else { SANDBOX_RETRY_DELAY };
         let delay = self.context.claims.backoff(&pod.uid).unwrap_or(delay);
         self.state.sandbox.record_failure(now + delay);
     }
@@ -220,7 +223,7 @@ impl PodWorker {
     ) {
         self.state.resize.applied.extend(applied);
         if result.is_err() {
-            self.state.operations.delay(PodOperationKey::Resize, now + SLOW_RETRY_DELAY);
+            self.state.operations.delay(PodOperationKey::Resize, now + RESIZE_RETRY_DELAY);
         }
         if let Some(event) = self.state.resize.record_attempt(result.map_err(|error| error.to_string())) {
             events::record_resize(&self.context.events, &self.pod, event);
@@ -240,8 +243,7 @@ impl PodWorker {
     }
 
     fn on_deleted(&mut self, result: Result<()>, now: Timestamp) {
-        // The pod watch should report the deletion. If it does not, the delete request is sent again.
-        let delay = if result.is_ok() { SLOW_RETRY_DELAY } else { RETRY_DELAY };
+        let delay = if result.is_ok() { DELETION_TIMEOUT } else { RETRY_DELAY };
         self.state.operations.delay(PodOperationKey::Delete, now + delay);
         if let Err(error) = result {
             tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "cannot delete the pod");
