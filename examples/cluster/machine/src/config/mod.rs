@@ -100,7 +100,7 @@ impl MachineConfig {
     /// Returns an error for the first invalid setting.
     pub fn validate(&self) -> Result<(), Failure> {
         let invalid = self.normalized()?.invalid_settings().into_iter().next();
-        invalid.map_or(Ok(()), Err).with_kind(ErrorKind::InvalidConfig)
+        invalid.map_or(Ok(()), |setting| Err(setting.to_string())).with_kind(ErrorKind::InvalidConfig)
     }
 
     /// Returns the settings in the form that the command line's parsers produce, unless no release starts with them.
