@@ -1,4 +1,4 @@
-//! What a pod worker remembers of its containers' starts and stops.
+//! The history of the starts and stops of a pod's containers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

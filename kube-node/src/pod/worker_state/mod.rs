@@ -1,4 +1,4 @@
-//! What a pod worker remembers between syncs, beside the pod and the runtime's state.
+//! The state that a pod worker keeps between syncs, beside the pod and the runtime's state.
 //!
 //! Each part owns one concern, and its transitions are its methods. The plan and the status only read them.
 //!

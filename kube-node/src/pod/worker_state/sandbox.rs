@@ -1,4 +1,4 @@
-//! What a pod worker remembers of the pod's sandboxes.
+//! The history of a pod's sandboxes.
 
 use std::net::IpAddr;
 
