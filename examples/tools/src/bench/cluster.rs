@@ -1,4 +1,4 @@
-mod process;
+pub(crate) mod process;
 
 use std::path::Path;
 use std::time::Duration;

@@ -6,6 +6,7 @@ mod api;
 mod cluster;
 mod ctrl;
 mod growth;
+mod idle;
 mod ingress;
 mod measurement;
 mod memory;
@@ -81,6 +82,9 @@ enum BenchSubcommand {
     Node(node::NodeBenchOptions),
     /// Benchmark the whole cluster: startup time, memory and running 100 pods. Requires root.
     Cluster,
+    /// Benchmark a `cluster` without pods: CPU, wake-ups, bytes written and memory of all its processes; with
+    /// --peer-bin, compare with upstream's control plane, kubelet and containerd. Has the requirements of `node`.
+    Idle(idle::IdleBenchOptions),
     /// Benchmark the control plane with thousands of simulated nodes of 30 pods each; with --peer-bin,
     /// compare with upstream's. Requires root, and `cluster` next to this binary.
     Scale(scale::ScaleBenchOptions),
@@ -105,7 +109,8 @@ fn main() -> ExitCode {
     kube_cluster::cli::install_tls_provider();
     let flags = BenchFlags::parse();
     roles::main(|shutdown| async move {
-        if matches!(flags.what, BenchSubcommand::Node(_)) && node::BenchEnvironment::current().is_none() {
+        let needs_namespaces = matches!(flags.what, BenchSubcommand::Node(_) | BenchSubcommand::Idle(_));
+        if needs_namespaces && node::BenchEnvironment::current().is_none() {
             return node::run_in_namespaces(shutdown).await;
         }
 
@@ -129,6 +134,7 @@ async fn run(what: BenchSubcommand, peer_bin: Option<&Path>) -> Result<(), Failu
         BenchSubcommand::Ingress(options) => print(&guard(ingress::run(peer_bin, &options)).await?),
         BenchSubcommand::Node(options) => print(&guard(node::run(peer_bin, options)).await?),
         BenchSubcommand::Cluster => print(&cluster::run().await?),
+        BenchSubcommand::Idle(options) => print(&guard(idle::run(peer_bin, options)).await?),
         BenchSubcommand::Scale(options) => scale::run(peer_bin, options).await?,
         BenchSubcommand::Pods(options) => print(&scale::bulk_pods::run(options).await?),
         BenchSubcommand::Compare(options) => scale::compare::run(options).await?,

@@ -20,6 +20,8 @@ use pods::{PodLauncher, PodVolumes};
 use usage::{NodeUsage, ResourceCounts};
 
 pub(crate) use machine::{BenchEnvironment, run_in_namespaces};
+pub(crate) use node_under_test::{start_upstream_node, wait_until_schedulable};
+pub(crate) use usage::cpu_ticks;
 
 /// The delay that lets memory usage settle before it is read.
 const SETTLE_TIME: Duration = Duration::from_secs(10);

@@ -22,7 +22,7 @@ pub(super) struct StartupTimes {
 }
 
 /// A running `cluster` process, which is killed on drop.
-pub(super) struct ClusterProcess {
+pub(crate) struct ClusterProcess {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
     started: Instant,
@@ -36,13 +36,17 @@ fn program() -> Result<PathBuf, Failure> {
 impl ClusterProcess {
     /// Starts `cluster` in the calling thread's network namespace, with `dir` as its data directory.
     pub(super) fn start(dir: &Path) -> Result<Self, Failure> {
+        Self::start_with(dir, &[])
+    }
+
+    pub(crate) fn start_with(dir: &Path, flags: &[&str]) -> Result<Self, Failure> {
         let is_first_start = dir.read_dir()?.next().is_none();
         let program = program()?;
         let started = Instant::now();
         let mut command = Command::new(&program);
         // Disables disk eviction and image GC, so that the benchmark also runs on a nearly full disk.
         command.args(["--eviction-hard", "memory.available<100Mi", "--image-gc-high-threshold", "100"]);
-        command.arg("--data-dir").arg(dir).stdout(Stdio::piped()).kill_on_drop(true);
+        command.args(flags).arg("--data-dir").arg(dir).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.display()))?;
         let stdout = child.stdout.take().ok_or("the cluster has no output")?;
         Ok(Self { child, lines: BufReader::new(stdout).lines(), started, is_first_start })
@@ -65,7 +69,7 @@ impl ClusterProcess {
     }
 
     /// Waits for an output line containing `text`, and returns the time since the start.
-    async fn wait_for_line(&mut self, text: &str) -> Result<Duration, Failure> {
+    pub(crate) async fn wait_for_line(&mut self, text: &str) -> Result<Duration, Failure> {
         let missing = || format!("the cluster does not print {text:?}");
         let seen = async {
             while let Some(line) = self.lines.next_line().await? {
@@ -80,7 +84,7 @@ impl ClusterProcess {
     }
 
     /// Stops the cluster with SIGINT. Its containers keep running.
-    pub(super) async fn stop(mut self) -> Result<(), Failure> {
+    pub(crate) async fn stop(mut self) -> Result<(), Failure> {
         let pid = i32::try_from(self.pid()?).ok().and_then(Pid::from_raw).ok_or("a strange process id")?;
         kill_process(pid, Signal::INT)?;
         timeout(TIMEOUT, self.child.wait()).await.map_err(|_| "the cluster does not end")??;
@@ -89,7 +93,7 @@ impl ClusterProcess {
 }
 
 /// Stops and removes everything that the cluster in `dir` left running.
-pub(super) async fn clean(dir: &Path) -> Result<(), Failure> {
+pub(crate) async fn clean(dir: &Path) -> Result<(), Failure> {
     let done = Command::new(program()?).arg("--clean").arg("--data-dir").arg(dir).status().await?;
     if done.success() { Ok(()) } else { Err("cluster --clean failed".into()) }
 }

@@ -53,19 +53,20 @@ impl NodeUnderTest {
 
         let dir = machine.dir.join(side);
         fs::create_dir_all(dir.join("kubelet/images"))?;
-        let (control_plane, client) = control_plane(&dir).await?;
+        let data = dir.join("cluster");
+        let (control_plane, client) = control_plane(&data).await?;
         let node = match kind {
             KubeletImplementation::Ours => {
                 fs::copy(machine.dir.join("images.tar"), dir.join("kubelet/images/images.tar"))?;
-                vec![kubelet(&std::env::current_exe()?.with_file_name("kubelet"), &dir, machine, None)?]
+                let program = std::env::current_exe()?.with_file_name("kubelet");
+                vec![kubelet(&program, &dir, &data, machine, None)?]
             }
             KubeletImplementation::Upstream(bin_dir) => {
-                let (runtime, socket) = containerd(&dir, machine).await?;
-                vec![kubelet(&bin_dir.join("kubelet"), &dir, machine, Some(&socket))?, runtime]
+                start_upstream_node(bin_dir, &dir, &data, machine).await?
             }
         };
-        let nodes = Api::<Node>::all(client.clone());
-        wait_for_start("the node", async || nodes.get(NODE).await.ok().filter(is_schedulable)).await?;
+        wait_until_schedulable(&client).await?;
+
         let root = dir.join("kubelet");
         let cgroups = machine.cgroups()?;
         let this = Self {
@@ -90,6 +91,22 @@ impl NodeUnderTest {
     }
 }
 
+/// Starts upstream's kubelet and containerd in `dir`, with the credentials in the control plane's `data` directory.
+pub(crate) async fn start_upstream_node(
+    bin_dir: &Path,
+    dir: &Path,
+    data: &Path,
+    machine: &BenchEnvironment,
+) -> Result<Vec<ServerProcess>, Failure> {
+    let (runtime, socket) = containerd(dir, machine).await?;
+    Ok(vec![kubelet(&bin_dir.join("kubelet"), dir, data, machine, Some(&socket))?, runtime])
+}
+
+pub(crate) async fn wait_until_schedulable(client: &Client) -> Result<(), Failure> {
+    let nodes = Api::<Node>::all(client.clone());
+    wait_for_start("the node", async || nodes.get(NODE).await.ok().filter(is_schedulable)).await.map(drop)
+}
+
 fn is_schedulable(node: &Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
@@ -97,11 +114,10 @@ fn is_schedulable(node: &Node) -> bool {
 }
 
 /// Starts `cluster` as the control plane. Its own node is simulated and gets none of the pods.
-async fn control_plane(dir: &Path) -> Result<(ServerProcess, Client), Failure> {
-    let data = dir.join("cluster");
+async fn control_plane(data: &Path) -> Result<(ServerProcess, Client), Failure> {
     let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
     command.args(["--runtime", "fake", "--no-demo", "--kubelet-port", "10260", "--pod-network", "none"]);
-    let child = ServerProcess::spawn(command.arg("--data-dir").arg(&data).as_std_mut())?;
+    let child = ServerProcess::spawn(command.arg("--data-dir").arg(data).as_std_mut())?;
     child.wait_for_output("Ctrl-C").await?;
 
     let client = client::from_kubeconfig(&data.join("admin.kubeconfig")).await?;
@@ -114,11 +130,12 @@ async fn control_plane(dir: &Path) -> Result<(ServerProcess, Client), Failure> {
 fn kubelet(
     program: &Path,
     dir: &Path,
+    data: &Path,
     machine: &BenchEnvironment,
     socket: Option<&Path>,
 ) -> Result<ServerProcess, Failure> {
     // Reuses the certificate of the control plane's simulated node, which has the same IP address.
-    let pki = dir.join("cluster/pki");
+    let pki = data.join("pki");
     let config = json!({
         "tlsCertFile": pki.join("kubelet.crt"), "tlsPrivateKeyFile": pki.join("kubelet.key"),
         "authentication": {"x509": {"clientCAFile": pki.join("ca.crt")}},
@@ -131,7 +148,7 @@ fn kubelet(
     let mut command = Command::new(program);
     command.args(["--hostname-override", NODE, "--node-ip", IP]);
     command.arg("--config").arg(dir.join("kubelet.json")).arg("--root-dir").arg(dir.join("kubelet"));
-    command.arg("--kubeconfig").arg(dir.join("cluster/admin.kubeconfig"));
+    command.arg("--kubeconfig").arg(data.join("admin.kubeconfig"));
     command.arg(match socket {
         Some(socket) => format!("--container-runtime-endpoint=unix://{}", socket.display()),
         None => format!("--local-volumes={}", dir.join("volumes").display()),

@@ -41,7 +41,7 @@ fn read(pid: u32, file: &str) -> String {
 }
 
 /// Returns the sum of `utime`, `stime`, `cutime` and `cstime`, in hundredths of a second.
-fn cpu_ticks(stat: &str) -> u64 {
+pub(crate) fn cpu_ticks(stat: &str) -> u64 {
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
     fields.skip(11).take(4).filter_map(|field| field.parse::<u64>().ok()).sum()
 }

@@ -13,7 +13,7 @@ use crate::Failure;
 const CLIENT_FLAGS: &str = "--kubeconfig=data/admin.kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=5000 --kube-api-burst=5000";
 
 /// Returns the commands, and writes their certificates and kubeconfig under `dir` in the same layout as `cluster`.
-pub(super) fn commands(bin: &Path, dir: &Path) -> Result<Vec<Command>, Failure> {
+pub(crate) fn commands(bin: &Path, dir: &Path) -> Result<Vec<Command>, Failure> {
     write_credentials(dir)?;
     let api_server = format!(
         "--etcd-servers=http://127.0.0.1:2379 --secure-port={PORT} --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction \
