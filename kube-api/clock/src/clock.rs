@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 
+use crate::next_poll;
 use step::ClockReading;
 
 /// How often a timer polls for steps (jumps) of the system clock, and the smallest step that it reacts to.
@@ -143,7 +144,7 @@ impl Clock {
                 // that advance time by days.
                 ClockStepSource::Never => std::future::pending().await,
                 ClockStepSource::System(first) if first.is_paused => std::future::pending().await,
-                _ => tokio::time::sleep(STEP_POLL_INTERVAL).await,
+                _ => tokio::time::sleep_until(next_poll(STEP_POLL_INTERVAL)).await,
             }
         }
     }

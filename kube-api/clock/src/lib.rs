@@ -6,10 +6,13 @@
 
 mod clock;
 mod pacer;
+mod poll;
 
 pub use clock::Clock;
 #[doc(hidden)]
 pub use pacer::Pacer;
+#[doc(hidden)]
+pub use poll::next_poll;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use kube_api_clock::next_poll;
 use kube_api_http::request::DeleteOptions;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
@@ -108,7 +109,7 @@ impl IdentityLease {
                 }
             }
             drop(registry);
-            tokio::time::sleep(RENEW_INTERVAL).await;
+            tokio::time::sleep_until(next_poll(RENEW_INTERVAL)).await;
         }
     }
 

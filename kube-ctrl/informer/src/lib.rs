@@ -103,7 +103,7 @@ pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
 pub use kube_api_clock::Clock;
 #[doc(hidden)]
-pub use kube_api_clock::Pacer;
+pub use kube_api_clock::{Pacer, next_poll};
 #[doc(hidden)]
 pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_clock::next_poll;
 use kube_api_http::config::Config;
 use kube_api_http::request::DeleteOptions;
 use kube_api_http::user::User;
@@ -83,7 +84,7 @@ impl EndpointAdvertiser {
 
     async fn run(self: Arc<Self>, registry: Weak<Registry>) {
         loop {
-            tokio::time::sleep(RECONCILE_INTERVAL).await;
+            tokio::time::sleep_until(next_poll(RECONCILE_INTERVAL)).await;
             let Some(registry) = registry.upgrade() else { return };
             self.publish(&registry).await;
         }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use kube_api_clock::next_poll;
 use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_storage::reload::POLL_INTERVAL;
@@ -63,7 +64,7 @@ impl ClusterAuthenticationInfo {
                     RETRY_DELAY
                 }
             };
-            tokio::time::sleep(delay).await;
+            tokio::time::sleep_until(next_poll(delay)).await;
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
+use kube_api_clock::next_poll;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
@@ -40,7 +41,7 @@ pub(super) struct PeerSync {
 impl PeerSync {
     pub(super) async fn run(mut self, registry: Weak<Registry>) {
         loop {
-            tokio::time::sleep(SYNC_INTERVAL).await;
+            tokio::time::sleep_until(next_poll(SYNC_INTERVAL)).await;
             let Some(registry) = registry.upgrade() else { return };
             self.sync(&registry).await;
         }

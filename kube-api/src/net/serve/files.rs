@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kube_api_clock::next_poll;
 use kube_api_pki::pki::Identity;
 use kube_api_storage::reload::POLL_INTERVAL;
 use tokio::sync::watch;
@@ -105,9 +106,8 @@ impl TlsFiles {
         (sender, ca_sender): TlsReloadSenders,
         proxies: Option<FrontProxies>,
     ) {
-        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         while !sender.is_closed() {
-            ticks.tick().await;
+            tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
             let contents = self.read_files();
             if contents == previous {
                 continue;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_clock::next_poll;
 use kube_api_http::config::Config;
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
@@ -149,7 +150,7 @@ fn estimate_seats(reader: &ApiStateReader, info: &RequestInfo, query: &str) -> u
 
 async fn rebalance_loop(levels: Arc<PriorityLevels>) {
     loop {
-        tokio::time::sleep(REBALANCE_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(REBALANCE_INTERVAL)).await;
         levels.rebalance();
     }
 }

@@ -31,6 +31,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_clock::next_poll;
 use kube_api_schema::error::{Error, Result};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
@@ -169,7 +170,7 @@ impl EncryptionState {
 
 async fn reload_loop(shared: Weak<EncryptionState>, interval: Duration) {
     loop {
-        tokio::time::sleep(interval).await;
+        tokio::time::sleep_until(next_poll(interval)).await;
         let Some(shared) = shared.upgrade() else { return };
         match shared.reload().await {
             Ok(true) => {

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_clock::next_poll;
+
 pub use metrics::{ConfigReloadMetrics, register};
 
 /// The interval at which a configuration file is polled.
@@ -53,7 +55,7 @@ impl WatchedConfigFile {
     ) {
         let mut is_missing = false;
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
             let Some(target) = target.upgrade() else { return };
             match tokio::fs::read(&self.path).await.and_then(kube_api_compat::text::decode) {
                 Ok(text) if text == self.text => is_missing = false,

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kube_api_clock::next_poll;
 use kube_node_seam::{Error, Result};
 
 use super::import::source_fingerprint;
@@ -66,7 +67,7 @@ impl ImportFolder {
             drop(first);
             let mut tried = seen.clone();
             loop {
-                tokio::time::sleep(POLL_INTERVAL).await;
+                tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
                 let before = std::mem::replace(&mut seen, self.scan());
                 tried.retain(|path, fingerprint| seen.get(path) == Some(fingerprint));
                 let mut due = seen.clone();

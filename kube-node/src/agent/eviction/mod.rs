@@ -15,6 +15,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
+use kube_api_clock::next_poll;
 use tokio::sync::{mpsc, watch};
 
 use self::{
@@ -100,7 +101,7 @@ impl EvictionManager {
             if let Err(error) = self.synchronize(&mut state).await {
                 tracing::warn!(%error, "failed to get pod resource usage");
             }
-            tokio::time::sleep(self.config.status_check).await;
+            tokio::time::sleep_until(next_poll(self.config.status_check)).await;
         }
     }
 

@@ -14,6 +14,7 @@ mod tests;
 use std::path::Path;
 
 use jiff::Timestamp;
+use kube_api_clock::next_poll;
 
 use crate::{
     Clock, Error, Result,
@@ -30,7 +31,7 @@ pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config)
         std::future::pending::<()>().await;
     }
     loop {
-        tokio::time::sleep(config.container_log_check).await;
+        tokio::time::sleep_until(next_poll(config.container_log_check)).await;
         if let Err(error) = rotate_oversized_logs(runtime, clock, config).await {
             tracing::debug!(%error, "container log rotation check failed");
         }
@@ -39,12 +40,17 @@ pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config)
 
 async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<()> {
     let filter = ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
-    for container in runtime.containers(&filter).await? {
+    let mut containers = runtime.containers(&filter).await?;
+    let max_size = config.container_log_max_size;
+
+    // One call for all logs, because each hand-off wakes two threads.
+    let oversized = tokio::task::spawn_blocking(move || {
+        containers.retain(|container| container.log_path.metadata().is_ok_and(|log| log.len() > max_size));
+        containers
+    });
+
+    for container in oversized.await.unwrap_or_default() {
         let path = container.log_path.as_path();
-        let size = tokio::fs::metadata(path).await.map_or(0, |meta| meta.len());
-        if path.as_os_str().is_empty() || size <= config.container_log_max_size {
-            continue;
-        }
         let reopen = runtime.reopen_log(&container.id);
         if let Err(error) = rotate_log(path, clock.now(), config.container_log_max_files, reopen).await {
             tracing::warn!(path = %path.display(), %error, "failed to rotate a container log");

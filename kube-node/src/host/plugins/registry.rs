@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use kube_api_clock::next_poll;
 use kube_node_host::sys::InotifyEvents;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -72,7 +73,7 @@ impl PluginWatcher {
                     std::future::pending::<()>().await;
                 }
             };
-            let _unchanged = tokio::time::timeout(RESCAN_INTERVAL, changed).await;
+            let _unchanged = tokio::time::timeout_at(next_poll(RESCAN_INTERVAL), changed).await;
         }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
+use kube_ctrl_informer::next_poll;
 use kube_node::network::firewall::{Firewall, FirewallState};
 
 use super::pod_network::PodNetworkSpec;
@@ -56,7 +57,7 @@ pub(crate) async fn start(spec: &PodNetworkSpec, supervisor: &TaskSupervisor, pr
 
 async fn keep_open(firewall: Firewall, mut reported: Vec<FirewallState>) {
     loop {
-        tokio::time::sleep(SYNC_PERIOD).await;
+        tokio::time::sleep_until(next_poll(SYNC_PERIOD)).await;
         let Ok(findings) = firewall.open().await else { continue };
         for finding in findings.iter().filter(|finding| !reported.contains(finding)) {
             tracing::warn!("the firewall has changed: {finding}");

@@ -19,4 +19,5 @@ pub(crate) mod refusal;
 pub(crate) mod rootless;
 pub(crate) mod severity;
 pub(crate) mod standard_paths;
+pub(crate) mod task;
 pub(crate) mod tcp_relay;

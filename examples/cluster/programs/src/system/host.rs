@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use kube_ctrl_informer::next_poll;
 use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -83,7 +84,7 @@ where
 {
     let (sender, receiver) = watch::channel(read().unwrap_or_default());
     tokio::spawn(async move {
-        while tokio::time::timeout(POLL, sender.closed()).await.is_err() {
+        while tokio::time::timeout_at(next_poll(POLL), sender.closed()).await.is_err() {
             if let Some(new) = read().filter(|new| *new != *sender.borrow()) {
                 sender.send_replace(new);
             }

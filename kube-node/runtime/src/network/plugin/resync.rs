@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
+use kube_api_clock::next_poll;
 use kube_node_seam::Result;
 use kube_store_diagnostics::Outage;
 
@@ -20,7 +21,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(network: Weak<RoutedNetworkInner>) {
     let mut outage = Outage::default();
     loop {
-        tokio::time::sleep(RESYNC_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(RESYNC_INTERVAL)).await;
         let Some(network) = network.upgrade() else { return };
         let synced = network.resync(&mut *network.state.lock().await).await;
         kube_ctrl_informer::outage::record(&mut outage, "sync the pod network", &synced);

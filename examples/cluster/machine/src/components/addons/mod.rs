@@ -17,8 +17,9 @@ use std::time::Duration;
 use kube::Client;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::{host, json_file, reach};
+use kube_ctrl_informer::next_poll;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::health::{HealthBoard, Reason};
 use crate::resolve::specs::AddonsSpec;
@@ -113,7 +114,7 @@ impl AddonManager {
                     .report(Reason::AddonFailed, problems.iter().map(|problem| format!("addon {problem}")));
                 logged = problems;
             }
-            sleep(host::POLL).await;
+            sleep_until(next_poll(host::POLL)).await;
         }
     }
 

@@ -4,7 +4,7 @@
 //! The components read the emulated version only at startup. Until they restart, they drop newer fields from
 //! the objects that they write.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kube::Client;
@@ -12,12 +12,14 @@ use kube_api::Level;
 use kube_api_storage::level::ClusterVersionRecord;
 use kube_cluster_compose::{ComponentAssembler, Failure};
 use kube_cluster_programs::kubeconfig;
+use kube_ctrl_informer::next_poll;
 use kube_store::{EtcdConfig, EtcdStore};
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::components::restart::RestartRequest;
 use crate::components::store::local_store::StoreSocket;
 use crate::components::{settings, static_pods};
+use crate::host::task::in_task;
 use crate::resolve::specs::VersionSpec;
 use crate::state::membership::ControlPlaneMembership;
 
@@ -55,12 +57,9 @@ pub(crate) async fn follow(spec: &VersionSpec, assembly: &ComponentAssembler) ->
     }
 
     loop {
-        sleep(POLL_INTERVAL).await;
-        let Ok(Ok((served, Some(stored)))) =
-            timeout(TIMEOUT, served_and_stored_versions(spec, assembly)).await
-        else {
-            continue;
-        };
+        sleep_until(next_poll(POLL_INTERVAL)).await;
+        let versions = served_and_stored_versions(spec.data_dir.clone(), assembly.admin_without_retries());
+        let Ok(Ok((served, Some(stored)))) = timeout(TIMEOUT, in_task(versions)).await else { continue };
 
         if stored <= served {
             continue;
@@ -85,14 +84,11 @@ fn replace_static_pods(spec: &VersionSpec, stored: Level) -> Result<(), Failure>
 
 /// Returns the served version and the stored version.
 async fn served_and_stored_versions(
-    spec: &VersionSpec,
-    assembly: &ComponentAssembler,
+    data_dir: PathBuf,
+    client: Client,
 ) -> Result<(Level, Option<Level>), Failure> {
-    let local = LocalStoreClient::open(&spec.data_dir).await?;
-    Ok((
-        served_version(&assembly.admin_without_retries()).await?,
-        ClusterVersionRecord::read(&local.store).await?.level(),
-    ))
+    let local = LocalStoreClient::open(&data_dir).await?;
+    Ok((served_version(&client).await?, ClusterVersionRecord::read(&local.store).await?.level()))
 }
 
 fn target(spec: &VersionSpec) -> Option<Level> {

@@ -14,6 +14,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::Client;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{containerd, json_file, kubeconfig};
+use kube_ctrl_informer::next_poll;
 
 use super::{LEASE, retry};
 use crate::config::RuntimeKind;
@@ -77,7 +78,7 @@ async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
 pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure> {
     let request = spec.node.data_dir.join(REQUEST_FILE);
     loop {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::time::sleep_until(next_poll(Duration::from_secs(1))).await;
         if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
             || ControlPlaneMembership::read(&spec.node.data_dir)?.is_some()
         {

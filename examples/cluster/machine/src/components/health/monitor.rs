@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::Client;
-use tokio::time::{Instant, timeout};
+use kube_ctrl_informer::next_poll;
+use tokio::time::{Instant, timeout_at};
 
+use super::facts::MachineFacts;
 use super::metrics::HealthMetrics;
 use super::publish::HealthPublisher;
 use super::tracker::{Change, ConditionTracker, Transition};
 use super::{HealthBoard, checks, observe, socket};
+use crate::host::task::in_task;
 use crate::resolve::specs::HealthSpec;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,7 +38,7 @@ async fn follow(
     let mut publisher = HealthPublisher::new(client.clone(), spec.node_name.clone());
 
     loop {
-        let facts = observe::machine(spec, Some(&client)).await;
+        let facts = observe_in_task(spec, &client).await;
         let observed = [checks::machine(&facts), board.reported().conditions].concat();
         metrics.set_store(facts.store.and_then(Result::ok));
 
@@ -52,8 +55,14 @@ async fn follow(
             tracing::debug!(%error, "failed to publish the machine's health, retrying");
         }
 
-        drop(timeout(POLL_INTERVAL, board.changed()).await);
+        drop(timeout_at(next_poll(POLL_INTERVAL), board.changed()).await);
     }
+}
+
+async fn observe_in_task(spec: &HealthSpec, client: &Client) -> MachineFacts {
+    let spec = spec.clone();
+    let client = client.clone();
+    in_task(async move { observe::machine(&spec, Some(&client)).await }).await
 }
 
 fn log(Transition { change, condition, .. }: &Transition) {

@@ -9,9 +9,10 @@ use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::host::{self, POLL};
 use kube_cluster_programs::progress::Progress;
+use kube_ctrl_informer::next_poll;
 use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use crate::config::ClusterCidrs;
 use crate::host::addresses::{self, detect_node_ip, select_node_ip};
@@ -42,7 +43,7 @@ pub(super) fn start(
     reconcile(&spec, &mut reported)?;
 
     supervisor.spawn("host network", async move {
-        while shutdown.run_until_cancelled(sleep(POLL)).await.is_some() {
+        while shutdown.run_until_cancelled(sleep_until(next_poll(POLL))).await.is_some() {
             if let Err(error) = reconcile(&spec, &mut reported) {
                 tracing::debug!(%error, "host network sync failed, retrying");
             }
@@ -116,7 +117,7 @@ pub(crate) async fn wait_for_address_change(spec: &AddressSpec) -> String {
     let mut lost_at = None;
 
     loop {
-        sleep(POLL).await;
+        sleep_until(next_poll(POLL)).await;
         let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));
         // An HA control plane node cannot start without an address, so it keeps running until it has one.
         let is_member =

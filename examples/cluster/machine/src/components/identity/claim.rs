@@ -13,10 +13,11 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::data_dir::DataDirRecord;
+use kube_ctrl_informer::next_poll;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::give_way;
 use crate::components::ha::internal_ip;
@@ -114,7 +115,7 @@ impl NodeClaim {
                     if *self.is_held.borrow() { HELD_INTERVAL } else { STARTUP_INTERVAL }
                 }
             };
-            sleep(pause).await;
+            sleep_until(next_poll(pause)).await;
         }
     }
 

@@ -17,6 +17,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::is_disk_full;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::progress::Progress;
+use kube_ctrl_informer::next_poll;
 
 use super::bootstrap::ca_rotation;
 use super::health::{HealthBoard, Reason};
@@ -135,6 +136,6 @@ pub(super) async fn wait_for_member_removal(dir: &Path) -> Failure {
         if let Err(removed) = refuse_removed(dir) {
             return removed;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
     }
 }

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::certificates::{self, AUTHORITIES};
 use kube_cluster_programs::reach;
+use kube_ctrl_informer::next_poll;
 
 use super::{POLL_INTERVAL, own_certificate};
 use crate::components::certificates::renew_kubeconfigs;
@@ -41,7 +42,7 @@ pub(super) async fn run(spec: &MaintenanceSpec, health: &HealthBoard, loaded: Op
             }
         }
 
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
     }
 }
 

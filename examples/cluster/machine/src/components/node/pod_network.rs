@@ -8,6 +8,7 @@ use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::node_role::{pod_network, pod_network_with};
 use kube_cluster_programs::progress::Progress;
+use kube_ctrl_informer::next_poll;
 use kube_node::adapter::cni::CniServer;
 use kube_node::adapter::cri::CriRuntime;
 use kube_node::network::RoutedNetwork;
@@ -104,7 +105,7 @@ pub(super) async fn report_unused_configs(spec: PodNetworkSpec, health: HealthBo
     loop {
         let describe = |file: PathBuf| format!("pods do not use the CNI configuration {}", file.display());
         health.report(Reason::CniConfigUnused, cni_plugin::unused_configs(&spec).into_iter().map(describe));
-        tokio::time::sleep(CONFIG_POLL_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(CONFIG_POLL_INTERVAL)).await;
     }
 }
 

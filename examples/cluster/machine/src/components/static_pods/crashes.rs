@@ -6,6 +6,7 @@ use std::io::{self, SeekFrom};
 use std::path::Path;
 use std::time::Duration;
 
+use kube_ctrl_informer::next_poll;
 use kube_node::seam::{ContainerFilter, ContainerState, ContainerStatus, Runtime};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
@@ -19,7 +20,7 @@ const TAIL_BYTES: u64 = 4096;
 pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
     let mut reported = failed_containers(runtime).await;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
         let current = failed_containers(runtime).await;
 
         for container in current.iter().filter(|container| reported.iter().all(|old| old.id != container.id))

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcdctl::number;
+use kube_ctrl_informer::next_poll;
 use serde_json::{Value, json};
 
 use super::local_store;
@@ -35,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) async fn run(dir: PathBuf) {
     let mut previous = Value::Null;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
         // Skip this round: an unresponsive store is reported by its other clients.
         let Ok(status) = local_store::call(&dir, "maintenance/status", json!({})).await else { continue };
 

@@ -19,10 +19,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use kube_cluster_compose::{Failure, objects};
-use kube_ctrl_informer::{Event, Source, decode_metadata, seed_for};
+use kube_ctrl_informer::{Event, Source, decode_metadata, next_poll, seed_for};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::{EtcdMember, LocalMemberList, retry};
 use crate::components::store::local_store;
@@ -74,7 +74,7 @@ pub(crate) async fn run(dir: &Path, admin: &Client) {
             tracing::debug!(%error, "failed to compare the etcd members with the Nodes, retrying");
             grace = RemovalGraceTimer::default();
         }
-        sleep(POLL_INTERVAL).await;
+        sleep_until(next_poll(POLL_INTERVAL)).await;
     }
 }
 

@@ -11,10 +11,11 @@ use kube::Client;
 use kube::api::{Patch, PatchParams};
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_ctrl::cloud::HOST_PORTS_ANNOTATION;
+use kube_ctrl_informer::next_poll;
 use kube_netproxy::Protocol;
 use serde_json::json;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::components::dns;
 use crate::resolve::specs::ProxySpec;
@@ -53,7 +54,7 @@ pub(super) fn watch(
 async fn follow(first: Ports, reserved: Ports, sender: watch::Sender<Ports>) {
     let mut scans = VecDeque::from([first]);
     loop {
-        sleep(SCAN_INTERVAL).await;
+        sleep_until(next_poll(SCAN_INTERVAL)).await;
         let Ok(Ok(found)) = tokio::task::spawn_blocking(scan).await else { continue };
         scans.push_front(found);
         scans.truncate(REMEMBERED_SCANS);
