@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube_cluster_compose::{ComponentAssembler, Failure};
+use kube_ctrl_informer::next_poll;
 use kube_ctrl_informer::outage::{self, Outage};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::api::{RolloutApi, StoredRollout};
 use super::coordinator::RolloutCoordinator;
 use super::verdict::{self, TrialClock};
+use super::watch::RolloutWatch;
 use super::{plan, revert};
 use crate::components::health::{self, Condition, HealthBoard, Reason, checks, observe};
 use crate::components::maintenance::backups;
@@ -40,6 +42,7 @@ pub(crate) struct RolloutAgent<'s> {
     /// `None` on a worker.
     coordinator: Option<RolloutCoordinator<'s>>,
     follower: SettingsFollower<'s>,
+    watch: RolloutWatch,
     report: NodeReport,
     clock: Option<TrialClock>,
     logged_fault: Option<String>,
@@ -66,6 +69,7 @@ impl<'s> RolloutAgent<'s> {
             dir: &spec.node.data_dir,
             coordinator: assembly.is_control_plane().then(|| RolloutCoordinator::new(spec, api.clone())),
             follower: SettingsFollower::new(spec, assembly),
+            watch: RolloutWatch::new(api.0.clone(), &spec.node.name),
             api,
             report: NodeReport { build: health::build().to_owned(), overrides, ..NodeReport::default() },
             clock: None,
@@ -85,7 +89,9 @@ impl<'s> RolloutAgent<'s> {
             let local = LocalRollout::read(self.dir);
             self.board.report(Reason::SettingsRejected, local.rejected.iter().map(ToString::to_string));
 
-            match self.poll(&local).await {
+            let polled = self.poll(&local).await;
+            let has_succeeded = polled.is_ok();
+            match polled {
                 Ok(()) => outage = Outage::default(),
                 Err(restart) if restart.is::<RestartRequest>() => return restart,
                 Err(error) if local.trial.is_some() => {
@@ -97,7 +103,31 @@ impl<'s> RolloutAgent<'s> {
             if let Err(restart) = self.follower.restart_if_due().await {
                 return restart;
             }
-            sleep(self.interval).await;
+
+            if has_succeeded && self.is_settled(&local) {
+                self.wait_for_change(&local).await;
+            } else {
+                sleep_until(next_poll(self.interval)).await;
+            }
+        }
+    }
+
+    /// Whether only a change can give this control plane node work. A worker may not watch, so it keeps polling.
+    fn is_settled(&self, local: &LocalRollout) -> bool {
+        let has_work = self.interval != IDLE_INTERVAL || local.trial.is_some() || !local.rejected.is_empty();
+        self.coordinator.is_some() && self.follower.is_current() && !has_work
+    }
+
+    /// Skips the polls that would find nothing new. The coordinator's regular read of the Nodes is the resync.
+    async fn wait_for_change(&mut self, local: &LocalRollout) {
+        while !self.watch.has_changed_by(next_poll(IDLE_INTERVAL)).await {
+            let is_due = self.coordinator.as_ref().is_none_or(RolloutCoordinator::is_node_cache_stale);
+            let has_changed =
+                self.board.working_services() != local.working_services || !local.is_stored_in(self.dir);
+
+            if is_due || has_changed {
+                return;
+            }
         }
     }
 

@@ -85,7 +85,7 @@ impl<'s> RolloutCoordinator<'s> {
     ) -> Result<(), Failure> {
         let dir = &self.spec.node.data_dir;
         let proposal = Proposal::new(self.spec, settings);
-        let is_due = self.nodes_cached_at.is_none_or(|time| time.elapsed() > NODE_CACHE_PERIOD);
+        let is_due = self.is_node_cache_stale();
         let may_begin = stored.running().is_none() && !proposal.rollouts(&LocalRollout::read(dir)).is_empty();
 
         let nodes = if is_due || may_begin { Some(self.api.nodes().await?) } else { None };
@@ -117,6 +117,10 @@ impl<'s> RolloutCoordinator<'s> {
             Some(trial) => self.begin(stored, trial, &local, &proposal).await,
             None => Ok(()),
         }
+    }
+
+    pub(super) fn is_node_cache_stale(&self) -> bool {
+        self.nodes_cached_at.is_none_or(|time| time.elapsed() > NODE_CACHE_PERIOD)
     }
 
     async fn begin(

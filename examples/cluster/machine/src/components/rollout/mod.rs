@@ -10,6 +10,7 @@
 //! | `api` | reads and writes the records |
 //! | `agent` | the loop on every machine |
 //! | `coordinator` | the control plane's part of that loop |
+//! | `watch` | spares a control plane node the polls that would find nothing new |
 //! | `revert` | ends a trial with which the machine does not start |
 
 mod agent;
@@ -20,6 +21,7 @@ pub(crate) mod revert;
 #[cfg(test)]
 mod tests;
 mod verdict;
+mod watch;
 
 pub(crate) use agent::RolloutAgent;
 pub(crate) use coordinator::propose_at_start;

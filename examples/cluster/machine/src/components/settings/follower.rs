@@ -29,6 +29,7 @@ pub(crate) struct SettingsFollower<'s> {
     client: Client,
     is_control_plane: bool,
     changed_at: Option<Instant>,
+    is_current: bool,
     outage: Outage,
 }
 
@@ -36,7 +37,19 @@ impl<'s> SettingsFollower<'s> {
     pub(crate) fn new(spec: &'s SettingsSpec, assembly: &ComponentAssembler) -> Self {
         let client = assembly.admin_without_retries();
         let is_control_plane = assembly.is_control_plane();
-        Self { spec, client, is_control_plane, changed_at: None, outage: Outage::default() }
+        Self {
+            spec,
+            client,
+            is_control_plane,
+            changed_at: None,
+            is_current: false,
+            outage: Outage::default(),
+        }
+    }
+
+    /// Whether the last check has read the settings, saved them, and found no change.
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_current
     }
 
     /// Fails with a [`RestartRequest`] if the settings have changed. A control plane node that started from its
@@ -64,6 +77,7 @@ impl<'s> SettingsFollower<'s> {
     /// Saves the committed settings, and returns the names of the changed ones. Returns `None` while the disk is
     /// full, because the machine would stop and not start again.
     async fn changed_names(&mut self) -> Option<Vec<String>> {
+        self.is_current = false;
         if self.spec.store.kind == Store::Memory {
             return None;
         }
@@ -79,6 +93,7 @@ impl<'s> SettingsFollower<'s> {
         let mut names = Vec::from_iter(effective.changes_from(&self.spec.cluster).into_keys());
         names.extend((current.ranges() != self.spec.node.ranges).then(|| "ranges".to_owned()));
         if names.is_empty() {
+            self.is_current = saved.is_ok();
             return None;
         }
 

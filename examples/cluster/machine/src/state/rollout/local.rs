@@ -74,6 +74,11 @@ impl LocalRollout {
         json_file::read(&dir.join(FILE)).ok().flatten().unwrap_or_default()
     }
 
+    /// Whether the stored record still equals this one.
+    pub(crate) fn is_stored_in(&self, dir: &Path) -> bool {
+        serde_json::to_vec(self).ok() == serde_json::to_vec(&Self::read(dir)).ok()
+    }
+
     /// Edits the record, and writes it if it has changed.
     pub(crate) fn update(dir: &Path, edit: impl FnOnce(&mut Self)) -> Result<Self, Failure> {
         let before = Self::read(dir);
