@@ -142,16 +142,36 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn zstd(bytes: &[u8]) -> Vec<u8> {
-    ruzstd::encoding::compress_to_vec(bytes, ruzstd::encoding::CompressionLevel::Fastest)
+    let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+    encoder.include_checksum(true).unwrap();
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+#[test]
+fn extract_rejects_damaged_zstd_frames() {
+    let frame = zstd(&TarBuilder::new().file("f", "text").bytes());
+    let mut wrong_checksum = frame.clone();
+    *wrong_checksum.last_mut().unwrap() ^= 1;
+
+    for (case, bytes) in [
+        ("wrong checksum", wrong_checksum),
+        ("truncated second frame", [&frame, &frame[..10]].concat()),
+        ("truncated skippable frame", [&frame[..], &[0x50, 0x2a, 0x4d, 0x18, 3, 0, 0, 0, 1]].concat()),
+        ("trailing garbage", [&frame[..], b"not a frame"].concat()),
+    ] {
+        assert!(unpack(&bytes, tempfile::tempdir().unwrap().path(), &[]).is_err(), "{case}");
+    }
 }
 
 #[test]
 fn extract_rejects_oversized_zstd_window_and_headers() {
-    // A frame with a 256 MiB window (RFC 8878, section 3.1.1.1.2).
-    let frame = [0x28, 0xb5, 0x2f, 0xfd, 0, 18 << 3, 1, 0, 0];
+    // An empty frame with a window of 2^log bytes (RFC 8878, section 3.1.1.1.2).
+    let frame = |log: u8| [0x28, 0xb5, 0x2f, 0xfd, 0, (log - 10) << 3, 1, 0, 0];
+    unpack(&frame(27), tempfile::tempdir().unwrap().path(), &[]).unwrap();
     let refused =
         |bytes: &[u8]| unpack(bytes, tempfile::tempdir().unwrap().path(), &[]).unwrap_err().to_string();
-    assert!(refused(&frame).contains("indow"), "{}", refused(&frame));
+    assert!(refused(&frame(28)).contains("requires too much memory"), "{}", refused(&frame(28)));
     let long = "x".repeat(5 << 20);
     let named = TarBuilder::new().entry(EntryType::GNULongName, "././@LongLink", "", &long).file("f", "");
     assert!(refused(&named.bytes()).contains("headers of an entry are too long"));
