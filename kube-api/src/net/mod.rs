@@ -3,5 +3,6 @@
 pub mod egress;
 pub mod node;
 pub(crate) mod outbound;
+mod read_ahead;
 pub mod serve;
 pub(crate) mod turnstile;

@@ -1,3 +1,4 @@
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -7,8 +8,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::frame::{Frame, Headers};
 use super::session::SessionState;
 
-/// The number of bytes read at once and sent in one data frame.
-const CHUNK_BYTES: usize = 32 << 10;
+/// The number of bytes read at once and sent in one data frame. With the headers of SPDY and WebSocket, it
+/// fits into the 64 KiB that rustls encrypts for one system call.
+const CHUNK_BYTES: usize = (64 << 10) - 32;
+/// The maximum number of received chunks in one write.
+const MAX_CHUNKS_PER_WRITE: usize = 16;
 
 /// The peer reset the stream, or the connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -88,16 +92,12 @@ impl Stream {
     /// # Errors
     /// Returns a read error of `connection`, after which the stream is reset.
     #[doc(alias = "copy_bidirectional")]
-    pub async fn carry(self, connection: impl AsyncRead + AsyncWrite) -> std::io::Result<()> {
+    pub async fn carry(self, connection: impl AsyncRead + AsyncWrite) -> io::Result<()> {
         let Self { mut reader, writer, .. } = self;
         let (from, mut to) = tokio::io::split(connection);
         let (ended, end) = oneshot::channel();
         let inbound = async move {
-            // Keep draining after a write error: a connection that has stopped reading may still be sending.
-            let mut is_writable = true;
-            while let Ok(Some(data)) = reader.next().await {
-                is_writable = is_writable && to.write_all(&data).await.is_ok() && to.flush().await.is_ok();
-            }
+            reader.copy_to(&mut to).await;
             // The connection may already be closed by its peer.
             let _closed = to.shutdown().await;
             let _sent = ended.send(());
@@ -117,7 +117,7 @@ impl Stream {
     }
 }
 
-async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> std::io::Result<()> {
+async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     loop {
         buffer.reserve(CHUNK_BYTES);
@@ -133,6 +133,22 @@ async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> std::io::Resu
     }
 }
 
+async fn write_data(events: &[StreamEvent], mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    let mut slices = Vec::from_iter(events.iter().filter_map(|event| match event {
+        StreamEvent::Data(data, _room) => Some(IoSlice::new(data)),
+        StreamEvent::End => None,
+    }));
+
+    let mut unwritten = &mut slices[..];
+    while !unwritten.is_empty() {
+        match to.write_vectored(unwritten).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => IoSlice::advance_slices(&mut unwritten, written),
+        }
+    }
+    to.flush().await
+}
+
 impl Reader {
     /// Reads the next chunk; `None` once the peer has finished the stream.
     ///
@@ -143,6 +159,20 @@ impl Reader {
             Some(StreamEvent::Data(data, _room)) => Ok(Some(data)),
             Some(StreamEvent::End) => Ok(None),
             None => Err(StreamEnded),
+        }
+    }
+
+    /// Copies data until the stream is finished or reset. The chunks that have arrived are written together.
+    async fn copy_to(&mut self, mut to: impl AsyncWrite + Unpin) {
+        // Keep draining after a write error: a connection that has stopped reading may still be sending.
+        let mut is_writable = true;
+        let mut events = Vec::new();
+        while self.events.recv_many(&mut events, MAX_CHUNKS_PER_WRITE).await > 0 {
+            is_writable = is_writable && write_data(&events, &mut to).await.is_ok();
+            if matches!(events.last(), Some(StreamEvent::End)) {
+                return;
+            }
+            events.clear();
         }
     }
 

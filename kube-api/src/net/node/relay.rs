@@ -4,11 +4,13 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
 use tokio::time::timeout;
 
 /// The time a client has to read the remaining data and close. It is long because a user may be reading in a pager.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The most bytes relayed at once, which is what rustls encrypts for one system call.
+pub(super) const BATCH_BYTES: usize = 64 << 10;
 
 /// Shuts down the write side, then drains the connection until the client closes it.
 pub(crate) async fn linger(mut client: impl AsyncRead + AsyncWrite + Unpin) {
@@ -28,31 +30,47 @@ pub(super) async fn relay(
     let (mut from_client, mut to_client) = split(client);
     let (mut from_kubelet, mut to_kubelet) = split(kubelet);
     let up = async {
-        let _copy_result = copy(&mut from_client, &mut to_kubelet).await;
+        let _copy_result = copy_in_batches(&mut from_client, &mut to_kubelet).await;
         let _ignored = to_kubelet.shutdown().await;
         copy(&mut from_client, &mut sink()).await.map(drop)
     };
     let down = async {
-        let copied = copy(&mut from_kubelet, &mut to_client).await;
+        let copied = copy_in_batches(&mut from_kubelet, &mut to_client).await;
         to_client.shutdown().await.and(Ok(copied))
     };
     tokio::pin!(up, down);
     tokio::select! {
         hung_up = &mut up => {
             hung_up?;
-            down.await?.map(drop)
+            down.await?
         }
         sent = &mut down => {
             let copied = sent?;
             let _ignored = timeout(LINGER_TIMEOUT, up).await;
-            copied.map(drop)
+            copied
         }
     }
 }
 
+/// Copies whatever has arrived, without waiting for more. [`copy`] would send a TLS record and wake the peer for
+/// each 8 KiB.
+async fn copy_in_batches(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut batch = Vec::with_capacity(BATCH_BYTES);
+    while from.read_buf(&mut batch).await? > 0 {
+        to.write_all(&batch).await?;
+        to.flush().await?;
+        batch.clear();
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, duplex};
+    use tokio::io::{duplex, join};
+    use tokio_util::io::InspectWriter;
 
     use super::*;
 
@@ -72,5 +90,17 @@ mod tests {
         assert_eq!((length, relayed.is_finished()), (1000, false));
         drop(client);
         relayed.await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn relay_writes_waiting_data_in_large_batches() {
+        let sent = vec![7; BATCH_BYTES + 1];
+        let mut up = Vec::new();
+        let mut down = Vec::new();
+        let client = join(&sent[..], InspectWriter::new(sink(), |written| down.push(written.len())));
+        let kubelet = join(&sent[..], InspectWriter::new(sink(), |written| up.push(written.len())));
+
+        relay(client, kubelet).await.unwrap();
+        assert_eq!([up, down], [[BATCH_BYTES, 1]; 2]);
     }
 }

@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use super::reverse::TunnelStream;
 use super::{Connection, NodeAddress, NodeConnector, TcpConnector};
 use crate::net::egress::EgressType;
+use crate::net::read_ahead::ReadAhead;
 use crate::net::serve::{IdentityFiles, TlsError};
 
 /// The timeout for the TCP connection and TLS handshake with a kubelet.
@@ -90,7 +91,7 @@ impl NodeConnector for TlsConnector {
         let dialled = async {
             let name = ServerName::try_from(node.host.clone()).map_err(std::io::Error::other)?;
             let stream = TcpConnector(EgressType::Cluster).open(&node.host, node.port).await?;
-            self.tls.connect(name, stream).await
+            self.tls.connect(name, ReadAhead::new(stream)).await
         };
         Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, dialled).await??))
     }

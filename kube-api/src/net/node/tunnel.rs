@@ -1,19 +1,21 @@
+use std::task::Poll;
+
 use bytes::BytesMut;
-use futures::{SinkExt, StreamExt};
+use futures::{SinkExt, Stream, StreamExt, poll};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
+use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
-use super::relay::linger;
+use super::relay::{BATCH_BYTES, linger};
 
 /// The maximum size of a WebSocket message from the client, in bytes, as upstream.
 const MAX_MESSAGE_BYTES: usize = 32 << 20;
-/// The read buffer size for one WebSocket message to the client, in bytes.
-const CHUNK_SIZE: usize = 32 << 10;
+/// The read buffer size for one WebSocket message to the client, in bytes. It leaves room for the header.
+const CHUNK_SIZE: usize = BATCH_BYTES - 16;
 
 /// Relays bytes between a client's WebSocket messages and a kubelet's raw stream, until either side closes.
 pub(super) async fn relay_websocket(client: Upgraded, kubelet: Upgraded) {
@@ -30,21 +32,8 @@ pub(super) async fn relay_websocket(client: Upgraded, kubelet: Upgraded) {
 
 async fn copy_bidirectional(socket: &mut WebSocketStream<TokioIo<Upgraded>>, kubelet: Upgraded) {
     let (mut sink, mut stream) = socket.split();
-    let (mut reader, mut writer) = tokio::io::split(TokioIo::new(kubelet));
-    let up = async {
-        // Keep going after a write error, because the kubelet may have sent data that is still unread.
-        let mut is_writable = true;
-        while let Some(Ok(message)) = stream.next().await {
-            match message {
-                Message::Binary(data) => {
-                    is_writable =
-                        is_writable && writer.write_all(&data).await.is_ok() && writer.flush().await.is_ok();
-                }
-                Message::Ping(_) | Message::Pong(_) => {}
-                _ => return,
-            }
-        }
-    };
+    let (mut reader, writer) = tokio::io::split(TokioIo::new(kubelet));
+    let up = copy_messages(&mut stream, writer);
     let down = async {
         let mut buffer = BytesMut::new();
         loop {
@@ -59,5 +48,51 @@ async fn copy_bidirectional(socket: &mut WebSocketStream<TokioIo<Upgraded>>, kub
     tokio::select! {
         () = up => {}
         () = down => {}
+    }
+}
+
+/// Writes the messages that have arrived together, since kubectl sends each SPDY frame as three.
+async fn copy_messages(
+    mut messages: impl Stream<Item = Result<Message, Error>> + Unpin,
+    kubelet: impl AsyncWrite + Unpin,
+) {
+    let mut kubelet = BufWriter::with_capacity(BATCH_BYTES, kubelet);
+    // Keep going after a write error, because the kubelet may have sent data that is still unread.
+    let mut is_writable = true;
+    loop {
+        let message = match poll!(messages.next()) {
+            Poll::Ready(message) => message,
+            Poll::Pending => {
+                is_writable = is_writable && kubelet.flush().await.is_ok();
+                messages.next().await
+            }
+        };
+
+        match message {
+            Some(Ok(Message::Binary(data))) => {
+                is_writable = is_writable && kubelet.write_all(&data).await.is_ok()
+            }
+            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
+            _ => break,
+        }
+    }
+    let _gone = kubelet.flush().await;
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt, stream};
+    use tokio_util::io::InspectWriter;
+
+    use super::*;
+
+    #[test]
+    fn tunnel_merges_waiting_messages_and_flushes_before_it_waits() {
+        let messages = stream::iter(["a", "b", "c"].map(Message::binary).map(Ok)).chain(stream::pending());
+        let mut writes = Vec::new();
+        let kubelet = InspectWriter::new(Vec::new(), |written| writes.push(written.to_vec()));
+
+        assert!(copy_messages(messages, kubelet).now_or_never().is_none());
+        assert_eq!(writes, [b"abc"]);
     }
 }

@@ -16,6 +16,8 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, Sign
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
+use crate::net::read_ahead::ReadAhead;
+
 tokio::task_local!(static REJECTED: Cell<Option<RejectedCertificate>>);
 
 /// A request extension recording that the client's certificate failed verification.
@@ -23,13 +25,13 @@ tokio::task_local!(static REJECTED: Cell<Option<RejectedCertificate>>);
 pub(crate) struct RejectedCertificate(pub(crate) Error);
 
 /// A completed TLS handshake, with the verification error if the client certificate was rejected.
-pub(super) type AcceptedTls = (TlsStream<TcpStream>, Option<RejectedCertificate>);
+pub(super) type AcceptedTls = (TlsStream<ReadAhead<TcpStream>>, Option<RejectedCertificate>);
 
 pub(super) async fn accept(config: Arc<ServerConfig>, stream: TcpStream) -> std::io::Result<AcceptedTls> {
     // If session resumption is enabled, a rejected client certificate must abort the handshake, because a
     // resumed session would restore it without verifying it again.
     let allows_resumption = config.ticketer.enabled() || config.session_storage.can_cache();
-    let handshake = accept_tls(config, stream);
+    let handshake = accept_tls(config, ReadAhead::new(stream));
     if allows_resumption {
         return Ok((handshake.await?, None));
     }

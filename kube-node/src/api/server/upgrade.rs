@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use futures::SinkExt;
+use bytes::Bytes;
+use futures::{Sink, SinkExt, stream};
 use http::header::{
     CONNECTION, CONTENT_LENGTH, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
     SEC_WEBSOCKET_VERSION, TRANSFER_ENCODING, UPGRADE,
@@ -13,6 +14,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
@@ -24,6 +26,8 @@ use crate::{Error, Result};
 
 /// The largest message a client may send, in bytes, as upstream. Some clients send a whole file in one.
 const MAX_MESSAGE_SIZE: usize = 32 << 20;
+/// The size of a WebSocket's read buffer, in bytes. tungstenite zeroes it for each read, even one that finds nothing.
+const READ_BUFFER_SIZE: usize = 64 << 10;
 
 /// How long a client may take to read the remaining output and close the connection. It is long because a
 /// user may be reading in a pager.
@@ -143,9 +147,20 @@ pub(super) fn accept(
 /// Waits for the upgrade to complete and returns the WebSocket.
 pub(super) async fn into_websocket(upgrade: OnUpgrade) -> Result<UpgradedWebSocket, hyper::Error> {
     let config = WebSocketConfig::default()
+        .read_buffer_size(READ_BUFFER_SIZE)
         .max_message_size(Some(MAX_MESSAGE_SIZE))
         .max_frame_size(Some(MAX_MESSAGE_SIZE));
     Ok(WebSocketStream::from_raw_socket(TokioIo::new(upgrade.await?), Role::Server, Some(config)).await)
+}
+
+/// Sends messages until the queue closes or the client disconnects. Flushes only when the queue is empty.
+pub(super) async fn send_queued(
+    mut sink: impl Sink<Message> + Unpin,
+    mut queue: mpsc::Receiver<Bytes>,
+    encode: impl Fn(Bytes) -> Message,
+) {
+    let mut messages = stream::poll_fn(|cx| queue.poll_recv(cx).map(|next| next.map(&encode).map(Ok)));
+    let _gone = sink.send_all(&mut messages).await;
 }
 
 /// Closes a WebSocket with the normal close code. Clients treat any other code, or none, as a broken session.

@@ -1,3 +1,5 @@
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -130,4 +132,46 @@ async fn spdy_refuses_streams_beyond_limit() {
     assert_eq!(client.open(Headers::default()).await.err(), Some(StreamEnded));
     held.pop();
     open_stream(&client, &mut server, "there is room again").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn spdy_carry_writes_waiting_chunks_together() {
+    let (client, mut server) = connected();
+    let (near, far) = open_stream(&client, &mut server, "a").await;
+    let (_reader, writer) = near.split();
+    for chunk in ["a", "b", "c"] {
+        writer.write(chunk).await.unwrap();
+    }
+    writer.finish().await.unwrap();
+    assert!(is_stuck(std::future::pending::<()>()).await);
+
+    let mut connection = RecordedWrites::default();
+    far.carry(tokio::io::join(tokio::io::empty(), &mut connection)).await.unwrap();
+    assert_eq!(connection.0, [b"abc"]);
+}
+
+#[derive(Default)]
+struct RecordedWrites(Vec<Vec<u8>>);
+
+impl AsyncWrite for RecordedWrites {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(data)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.0.push(slices.iter().flat_map(|slice| slice.to_vec()).collect());
+        Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
 }

@@ -98,20 +98,21 @@ async fn forward_stream(
     exited: &CancellationToken,
 ) {
     let Some(mut stream) = stream else { return };
-    let mut buffer = vec![0; CHUNK_SIZE];
     loop {
+        let mut message = Vec::with_capacity(1 + CHUNK_SIZE);
+        message.push(channel);
+
         let drain_timeout = async {
             exited.cancelled().await;
             tokio::time::sleep(DRAIN_TIMEOUT).await;
         };
         let read = tokio::select! {
-            read = stream.read(&mut buffer) => read,
+            read = stream.read_buf(&mut message) => read,
             () = drain_timeout => return,
         };
-        let Ok(n @ 1..) = read else { return };
+        let Ok(1..) = read else { return };
         had_output.store(true, Ordering::Relaxed);
-        let chunk = channel::channel_message(channel, buffer.get(..n).unwrap_or_default());
-        if sender.send(chunk).await.is_err() {
+        if sender.send(message.into()).await.is_err() {
             return;
         }
     }

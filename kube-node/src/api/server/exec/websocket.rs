@@ -30,16 +30,12 @@ async fn exchange(socket: &mut UpgradedWebSocket, process: ExecSessionRelay) {
     let protocol = process.protocol;
     let received = &Notify::new();
     let incoming = stream.inspect(|_| received.notify_one()).scan((), |(), message| ready(message.ok()));
-    let write = |mut messages: mpsc::Receiver<Bytes>| async move {
+    let write = |messages: mpsc::Receiver<Bytes>| async move {
         if sink.send(Message::Ping(Bytes::new())).await.is_ok() {
             let _timed_out = tokio::time::timeout(PONG_TIMEOUT, received.notified()).await;
             tokio::time::sleep(STREAM_SETUP_DELAY).await;
         }
-        while let Some(message) = messages.recv().await {
-            if sink.send(protocol.encode(message)).await.is_err() {
-                return;
-            }
-        }
+        upgrade::send_queued(sink, messages, |message| protocol.encode(message)).await;
     };
     process.relay(incoming.map(|message| ExecClientMessage::parse(protocol, message)), write).await;
 }

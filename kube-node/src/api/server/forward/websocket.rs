@@ -1,8 +1,8 @@
 //! Port forwarding over WebSocket. Each port in the URL gets one connection and two channels: data and error.
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::join_all;
-use futures::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
@@ -59,8 +59,8 @@ async fn forward(
     target: PortForwardTarget,
     ports: Vec<u16>,
 ) {
-    let (mut sink, mut stream) = socket.split();
-    let (sender, mut messages) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
+    let (sink, mut stream) = socket.split();
+    let (sender, messages) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
     let mut inputs = Vec::new();
     let mut forwards = Vec::new();
     for (channel, port) in (0..=u8::MAX).step_by(2).zip(ports) {
@@ -69,13 +69,7 @@ async fn forward(
         forwards.push(forward_port(&target, port, channel, from_client, sender.clone()));
     }
     drop(sender);
-    let write = async {
-        while let Some(message) = messages.recv().await {
-            if sink.send(protocol.encode(message)).await.is_err() {
-                return;
-            }
-        }
-    };
+    let write = upgrade::send_queued(sink, messages, |message| protocol.encode(message));
     let read_client = async {
         while let Some(Ok(message)) = stream.next().await {
             let Some((channel, data)) = protocol.decode(message) else { continue };
