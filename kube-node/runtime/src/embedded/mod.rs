@@ -20,7 +20,7 @@
 //! | `runtime` | startup, adoption of running pods, and the `Runtime` implementation |
 //! | `sandbox`, `container` | sandbox and container lifecycle |
 //! | `watch` | events from shims |
-//! | `session` | exec, attach and port-forward streams |
+//! | `session`, `pod_socket`, `stdin_pipe` | exec, attach and port-forward streams |
 //! | `bundle` | the OCI bundle from which a shim starts a container |
 //! | `apparmor` | the default AppArmor profile, and profile selection |
 //! | `spec` | conversion of a container's configuration to an OCI runtime spec |
@@ -54,12 +54,14 @@ mod identity;
 mod image_file;
 mod netns_link;
 mod orphans;
+mod pod_socket;
 mod record;
 mod runtime;
 mod sandbox;
 mod seccomp;
 mod session;
 mod spec;
+mod stdin_pipe;
 mod unprivileged;
 mod watch;
 

@@ -345,8 +345,10 @@ impl Runtime for EmbeddedRuntime {
             return Err(Error::Invalid("no command to execute".to_owned()));
         }
         let (_, shim) = self.inner.running_container(id)?;
-        let exec = StartExec::new(&id.0, request.command.clone(), request.tty, session::streams(&request));
-        Ok(session::session(shim.stream(&Request::Exec(exec)).await?, &request))
+        let mut exec =
+            StartExec::new(&id.0, request.command.clone(), request.tty, session::streams(&request));
+        exec.pass_stdin = true;
+        session::session(shim.stream(&Request::Exec(exec)).await?, &request)
     }
 
     async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
@@ -367,12 +369,12 @@ impl Runtime for EmbeddedRuntime {
             ..request
         };
         let attach = Request::Attach { id: id.0.clone(), streams: session::streams(&request) };
-        Ok(session::session(shim.stream(&attach).await?, &request))
+        session::session(shim.stream(&attach).await?, &request)
     }
 
     async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
         let shim = self.inner.sandbox(&sandbox.0)?.shim;
-        Ok(Box::new(session::forward(shim.stream(&Request::Forward { port }).await?)))
+        session::forward(shim.forward(port).await?)
     }
 
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {

@@ -6,10 +6,12 @@ use kube_node_seam::{ExecOutput, ExecRequest, ExecSession, InputStream, OutputSt
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::{mpsc, oneshot};
 
+use super::pod_socket::PodSocket;
+use super::stdin_pipe::StdinPipe;
 use crate::shim::{Exit, Frame, ShimStream, ShimWriter, Streams};
 
 /// The bytes buffered per stream before the sender blocks.
-const BUFFER_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 128 << 10;
 const CHUNK_BYTES: usize = 32 << 10;
 
 /// Returns the stdio streams that an exec request enables.
@@ -18,13 +20,16 @@ pub(super) fn streams(request: &ExecRequest) -> Streams {
 }
 
 /// Builds an `ExecSession` on a stream that the shim has accepted.
-pub(super) fn session(stream: ShimStream, request: &ExecRequest) -> ExecSession {
+pub(super) fn session(mut stream: ShimStream, request: &ExecRequest) -> Result<ExecSession> {
     let enabled = streams(request);
     let (send_exit, exit) = oneshot::channel();
     let writer = stream.writer();
     let (stdout, our_stdout) = output_pipe(enabled.stdout);
     let (stderr, our_stderr) = output_pipe(enabled.stderr);
-    let stdin = enabled.stdin.then(|| stdin_pipe(writer.clone()));
+    let stdin: Option<InputStream> = match stream.take_descriptor() {
+        Some(pipe) => Some(Box::new(StdinPipe::new(pipe).map_err(Error::io("open standard input"))?)),
+        None => enabled.stdin.then(|| relay_stdin(writer.clone())),
+    };
     let resize = request.tty.then(|| spawn_resize_forwarder(writer));
     tokio::spawn(relay_output(stream, our_stdout, our_stderr, send_exit));
     let exit = exit.map(|exit: std::result::Result<Exit, _>| match exit {
@@ -34,7 +39,7 @@ pub(super) fn session(stream: ShimStream, request: &ExecRequest) -> ExecSession 
             reason: "the streaming session was interrupted".to_owned(),
         }),
     });
-    ExecSession { stdin, stdout, stderr, resize, exit: exit.boxed() }
+    Ok(ExecSession { stdin, stdout, stderr, resize, exit: exit.boxed() })
 }
 
 fn output_pipe(enabled: bool) -> (Option<OutputStream>, Option<DuplexStream>) {
@@ -45,7 +50,7 @@ fn output_pipe(enabled: bool) -> (Option<OutputStream>, Option<DuplexStream>) {
     (Some(Box::new(caller_end)), Some(relay_end))
 }
 
-fn stdin_pipe(writer: ShimWriter) -> InputStream {
+fn relay_stdin(writer: ShimWriter) -> InputStream {
     let (caller_end, relay_end) = duplex(BUFFER_BYTES);
     tokio::spawn(async move {
         if pump(relay_end, &writer, Frame::Stdin).await.is_ok() {
@@ -136,7 +141,14 @@ async fn read_bounded(stream: Option<OutputStream>) -> Vec<u8> {
 }
 
 /// Wraps a port-forward connection in a bidirectional byte stream.
-pub(super) fn forward(mut stream: ShimStream) -> DuplexStream {
+pub(super) fn forward(mut stream: ShimStream) -> Result<Box<dyn kube_node_seam::DuplexStream>> {
+    Ok(match stream.take_descriptor() {
+        Some(socket) => Box::new(PodSocket::new(socket, stream).map_err(Error::io("open a forwarded port"))?),
+        None => Box::new(relay_data_frames(stream)),
+    })
+}
+
+fn relay_data_frames(mut stream: ShimStream) -> DuplexStream {
     let (caller_end, relay_end) = duplex(BUFFER_BYTES);
     let (from, mut to) = tokio::io::split(relay_end);
     let writer = stream.writer();

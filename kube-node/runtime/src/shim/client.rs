@@ -1,18 +1,22 @@
 //! The kubelet's client for a pod's shim.
 
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube_node_seam::{Error, Result};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use super::descriptor;
 use super::entry::{SOCKET_NAME, short_socket_path};
-use super::protocol::{Frame, FrameKind, HEADER_LEN, Reply, Request, ShimStatus, encode, parse_header};
+use super::protocol::{
+    Frame, FrameKind, HEADER_LEN, MALFORMED_REQUEST, Reply, Request, ShimStatus, encode, parse_header,
+};
 
 /// The time after which an unresponsive shim is considered dead. Matches the kubelet's `runtimeRequestTimeout`.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -58,7 +62,7 @@ impl ShimClient {
     /// Returns [`Error::Unavailable`] if the shim is gone.
     pub async fn report(&self) -> Result<ShimStatus> {
         let mut stream = self.connect().await?;
-        match request_with_timeout(&mut stream, &Request::Report).await? {
+        match request_with_timeout(&mut stream, &Request::Report).await?.0 {
             Reply::Report(report) => Ok(report),
             other => Err(Error::Failed(format!("pod supervisor: unexpected response {other:?}"))),
         }
@@ -70,10 +74,22 @@ impl ShimClient {
     /// Fails in the same cases as [`call`](Self::call).
     pub async fn stream(&self, request: &Request) -> Result<ShimStream> {
         let mut stream = self.connect().await?;
-        match request_with_timeout(&mut stream, request).await? {
-            Reply::Done | Reply::Report(_) => Ok(ShimStream::new(stream)),
+        let (reply, descriptor) = request_with_timeout(&mut stream, request).await?;
+        match reply {
+            Reply::Done | Reply::Report(_) => Ok(ShimStream::new(stream, descriptor)),
             Reply::NotFound(name) => Err(Error::not_found("container", name)),
             Reply::Failed(reason) => Err(Error::Failed(reason)),
+        }
+    }
+
+    /// Connects to a port of the pod. The stream has the socket as its descriptor or, from an older shim, carries
+    /// the data in frames.
+    pub(crate) async fn forward(&self, port: u16) -> Result<ShimStream> {
+        match self.stream(&Request::Connect { port }).await {
+            Err(Error::Failed(reason)) if reason.starts_with(MALFORMED_REQUEST) => {
+                self.stream(&Request::Forward { port }).await
+            }
+            connected => connected,
         }
     }
 
@@ -92,21 +108,30 @@ pub(super) fn timeout_message() -> String {
     format!("no response within {REQUEST_TIMEOUT:?}")
 }
 
-async fn request_with_timeout(stream: &mut UnixStream, request: &Request) -> Result<Reply> {
+async fn request_with_timeout(
+    stream: &mut UnixStream,
+    request: &Request,
+) -> Result<(Reply, Option<OwnedFd>)> {
     timeout(REQUEST_TIMEOUT, round_trip(stream, request))
         .await
         .map_err(|_| shim_unavailable(&timeout_message()))?
 }
 
-async fn round_trip(stream: &mut UnixStream, request: &Request) -> Result<Reply> {
+async fn round_trip(stream: &mut UnixStream, request: &Request) -> Result<(Reply, Option<OwnedFd>)> {
     let text = serde_json::to_vec(request).map_err(|error| Error::Invalid(error.to_string()))?;
     stream.write_all(&encode(FrameKind::Control, &text)).await.map_err(|error| shim_unavailable(&error))?;
+
+    let mut header = [0; HEADER_LEN];
+    let received = stream.async_io(Interest::READABLE, || descriptor::receive(&*stream, &mut header)).await;
+    let (length, descriptor) = received.map_err(|error| shim_unavailable(&error))?;
+
+    let mut reply = header.get(..length).unwrap_or_default().chain(stream);
     let (kind, payload) =
-        read_frame(stream).await.ok_or_else(|| shim_unavailable(&"the connection broke"))?;
+        read_frame(&mut reply).await.ok_or_else(|| shim_unavailable(&"the connection broke"))?;
     if kind != FrameKind::Control {
         return Err(shim_unavailable(&"unexpected frame"));
     }
-    serde_json::from_slice(&payload).map_err(|error| shim_unavailable(&error))
+    Ok((serde_json::from_slice(&payload).map_err(|error| shim_unavailable(&error))?, descriptor))
 }
 
 async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> Option<(FrameKind, Vec<u8>)> {
@@ -123,6 +148,7 @@ async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> Option<(FrameKind,
 pub struct ShimStream {
     reader: OwnedReadHalf,
     writer: ShimWriter,
+    descriptor: Option<OwnedFd>,
 }
 
 /// The write half of a [`ShimStream`]. Cheap to clone, and frames from different clones never interleave.
@@ -140,9 +166,19 @@ impl ShimWriter {
 }
 
 impl ShimStream {
-    fn new(stream: UnixStream) -> Self {
+    fn new(stream: UnixStream, descriptor: Option<OwnedFd>) -> Self {
         let (reader, writer) = stream.into_split();
-        Self { reader, writer: ShimWriter(Arc::new(Mutex::new(writer))) }
+        Self { reader, writer: ShimWriter(Arc::new(Mutex::new(writer))), descriptor }
+    }
+
+    /// Takes the file descriptor that came with the shim's reply.
+    pub(crate) fn take_descriptor(&mut self) -> Option<OwnedFd> {
+        self.descriptor.take()
+    }
+
+    /// Returns the socket, which becomes readable when the shim sends a frame or exits.
+    pub(crate) fn socket(&self) -> &UnixStream {
+        self.reader.as_ref()
     }
 
     /// Returns a handle to the write half.
@@ -176,5 +212,25 @@ mod tests {
         let (mut ours, _frozen) = UnixStream::pair().unwrap();
         let error = request_with_timeout(&mut ours, &Request::Report).await.unwrap_err();
         assert_eq!(error.to_string(), "pod supervisor is unavailable: no response within 120s");
+    }
+
+    #[tokio::test]
+    async fn port_forward_falls_back_to_frames_with_older_shim() {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = tokio::net::UnixListener::bind(dir.path().join(SOCKET_NAME)).unwrap();
+        let older_shim = async {
+            let mut requests = Vec::new();
+            for reply in [r#"{"Failed":"malformed request: unknown variant `Connect`"}"#, r#""Done""#] {
+                let (mut socket, _) = listener.accept().await.unwrap();
+                requests.push(String::from_utf8(read_frame(&mut socket).await.unwrap().1).unwrap());
+                socket.write_all(&encode(FrameKind::Control, reply.as_bytes())).await.unwrap();
+            }
+            Ok(requests)
+        };
+
+        let client = ShimClient::new(dir.path());
+        let (requests, mut stream) = tokio::try_join!(older_shim, client.forward(80)).unwrap();
+        assert_eq!(requests, [r#"{"Connect":{"port":80}}"#, r#"{"Forward":{"port":80}}"#]);
+        assert!(stream.take_descriptor().is_none());
     }
 }

@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
+use super::descriptor;
 use super::forward::PortForward;
 use super::protocol::{self, Frame, FrameKind, HEADER_LEN};
 
@@ -74,6 +75,14 @@ impl ShimConnection {
         self.flush();
         if self.output.len() > DISCONNECT_BYTES {
             self.dead = true;
+        }
+    }
+
+    /// Sends `bytes` with a file descriptor. That cannot be queued, so a peer that is not reading is disconnected.
+    pub(super) fn send_with_descriptor(&mut self, bytes: &[u8], passed: BorrowedFd<'_>) {
+        match self.output.is_empty().then(|| descriptor::send(&self.socket, bytes, passed)) {
+            Some(Ok(sent)) => self.send_bytes(bytes.get(sent..).unwrap_or_default()),
+            _ => self.dead = true,
         }
     }
 

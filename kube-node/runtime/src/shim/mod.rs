@@ -27,6 +27,7 @@
 //! | `entry` | shim startup: namespaces, session, cgroup and socket |
 //! | `server` | the shim's event loop |
 //! | `conn` | a client connection, with framing and bounded buffers |
+//! | `descriptor` | passing a socket or a pipe to the kubelet |
 //! | `task` | a container init or exec process and its stdio streams |
 //! | [`oci`] | the subset of the OCI runtime spec that the shim reads |
 //! | `container` | starting containers and exec processes |
@@ -42,6 +43,7 @@
 mod client;
 mod conn;
 mod container;
+mod descriptor;
 mod entry;
 mod fork_server;
 mod forward;

@@ -4,6 +4,9 @@
 //! connection starts with a `Control` frame holding a JSON [`Request`], and the shim responds with a
 //! `Control` frame holding a JSON [`Reply`]. After a streaming request (exec, attach, port-forward,
 //! subscribe) the connection carries data frames until it closes; after any other request it can be reused.
+//!
+//! The reply to [`Request::Connect`], and to an exec with [`StartExec::pass_stdin`], carries a file descriptor
+//! (`SCM_RIGHTS`).
 
 use std::path::PathBuf;
 
@@ -16,6 +19,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) const MAX_FRAME_BYTES: usize = 4 << 20;
 /// The length of a frame header, in bytes.
 pub(crate) const HEADER_LEN: usize = 5;
+/// The start of the failure with which a shim of any version replies to a request that it does not know.
+pub(crate) const MALFORMED_REQUEST: &str = "malformed request";
 
 /// The type of a frame's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,6 +238,13 @@ pub enum Request {
     Subscribe,
     /// Kills all of the pod's processes and exits the shim.
     Shutdown,
+    /// Connects to a port on the pod's loopback, and passes the socket with the reply. Older shims know only
+    /// [`Forward`](Self::Forward).
+    #[non_exhaustive]
+    Connect {
+        /// The TCP port in the pod.
+        port: u16,
+    },
 }
 
 /// A shim's reply to a request.
@@ -396,12 +408,16 @@ pub struct StartExec {
     pub tty: bool,
     /// The stdio streams to connect.
     pub streams: Streams,
+    /// Whether the shim passes the stdin pipe with its reply instead of relaying [`Frame::Stdin`]. It is ignored
+    /// with a TTY, and by older shims.
+    #[serde(default)]
+    pub pass_stdin: bool,
 }
 
 impl StartExec {
     /// Creates a request to run `args` in the container `id`.
     #[must_use]
     pub fn new(id: &str, args: Vec<String>, tty: bool, streams: Streams) -> Self {
-        Self { id: id.to_owned(), args, tty, streams }
+        Self { id: id.to_owned(), args, tty, streams, pass_stdin: false }
     }
 }

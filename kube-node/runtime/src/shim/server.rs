@@ -21,7 +21,9 @@ use tokio::time::Instant;
 use super::conn::{ShimConnection, ShimConnectionKind};
 use super::container::NodeNamespaces;
 use super::log::LogStream;
-use super::protocol::{Event, Exit, Frame, FrameKind, Reply, ShimConfig, ShimStatus, Streams, encode};
+use super::protocol::{
+    Event, Exit, Frame, FrameKind, MALFORMED_REQUEST, Reply, ShimConfig, ShimStatus, Streams, encode,
+};
 use super::task::ShimProcess;
 use super::users::UserNamespace;
 
@@ -163,7 +165,7 @@ impl ShimServer {
             self.release_at = Some(Instant::now() + RELEASE_DELAY);
             match serde_json::from_slice(&payload) {
                 Ok(request) => self.on_request(id, request),
-                Err(error) => self.send_reply(id, &Reply::Failed(format!("malformed request: {error}"))),
+                Err(error) => self.send_reply(id, &Reply::Failed(format!("{MALFORMED_REQUEST}: {error}"))),
             }
             return;
         }

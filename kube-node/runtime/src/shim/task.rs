@@ -128,7 +128,7 @@ impl ShimProcess {
             LogStream::Stderr => &mut self.stderr,
         };
         // The buffer is left uninitialized, so that a short line dirties only one page of it.
-        let mut data = Vec::with_capacity(32 << 10);
+        let mut data = Vec::with_capacity(64 << 10);
         match rustix::io::read(source.as_ref()?, spare_capacity(&mut data)) {
             Ok(n) if n > 0 => {
                 if let Some(log) = &mut self.log {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use kube_node::Error;
 use kube_node::seam::{ExecRequest, ExecSession, Runtime, TerminalSize};
+use kube_node::shim::{Frame, Request, ShimClient, StartExec, Streams};
+use rustix::process::{Pid, Signal, kill_process};
 use test_support::Deadline;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -149,5 +151,67 @@ async fn as_root_port_forward_reaches_pod_loopback() {
     assert_eq!(text, "HELLO");
     server.join().unwrap();
     assert!(node.runtime.port_forward(&pod.0, 8081).await.is_err());
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn as_root_port_forward_and_stdin_bypass_shim_and_end_with_it() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let pod = node.sandbox("web").await;
+    let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
+    let netns = node.dir.path().join("run/netns").join(&pod.0.0);
+    let listener =
+        in_netns(&netns, || std::net::TcpListener::bind("127.0.0.1:8080").unwrap()).join().unwrap();
+    let mut stream = node.runtime.port_forward(&pod.0, 8080).await.unwrap();
+    let (mut server, _) = listener.accept().unwrap();
+    let request = ExecRequest { stdin: true, ..command(&["dd", "of=/dev/null"]) };
+    let mut session = node.runtime.exec(&id, request).await.unwrap();
+
+    let shim = ShimClient::new(&node.dir.path().join("sandboxes").join(&pod.0.0));
+    let shim = Pid::from_raw(shim.report().await.unwrap().pid).unwrap();
+    kill_process(shim, Signal::STOP).unwrap();
+    std::io::Write::write_all(&mut server, b"x").unwrap();
+    let transfer = async {
+        session.stdin.take().unwrap().write_all(&vec![0; 4 << 20]).await.unwrap();
+        stream.read_u8().await.unwrap()
+    };
+    let received = tokio::time::timeout(Duration::from_secs(60), transfer).await;
+    kill_process(shim, Signal::CONT).unwrap();
+    assert_eq!(received, Ok(b'x'));
+    assert_eq!(finish(session).await.1, 0);
+
+    // The server is not a process of the pod, and keeps its end open.
+    node.runtime.stop_sandbox(&pod.0).await.unwrap();
+    let end = tokio::time::timeout(Duration::from_secs(60), stream.read(&mut [0])).await;
+    assert_eq!(end.unwrap().unwrap(), 0);
+    assert!(stream.write_all(b"x").await.is_err());
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn as_root_shim_relays_port_forward_and_stdin_frames_for_older_kubelet() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let pod = node.sandbox("web").await;
+    let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
+    let shim = ShimClient::new(&node.dir.path().join("sandboxes").join(&pod.0.0));
+
+    let cat = StartExec::new(&id.0, vec!["cat".to_owned()], false, Streams::new(true, true, false));
+    let mut stream = shim.stream(&Request::Exec(cat)).await.unwrap();
+    stream.writer().send(&Frame::Stdin(b"x".to_vec())).await.unwrap();
+    stream.writer().send(&Frame::StdinEof).await.unwrap();
+    assert_eq!(stream.next().await, Some(Frame::Stdout(b"x".to_vec())));
+
+    let netns = node.dir.path().join("run/netns").join(&pod.0.0);
+    let listener =
+        in_netns(&netns, || std::net::TcpListener::bind("127.0.0.1:8080").unwrap()).join().unwrap();
+    let mut stream = shim.stream(&Request::Forward { port: 8080 }).await.unwrap();
+    std::io::Write::write_all(&mut listener.accept().unwrap().0, b"y").unwrap();
+    assert_eq!(stream.next().await, Some(Frame::Data(b"y".to_vec())));
     node.finish().await;
 }

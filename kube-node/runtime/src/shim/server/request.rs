@@ -1,6 +1,7 @@
 //! The shim's handlers for kubelet requests.
 
-use std::os::fd::AsFd;
+use std::fs::File;
+use std::os::fd::{AsFd, BorrowedFd};
 
 use jiff::Timestamp;
 use kube_node_host::oci::Resources;
@@ -22,6 +23,12 @@ impl ShimServer {
         }
     }
 
+    fn send_descriptor(&mut self, id: u64, descriptor: BorrowedFd<'_>) {
+        if let Some(conn) = self.conns.get_mut(&id) {
+            conn.send_with_descriptor(&encode_reply(&Reply::Done), descriptor);
+        }
+    }
+
     pub(super) fn on_request(&mut self, conn: u64, request: Request) {
         let response = match request {
             Request::Report => Reply::Report(self.report.clone()),
@@ -38,6 +45,10 @@ impl ShimServer {
             Request::Exec(request) => return self.exec(conn, &request),
             Request::Attach { id, streams } => self.attach(conn, &id, streams),
             Request::Forward { port } => return self.forward(conn, port),
+            Request::Connect { port } => match PortForward::connect(port) {
+                Ok(forward) => return self.send_descriptor(conn, forward.fd()),
+                Err(error) => connect_failure(port, &error),
+            },
             Request::Update { id, resources } => self.update(&id, &resources),
             Request::Subscribe => {
                 if let Some(conn) = self.conns.get_mut(&conn) {
@@ -111,14 +122,21 @@ impl ShimServer {
     fn exec(&mut self, conn: u64, request: &StartExec) {
         let task_id = self.allocate_id();
         let response = match self.start_exec(conn, request, task_id) {
-            Ok(()) => Reply::Done,
+            Ok(Some(stdin)) => return self.send_descriptor(conn, stdin.as_fd()),
+            Ok(None) => Reply::Done,
             Err(None) => Reply::NotFound(request.id.clone()),
             Err(Some(error)) => Reply::Failed(error),
         };
         self.send_reply(conn, &response);
     }
 
-    fn start_exec(&mut self, conn: u64, request: &StartExec, task_id: u64) -> Result<(), Option<String>> {
+    /// Starts the process, and returns its stdin if that is to be passed to the client.
+    fn start_exec(
+        &mut self,
+        conn: u64,
+        request: &StartExec,
+        task_id: u64,
+    ) -> Result<Option<File>, Option<String>> {
         let is_running =
             |task: &&ShimProcess| task.is_init && task.container == request.id && task.exit.is_none();
         let init = self.tasks.values().find(is_running).ok_or(None)?;
@@ -134,11 +152,12 @@ impl ShimServer {
         let mut task = ShimProcess::new(&request.id, false, request.tty, launched)
             .map_err(|error| Some(error.to_string()))?;
         task.conns.push((conn, request.streams));
+        let stdin = task.stdin.take_if(|_| request.pass_stdin && !request.tty);
         self.tasks.insert(task_id, task);
         if let Some(conn) = self.conns.get_mut(&conn) {
             conn.role = ShimConnectionKind::Streams(task_id);
         }
-        Ok(())
+        Ok(stdin)
     }
 
     fn attach(&mut self, conn: u64, id: &str, streams: Streams) -> Reply {
@@ -159,7 +178,7 @@ impl ShimServer {
                 }
                 self.send_reply(conn, &Reply::Done);
             }
-            Err(error) => self.send_reply(conn, &Reply::Failed(format!("connect to port {port}: {error}"))),
+            Err(error) => self.send_reply(conn, &connect_failure(port, &error)),
         }
     }
 
@@ -179,6 +198,10 @@ impl ShimServer {
             let _ended = task.signal(Signal::KILL);
         }
     }
+}
+
+fn connect_failure(port: u16, error: &std::io::Error) -> Reply {
+    Reply::Failed(format!("connect to port {port}: {error}"))
 }
 
 fn to_reply(result: Result<(), String>) -> Reply {
