@@ -79,6 +79,10 @@ enum BenchSubcommand {
     /// with upstream's kubelet and containerd. Requires root, a static busybox, and `cluster` and `kubelet`
     /// next to this binary.
     Node(node::NodeBenchOptions),
+    /// Benchmark `kubectl port-forward` and `kubectl exec` in both directions: throughput, and the CPU time of
+    /// the API server, kubelet, runtime and shims; with --peer-bin, compare with upstream's and containerd.
+    /// Requires kubectl, and the same as `node`.
+    Streams(node::streams::StreamsBenchOptions),
     /// Benchmark the whole cluster: startup time, memory and running 100 pods. Requires root.
     Cluster,
     /// Benchmark the control plane with thousands of simulated nodes of 30 pods each; with --peer-bin,
@@ -105,7 +109,9 @@ fn main() -> ExitCode {
     kube_cluster::cli::install_tls_provider();
     let flags = BenchFlags::parse();
     roles::main(|shutdown| async move {
-        if matches!(flags.what, BenchSubcommand::Node(_)) && node::BenchEnvironment::current().is_none() {
+        if matches!(flags.what, BenchSubcommand::Node(_) | BenchSubcommand::Streams(_))
+            && node::BenchEnvironment::current().is_none()
+        {
             return node::run_in_namespaces(shutdown).await;
         }
 
@@ -128,6 +134,7 @@ async fn run(what: BenchSubcommand, peer_bin: Option<&Path>) -> Result<(), Failu
         BenchSubcommand::Netproxy(options) => print(&guard(netproxy::run(peer_bin, &options)).await?),
         BenchSubcommand::Ingress(options) => print(&guard(ingress::run(peer_bin, &options)).await?),
         BenchSubcommand::Node(options) => print(&guard(node::run(peer_bin, options)).await?),
+        BenchSubcommand::Streams(options) => print(&guard(node::streams::run(peer_bin, options)).await?),
         BenchSubcommand::Cluster => print(&cluster::run().await?),
         BenchSubcommand::Scale(options) => scale::run(peer_bin, options).await?,
         BenchSubcommand::Pods(options) => print(&scale::bulk_pods::run(options).await?),

@@ -4,6 +4,8 @@
 mod machine;
 mod node_under_test;
 mod pods;
+mod shell;
+pub(crate) mod streams;
 mod usage;
 
 use std::path::Path;

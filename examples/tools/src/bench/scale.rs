@@ -17,7 +17,7 @@ mod pod_lifecycle;
 mod rate_steps;
 mod reflector;
 mod stats;
-mod upstream;
+pub(crate) mod upstream;
 mod verify;
 
 use std::num::NonZeroUsize;

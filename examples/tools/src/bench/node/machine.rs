@@ -83,7 +83,7 @@ impl BenchEnvironment {
 /// Re-executes this binary with the same arguments in the benchmark's namespaces.
 pub(crate) async fn run_in_namespaces(shutdown: CancellationToken) -> Result<(), Failure> {
     if !machine::is_root() {
-        return Err("bench node needs root".into());
+        return Err("this benchmark needs root".into());
     }
     let dir = tempfile::Builder::new().prefix("bench-node-").tempdir()?;
     let cgroups = BenchEnvironment::new(dir.path().to_owned()).cgroups()?;
@@ -108,7 +108,7 @@ pub(crate) async fn run_in_namespaces(shutdown: CancellationToken) -> Result<(),
     for cgroup in cgroups.iter().flat_map(|root| dirs_deepest_first(root.clone())) {
         std::fs::remove_dir(&cgroup).map_err(|error| format!("remove {}: {error}", cgroup.display()))?;
     }
-    if status.ok_or("interrupted")??.success() { Ok(()) } else { Err("bench node failed".into()) }
+    if status.ok_or("interrupted")??.success() { Ok(()) } else { Err("the benchmark failed".into()) }
 }
 
 /// Returns a directory and all its subdirectories, deepest first.

@@ -14,18 +14,22 @@ use tokio::time::{Instant, sleep};
 
 use super::machine::{BenchEnvironment, IP};
 use super::usage::ResourceCounts;
+use crate::scale::upstream;
 use crate::server_process::ServerProcess;
 use crate::{Failure, progress};
 
 /// The timeout for deleting a round of pods.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) const NODE: &str = "measured";
+const KUBECONFIG: &str = "data/admin.kubeconfig";
 
 #[derive(Clone, Copy)]
 pub(super) enum KubeletImplementation<'a> {
     Ours,
     /// Upstream's kubelet, with the directory that contains its binary.
     Upstream(&'a Path),
+    /// Upstream's kubelet under upstream's control plane, with the directory that contains their binaries.
+    UpstreamCluster(&'a Path),
 }
 
 pub(super) struct NodeUnderTest {
@@ -38,7 +42,10 @@ pub(super) struct NodeUnderTest {
     pub(super) cgroups: Vec<PathBuf>,
     /// The node's resource counts before its first pod.
     pub(super) baseline: ResourceCounts,
+    /// The process that contains the API server.
     pub(super) control_plane: ServerProcess,
+    /// etcd, the controller manager and the scheduler, if they are processes of their own.
+    pub(super) other_components: Vec<ServerProcess>,
     node_processes: Vec<ServerProcess>,
 }
 
@@ -47,19 +54,26 @@ impl NodeUnderTest {
         kind: KubeletImplementation<'_>,
         machine: &BenchEnvironment,
     ) -> Result<Self, Failure> {
-        let is_upstream = matches!(kind, KubeletImplementation::Upstream(_));
+        let is_upstream = !matches!(kind, KubeletImplementation::Ours);
         let side = if is_upstream { "stock" } else { "ours" };
         progress::step(format!("{side}: starting the node"));
 
         let dir = machine.dir.join(side);
         fs::create_dir_all(dir.join("kubelet/images"))?;
-        let (control_plane, client) = control_plane(&dir).await?;
+        let (control_plane, other_components) = match kind {
+            KubeletImplementation::UpstreamCluster(bin_dir) => upstream_control_plane(bin_dir, &dir).await?,
+            _ => (control_plane(&dir).await?, Vec::new()),
+        };
+        let client = client::from_kubeconfig(&dir.join(KUBECONFIG)).await?;
+        let accounts = Api::<ServiceAccount>::default_namespaced(client.clone());
+        wait_for_start("the ServiceAccount", async || accounts.get("default").await.ok()).await?;
+
         let node = match kind {
             KubeletImplementation::Ours => {
                 fs::copy(machine.dir.join("images.tar"), dir.join("kubelet/images/images.tar"))?;
                 vec![kubelet(&std::env::current_exe()?.with_file_name("kubelet"), &dir, machine, None)?]
             }
-            KubeletImplementation::Upstream(bin_dir) => {
+            KubeletImplementation::Upstream(bin_dir) | KubeletImplementation::UpstreamCluster(bin_dir) => {
                 let (runtime, socket) = containerd(&dir, machine).await?;
                 vec![kubelet(&bin_dir.join("kubelet"), &dir, machine, Some(&socket))?, runtime]
             }
@@ -76,17 +90,24 @@ impl NodeUnderTest {
             cgroups,
             baseline: ResourceCounts::default(),
             control_plane,
+            other_components,
             node_processes: node,
         };
         Ok(Self { baseline: ResourceCounts::collect(&this).await?, ..this })
     }
 
+    pub(super) fn kubeconfig(&self) -> PathBuf {
+        self.root.with_file_name(KUBECONFIG)
+    }
+
     pub(super) async fn stop(self) -> Result<(), Failure> {
         progress::step(format!("{}: stopping the node", self.side));
-        for child in self.node_processes.into_iter().chain([self.control_plane]) {
+        for child in self.node_processes {
             child.stop(Signal::TERM).await?;
         }
-        Ok(())
+        // Upstream's API server would wait a minute for the watches of the other components.
+        drop(self.other_components);
+        self.control_plane.stop(Signal::KILL).await
     }
 }
 
@@ -97,17 +118,34 @@ fn is_schedulable(node: &Node) -> bool {
 }
 
 /// Starts `cluster` as the control plane. Its own node is simulated and gets none of the pods.
-async fn control_plane(dir: &Path) -> Result<(ServerProcess, Client), Failure> {
-    let data = dir.join("cluster");
+async fn control_plane(dir: &Path) -> Result<ServerProcess, Failure> {
+    let data = dir.join("data");
     let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
     command.args(["--runtime", "fake", "--no-demo", "--kubelet-port", "10260", "--pod-network", "none"]);
     let child = ServerProcess::spawn(command.arg("--data-dir").arg(&data).as_std_mut())?;
     child.wait_for_output("Ctrl-C").await?;
+    Ok(child)
+}
 
-    let client = client::from_kubeconfig(&data.join("admin.kubeconfig")).await?;
-    let accounts = Api::<ServiceAccount>::default_namespaced(client.clone());
-    wait_for_start("the ServiceAccount", async || accounts.get("default").await.ok()).await?;
-    Ok((child, client))
+/// Starts upstream's control plane, and returns the API server and the other components.
+async fn upstream_control_plane(
+    bin_dir: &Path,
+    dir: &Path,
+) -> Result<(ServerProcess, Vec<ServerProcess>), Failure> {
+    let mut commands = upstream::commands(bin_dir, dir, |program| std::process::Command::new(program))?;
+    let [etcd, api_server, clients @ ..] = &mut commands[..] else {
+        return Err("no API server to start".into());
+    };
+    let etcd = ServerProcess::spawn(etcd)?;
+    let api_server = ServerProcess::spawn(api_server)?;
+
+    // The controller manager exits if the API server takes long to start.
+    let client = client::from_kubeconfig(&dir.join(KUBECONFIG)).await?;
+    let readyz = http::Request::get("/readyz").body(Vec::new())?;
+    wait_for_start("kube-apiserver", async || client.request_text(readyz.clone()).await.ok()).await?;
+
+    let others = clients.iter_mut().map(ServerProcess::spawn).chain([Ok(etcd)]);
+    Ok((api_server, others.collect::<Result<_, _>>()?))
 }
 
 /// Starts a kubelet. Both implementations get the same config: the defaults, except for what this host requires.
@@ -118,7 +156,7 @@ fn kubelet(
     socket: Option<&Path>,
 ) -> Result<ServerProcess, Failure> {
     // Reuses the certificate of the control plane's simulated node, which has the same IP address.
-    let pki = dir.join("cluster/pki");
+    let pki = dir.join("data/pki");
     let config = json!({
         "tlsCertFile": pki.join("kubelet.crt"), "tlsPrivateKeyFile": pki.join("kubelet.key"),
         "authentication": {"x509": {"clientCAFile": pki.join("ca.crt")}},
@@ -131,7 +169,7 @@ fn kubelet(
     let mut command = Command::new(program);
     command.args(["--hostname-override", NODE, "--node-ip", IP]);
     command.arg("--config").arg(dir.join("kubelet.json")).arg("--root-dir").arg(dir.join("kubelet"));
-    command.arg("--kubeconfig").arg(dir.join("cluster/admin.kubeconfig"));
+    command.arg("--kubeconfig").arg(dir.join(KUBECONFIG));
     command.arg(match socket {
         Some(socket) => format!("--container-runtime-endpoint=unix://{}", socket.display()),
         None => format!("--local-volumes={}", dir.join("volumes").display()),

@@ -8,6 +8,7 @@ use super::machine::{WORKLOAD, dirs_deepest_first};
 use super::node_under_test::NodeUnderTest;
 use crate::Failure;
 use crate::memory::MemoryUsage;
+use crate::server_process::ServerProcess;
 
 /// The combined usage of the kubelet, the runtime, shims and pause processes.
 pub(super) struct NodeUsage {
@@ -28,22 +29,39 @@ impl NodeUsage {
     }
 }
 
+/// Returns the CPU time of the API server, the kubelet, the runtime and the shims. Exited children do not count,
+/// because a shim's are the pod's own processes.
+pub(super) fn streaming_cpu(node: &NodeUnderTest) -> Result<Duration, Failure> {
+    let is_server = |pid: &u32| {
+        let command = read(*pid, "cmdline");
+        !command.starts_with("kubectl\0") && !command.starts_with("/bin/busybox\0")
+    };
+    let servers = processes(node)?.into_iter().filter(is_server).chain([node.control_plane.pid()]);
+    let ticks: u64 = servers.map(|pid| cpu_fields(&read(pid, "stat")).take(2).sum::<u64>()).sum();
+    Ok(Duration::from_millis(ticks * 10))
+}
+
 /// Returns all processes in this PID namespace except the benchmark, the control plane and the pods' workloads.
 fn processes(node: &NodeUnderTest) -> Result<Vec<u32>, Failure> {
-    let others = [Some(1), Some(std::process::id()), Some(node.control_plane.pid())];
+    let mut others = vec![1, std::process::id(), node.control_plane.pid()];
+    others.extend(node.other_components.iter().map(ServerProcess::pid));
     let all =
         std::fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    Ok(all.filter(|pid| !others.contains(&Some(*pid)) && read(*pid, "cmdline") != WORKLOAD.1).collect())
+    Ok(all.filter(|pid| !others.contains(pid) && read(*pid, "cmdline") != WORKLOAD.1).collect())
 }
 
 fn read(pid: u32, file: &str) -> String {
     std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default()
 }
 
-/// Returns the sum of `utime`, `stime`, `cutime` and `cstime`, in hundredths of a second.
 fn cpu_ticks(stat: &str) -> u64 {
+    cpu_fields(stat).sum()
+}
+
+/// Returns `utime`, `stime`, `cutime` and `cstime`, in hundredths of a second.
+fn cpu_fields(stat: &str) -> impl Iterator<Item = u64> {
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    fields.skip(11).take(4).filter_map(|field| field.parse::<u64>().ok()).sum()
+    fields.skip(11).take(4).filter_map(|field| field.parse().ok())
 }
 
 /// Counts of the host resources that pods allocate, such as mounts, cgroups and veths.

@@ -40,7 +40,11 @@ impl ControlPlane {
             }
             Self::Upstream(bin_dir) => {
                 let dir = tempfile::tempdir()?;
-                ControlPlaneProcesses::start(super::upstream::commands(bin_dir, dir.path())?, dir).await
+                ControlPlaneProcesses::start(
+                    super::upstream::commands(bin_dir, dir.path(), low_priority_command)?,
+                    dir,
+                )
+                .await
             }
         }
     }

@@ -7,19 +7,25 @@ use std::process::Command;
 
 use kube_api::pki::{self, Pki, Subject};
 
-use super::control_plane::{POD_CIDR, PORT, SERVICE_CIDR, low_priority_command};
+use super::control_plane::{POD_CIDR, PORT, SERVICE_CIDR};
 use crate::Failure;
 
 const CLIENT_FLAGS: &str = "--kubeconfig=data/admin.kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=5000 --kube-api-burst=5000";
 
-/// Returns the commands, and writes their certificates and kubeconfig under `dir` in the same layout as `cluster`.
-pub(super) fn commands(bin: &Path, dir: &Path) -> Result<Vec<Command>, Failure> {
+/// Returns the commands, starting with etcd and kube-apiserver. Writes their certificates and kubeconfig under `dir`
+/// in the same layout as `cluster`.
+pub(crate) fn commands(
+    bin: &Path,
+    dir: &Path,
+    new_command: fn(&Path) -> Command,
+) -> Result<Vec<Command>, Failure> {
     write_credentials(dir)?;
     let api_server = format!(
         "--etcd-servers=http://127.0.0.1:2379 --secure-port={PORT} --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction \
          --tls-cert-file=data/pki/apiserver.crt --tls-private-key-file=data/pki/apiserver.key --client-ca-file=data/pki/ca.crt \
          --service-account-signing-key-file=data/pki/sa.key --service-account-key-file=data/pki/sa.pub \
-         --service-account-issuer=https://kubernetes.default.svc --service-cluster-ip-range={SERVICE_CIDR}"
+         --service-account-issuer=https://kubernetes.default.svc --service-cluster-ip-range={SERVICE_CIDR} \
+         --kubelet-client-certificate=data/pki/admin.crt --kubelet-client-key=data/pki/admin.key --kubelet-preferred-address-types=InternalIP"
     );
     let controllers = format!(
         "{CLIENT_FLAGS} --allocate-node-cidrs --cluster-cidr={POD_CIDR} --root-ca-file=data/pki/ca.crt"
@@ -31,7 +37,7 @@ pub(super) fn commands(bin: &Path, dir: &Path) -> Result<Vec<Command>, Failure> 
         ("kube-scheduler", CLIENT_FLAGS),
     ];
     let command = |(program, flags): (&str, &str)| {
-        let mut command = low_priority_command(&std::path::absolute(bin.join(program))?);
+        let mut command = new_command(&std::path::absolute(bin.join(program))?);
         command.args(flags.split_whitespace()).current_dir(dir);
         Ok(command)
     };
@@ -47,6 +53,7 @@ fn write_credentials(dir: &Path) -> Result<(), Failure> {
         rcgen::KeyPair::from_pem(pki.service_account_key())?.public_key_pem(),
     )?;
     pki.server("apiserver", "kube-apiserver", &["localhost"], &[Ipv4Addr::LOCALHOST.into()])?;
+    pki.server("kubelet", "kubelet", &["localhost"], &[])?;
     let admin = pki.client("admin", &Subject::new("admin").organization("system:masters"))?;
     let kubeconfig = pki::kubeconfig(&format!("https://127.0.0.1:{PORT}"), pki.ca_pem(), &admin, "admin");
     Ok(std::fs::write(dir.join("data/admin.kubeconfig"), kubeconfig)?)
