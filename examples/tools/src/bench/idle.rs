@@ -2,20 +2,16 @@
 
 mod usage;
 
-use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
 use examples::client;
-use kube_api::pki::Pki;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::process::{self, ClusterProcess};
 use crate::measurement::{Measurement, pair};
-use crate::node::{BenchEnvironment, start_upstream_node, wait_until_schedulable};
-use crate::scale::upstream;
-use crate::server_process::ServerProcess;
+use crate::node::{BenchEnvironment, start_upstream_node, upstream_control_plane, wait_until_schedulable};
 use crate::{Failure, progress};
 use usage::{Counter, Counters, Pss};
 
@@ -73,12 +69,8 @@ async fn measure_upstream(
 
     let dir = machine.dir.join("stock");
     let data = dir.join("data");
-    let mut commands = upstream::commands(bin_dir, &dir)?;
-    let _control_plane = commands.iter_mut().map(ServerProcess::spawn).collect::<Result<Vec<_>, _>>()?;
-
-    let pki = Pki::open(data.join("pki"), jiff::Timestamp::now())?;
-    pki.server("kubelet", "kubelet", &["localhost"], &[Ipv4Addr::LOCALHOST.into()])?;
-    let _node = start_upstream_node(bin_dir, &dir, &data, machine).await?;
+    let _control_plane = upstream_control_plane(bin_dir, &dir).await?;
+    let _node = start_upstream_node(bin_dir, &dir, machine).await?;
     wait_until_schedulable(&client::from_kubeconfig(&data.join("admin.kubeconfig")).await?).await?;
 
     measure("stock", options).await

@@ -4,6 +4,8 @@
 mod machine;
 mod node_under_test;
 mod pods;
+mod shell;
+pub(crate) mod streams;
 mod usage;
 
 use std::path::Path;
@@ -20,7 +22,7 @@ use pods::{PodLauncher, PodVolumes};
 use usage::{NodeUsage, ResourceCounts};
 
 pub(crate) use machine::{BenchEnvironment, run_in_namespaces};
-pub(crate) use node_under_test::{start_upstream_node, wait_until_schedulable};
+pub(crate) use node_under_test::{start_upstream_node, upstream_control_plane, wait_until_schedulable};
 pub(crate) use usage::cpu_ticks;
 
 /// The delay that lets memory usage settle before it is read.
