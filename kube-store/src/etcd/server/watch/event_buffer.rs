@@ -22,6 +22,10 @@ use crate::{
 
 /// The limits of an event buffer that several clients share: bytes of encoded events, and number of entries.
 const SHARED_LIMITS: EventBufferLimits = EventBufferLimits { bytes: 4 << 20, entries: 4096 };
+/// The limits of the events that a shared buffer keeps once all its clients have read them, so that a client that
+/// is catching up can join. A server has a buffer for each resource, and even a quiet one would reach
+/// [`SHARED_LIMITS`] in time.
+const DELIVERED_LIMITS: EventBufferLimits = EventBufferLimits { bytes: 64 << 10, entries: 256 };
 /// The limits of a single client's event buffer. When it is full, reading from the store pauses until the
 /// client has read the entries.
 const PRIVATE_LIMITS: EventBufferLimits = EventBufferLimits { bytes: 1 << 20, entries: 256 };
@@ -230,6 +234,10 @@ impl WatchEventBuffer {
             (false, _) => Some(WatchEventBatch::merged(responses)),
         };
         let mut state = self.state.lock();
+        if self.is_shared && state.is_delivered() {
+            state.truncate(DELIVERED_LIMITS);
+        }
+
         entry.into_iter().for_each(|entry| state.push(entry));
         match &end {
             WatchBatchEndReason::Drained | WatchBatchEndReason::LimitReached => {}
@@ -240,8 +248,8 @@ impl WatchEventBuffer {
             }
             WatchBatchEndReason::Closed(error) => state.ended = Some(error.clone()),
         }
-        while self.is_shared && state.exceeds(self.limits) {
-            state.drop_first();
+        if self.is_shared {
+            state.truncate(self.limits);
         }
         state.wake_readers();
         matches!(end, WatchBatchEndReason::Closed(_))
@@ -336,6 +344,17 @@ impl EventBufferState {
 
     fn exceeds(&self, limits: EventBufferLimits) -> bool {
         self.bytes > limits.bytes || self.ring.len() > limits.entries
+    }
+
+    /// Whether every reader has caught up since it was last woken.
+    fn is_delivered(&self) -> bool {
+        self.readers.values().all(|reader| !reader.woken)
+    }
+
+    fn truncate(&mut self, limits: EventBufferLimits) {
+        while self.exceeds(limits) {
+            self.drop_first();
+        }
     }
 
     fn drop_first(&mut self) {
@@ -444,5 +463,51 @@ async fn run_feed(feed: Weak<WatchEventBuffer>, mut stream: WatchStream) {
         while weak.upgrade().is_some_and(|feed| feed.is_full()) {
             room.notified().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{EventKind, KeyValue, MemoryStore};
+
+    const VALUE_BYTES: usize = 2000;
+
+    fn push(buffer: &WatchEventBuffer, revision: Revision) {
+        let kv =
+            KeyValue { value: vec![7; VALUE_BYTES].into(), mod_revision: revision, ..KeyValue::default() };
+        let events = vec![Event { kind: EventKind::Put, kv, prev: None }];
+        let responses = vec![WatchResponse { revision, events }];
+        buffer.push_batch(WatchResponseBatch { responses, end: WatchBatchEndReason::Drained });
+    }
+
+    /// Reads until the reader has caught up, and returns the number of revisions.
+    fn read_all(buffer: &WatchEventBuffer, reader: u64, mut position: Revision) -> usize {
+        let mut count = 0;
+        while let EventBufferReadResult::Entry(entry) = buffer.read_after(reader, position) {
+            position = entry.revision;
+            count += 1;
+        }
+        count
+    }
+
+    #[tokio::test]
+    async fn shared_event_buffer_keeps_events_only_while_a_reader_needs_them() {
+        let store = MemoryStore::new();
+        let params = WatchParams::from_request(&WatchRequest::prefix("/"));
+        let buffer = WatchEventBuffer::shared(&SharedEventBuffers::default(), &store, params).await.unwrap();
+        let fast = buffer.add_reader(Arc::default(), 0);
+        let slow = buffer.add_reader(Arc::default(), 1);
+
+        for revision in 2..=1001 {
+            push(&buffer, revision);
+            assert_eq!(read_all(&buffer, fast, revision - 1), 1);
+        }
+        assert_eq!(read_all(&buffer, slow, 1), 1000);
+
+        push(&buffer, 1002);
+        assert!(buffer.state.lock().bytes < DELIVERED_LIMITS.bytes + 2 * VALUE_BYTES);
+        assert!(buffer.can_resume_at(990));
+        assert_eq!(read_all(&buffer, slow, 1001), 1);
     }
 }
