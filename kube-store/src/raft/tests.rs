@@ -134,6 +134,35 @@ fn run_until_idle(
 }
 
 #[test]
+fn raft_put_key_does_not_keep_its_log_entry_alive() {
+    let put = RaftCommand::Txn(TxnRequest::of([PutRequest::new("k", "").into()]));
+    let entry = put.encode(RequestId::default());
+    let (_, RaftCommand::Txn(txn)) = RaftCommand::decode(entry.clone()).unwrap() else { panic!("not a txn") };
+    let [crate::Op::Put(put)] = &txn.success[..] else { panic!("not a put") };
+
+    assert!(!entry.as_ptr_range().contains(&put.key.as_ptr()));
+}
+
+#[test]
+fn forwarded_raft_write_does_not_keep_its_read_buffer_alive() {
+    let (mut engine, config) = populated_member();
+    let now = Instant::now();
+    let (mut core, mut state) = RaftCore::load(&engine, config.clone(), 2, now).unwrap();
+    run_until_idle(&mut core, &mut state, &mut engine, now);
+    let before = state.visible();
+
+    let request = RequestId { member: 2, nonce: 1, number: 1 };
+    let command = RaftCommand::Txn(TxnRequest::of([PutRequest::new("k", "v").into()])).encode(request);
+    let forward = PeerFrame::Forward { term: core.status().term, request, command };
+    let buffer = forward.encode(config.cluster, request.member);
+    core.step(buffer.clone(), &mut state, now);
+    run_until_idle(&mut core, &mut state, &mut engine, now);
+
+    assert_eq!(state.visible(), before + 1);
+    assert!(buffer.is_unique());
+}
+
+#[test]
 fn raft_write_costs_one_disk_sync() {
     let (mut engine, config) = populated_member();
     let now = Instant::now();

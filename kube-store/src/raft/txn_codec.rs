@@ -1,5 +1,7 @@
 //! The binary encoding of transactions, used in the Raft log and between peers.
 
+use bytes::Bytes;
+
 use super::codec::{RecordReader, RecordWriter, malformed_record};
 use crate::{
     Compare, CompareOp, CompareTarget, DeleteRequest, KeyRange, Op, PutRequest, RangeContent, RangeRequest,
@@ -129,7 +131,8 @@ fn take_op(r: &mut RecordReader, depth: usize) -> Result<Op> {
     Ok(match r.u8()? {
         0 => Op::Range(take_range(r)?),
         1 => Op::Put(PutRequest {
-            key: r.bytes()?,
+            // The index keeps a key for all its versions. As a slice, it would keep the first value alive too.
+            key: Bytes::copy_from_slice(&r.bytes()?),
             value: r.bytes()?,
             lease: r.i64()?,
             prev_kv: r.bool()?,

@@ -279,7 +279,7 @@ impl RaftCore {
             let proposed = self.node.propose_conf_change(encoded.to_vec(), change);
             return proposed.map_err(|_| ProposalRejectReason::Busy);
         }
-        self.stage(encoded.clone(), origin);
+        self.stage(encoded, origin);
         if let RaftCommand::KeepAlive(id) = command {
             // Extend the lease immediately, so that this leader never logs an expiry after a keep-alive.
             state.extend_lease(id, now);
@@ -287,8 +287,10 @@ impl RaftCore {
         Ok(())
     }
 
-    pub(super) fn stage(&mut self, command: Bytes, origin: ProposalOrigin) {
-        let entry = Entry { data: command, ..Entry::default() };
+    /// Buffers a command for the log. It is copied, because the stored values are slices of the entry: a forwarded
+    /// command would keep its connection's whole read buffer alive, and a local one its unused capacity.
+    pub(super) fn stage(&mut self, command: &[u8], origin: ProposalOrigin) {
+        let entry = Entry { data: Bytes::copy_from_slice(command), ..Entry::default() };
         self.staged.push(UnappendedLogEntry { entry, origin });
     }
 

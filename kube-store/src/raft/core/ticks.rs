@@ -106,7 +106,7 @@ impl RaftCore {
         let all: Vec<_> = state.leases_to_checkpoint(interval, now).collect();
         for part in all.chunks(MAX_LEASES_PER_CHECKPOINT) {
             let command = RaftCommand::Checkpoint(part.to_vec()).encode(RequestId::default());
-            self.stage(command, ProposalOrigin::Checkpoint);
+            self.stage(&command, ProposalOrigin::Checkpoint);
         }
     }
 
@@ -120,7 +120,7 @@ impl RaftCore {
             .collect();
         for id in due {
             let no_request = RequestId::default();
-            self.stage(RaftCommand::Revoke(id).encode(no_request), ProposalOrigin::LeaseExpiry(id));
+            self.stage(&RaftCommand::Revoke(id).encode(no_request), ProposalOrigin::LeaseExpiry(id));
             self.expiring.insert(id);
         }
     }
