@@ -79,7 +79,7 @@ where
     host::raise_open_files();
     reach::proxy::install();
     let shutdown = CancellationToken::new();
-    let runtime = match runtime.enable_all().build() {
+    let runtime = match runtime.enable_all().on_thread_park(allocator::collect_if_due).build() {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),
     };

@@ -4,7 +4,9 @@
 //! objects are, miss its thread cache and need system calls. Libraries should leave the choice of allocator
 //! to the binary, so each binary declares it itself.
 
+use std::cell::Cell;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -17,6 +19,14 @@ const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
 
 /// The purge delay in milliseconds.
 const PURGE_DELAY_MS: std::ffi::c_long = 10;
+
+/// The number of collections that [`collect_periodically`] has started.
+static ROUND: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// The last round in which this thread has collected its heap.
+    static COLLECTED_ROUND: Cell<u64> = const { Cell::new(0) };
+}
 
 /// Makes mimalloc return freed memory to the kernel after 10 ms, unless the environment overrides it. The
 /// default is one second, and purging happens only during an allocation, so an idle process would keep its
@@ -36,11 +46,24 @@ pub async fn collect_periodically() -> Infallible {
     let mut pause = Duration::from_secs(1);
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, Duration::from_secs(60))).await;
-        collect_free_memory();
-        // Each thread must collect its own heap. Most worker threads get one of these tasks.
+        ROUND.fetch_add(1, Ordering::Relaxed);
+        collect_if_due();
+        // Each thread must collect its own heap. These tasks wake worker threads, but one may run them all.
         (0..Handle::current().metrics().num_workers())
-            .for_each(|_| drop(tokio::spawn(async { collect_free_memory() })));
+            .for_each(|_| drop(tokio::spawn(async { collect_if_due() })));
     }
+}
+
+/// Collects this thread's heap, at most once per round. Worker threads call it before they park.
+pub(crate) fn collect_if_due() {
+    if enter_round(ROUND.load(Ordering::Relaxed)) {
+        collect_free_memory();
+    }
+}
+
+/// Returns whether `round` is new to this thread.
+fn enter_round(round: u64) -> bool {
+    COLLECTED_ROUND.replace(round) != round
 }
 
 #[expect(unsafe_code, reason = "the allocator is told by a function of C")]
@@ -52,6 +75,14 @@ pub(crate) fn collect_free_memory() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_thread_collects_once_per_round() {
+        let rounds = || [0, 1, 1, 3].map(enter_round);
+        for _ in 0..2 {
+            assert_eq!(std::thread::spawn(rounds).join().unwrap(), [false, true, false, true]);
+        }
+    }
 
     /// Options are identified by index, and another mimalloc version may renumber them.
     #[test]
