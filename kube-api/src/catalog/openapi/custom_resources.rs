@@ -1,20 +1,25 @@
 //! OpenAPI schemas for kinds without a built-in definition, such as custom resources.
 
+use std::borrow::Cow;
+
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::schema;
 use serde_json::{Map, Value, json};
 
+use super::json_tree::{JsonObject, JsonTree, ShallowSchema, parsed_fields};
 use super::paths::list_name;
-use super::schemas::definition_schema;
+use super::schemas::property_schemas;
 use super::spec_version::OpenApiVersion;
 
 /// Schema keywords that are removed before publishing.
 const UNPUBLISHED_KEYWORDS: [&str; 2] = ["example", "externalDocs"];
 const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
 const EMBEDDED_RESOURCE: &str = "x-kubernetes-embedded-resource";
+const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
 
 /// Adds a kind's own published schema to `schemas`, and a schema for its list kind if that is missing.
-pub(super) fn add_schemas(spec_version: OpenApiVersion, kind: &Kind, schemas: &mut Map<String, Value>) {
+pub(super) fn add_v2_schemas(kind: &Kind, schemas: &mut Map<String, Value>) {
+    let spec_version = OpenApiVersion::V2;
     let published = kind.strategy.open_api().and_then(|text| serde_json::from_str::<Value>(text).ok());
     if let Some(published) = published {
         schemas.insert(kind.schema.name.clone(), object_schema(spec_version, kind, published));
@@ -25,14 +30,50 @@ pub(super) fn add_schemas(spec_version: OpenApiVersion, kind: &Kind, schemas: &m
     }
 }
 
+/// Like [`add_v2_schemas`], for OpenAPI v3.
+pub(super) fn add_v3_schemas<'a>(kind: &'a Kind, schemas: &mut JsonObject<'a>) {
+    if let Some(published) = v3_object_schema(kind) {
+        schemas.insert(kind.schema.name.clone(), JsonTree::Object(published));
+    }
+    if !kind.is_virtual {
+        let list = || JsonTree::Parsed(list_schema(OpenApiVersion::V3, kind));
+        schemas.entry(list_name(kind)).or_insert_with(list);
+    }
+}
+
+/// Like [`object_schema`], but parses only the properties that publishing may change.
+fn v3_object_schema(kind: &Kind) -> Option<JsonObject<'_>> {
+    let ShallowSchema { keywords, properties: encoded } =
+        serde_json::from_str(kind.strategy.open_api()?).ok()?;
+    let mut schema = Value::Object(keywords);
+    let mut all_properties = JsonObject::new();
+    for (name, property) in encoded {
+        if may_change_in_v3(property.get()) {
+            properties(&mut schema).insert(name, serde_json::from_str(property.get()).ok()?);
+        } else {
+            all_properties.insert(name, JsonTree::Encoded(Cow::Borrowed(property)));
+        }
+    }
+
+    let mut published = object_schema(OpenApiVersion::V3, kind, schema);
+    all_properties.extend(parsed_fields(std::mem::take(properties(&mut published))));
+
+    let mut fields = parsed_fields(std::mem::take(published.as_object_mut()?));
+    fields.insert("properties".to_owned(), JsonTree::Object(all_properties));
+    Some(fields)
+}
+
+/// Whether an encoded schema may have a keyword on which [`publish_schema`] acts in v3.
+fn may_change_in_v3(schema: &str) -> bool {
+    let mut keywords = UNPUBLISHED_KEYWORDS.iter().chain(&[INT_OR_STRING, EMBEDDED_RESOURCE]);
+    keywords.any(|keyword| schema.contains(&format!("{keyword}\"")))
+}
+
 /// Returns the named standard properties, such as `metadata`, borrowed from the built-in ConfigMap or
 /// ConfigMapList definition.
 fn standard_properties(spec_version: OpenApiVersion, definition: &str, names: &[&str]) -> Map<String, Value> {
-    let described =
-        schema::builtin(definition).map(|definition| definition_schema(spec_version, &definition));
-    let property =
-        |name: &&str| Some(((*name).to_owned(), described.as_ref()?["properties"].get(*name)?.clone()));
-    names.iter().filter_map(property).collect()
+    let Some(definition) = schema::builtin(definition) else { return Map::new() };
+    property_schemas(spec_version, &definition, |name| names.contains(&name))
 }
 
 fn object_properties(spec_version: OpenApiVersion) -> Map<String, Value> {
@@ -65,8 +106,10 @@ fn properties(schema: &mut Value) -> &mut Map<String, Value> {
 fn list_schema(spec_version: OpenApiVersion, kind: &Kind) -> Value {
     let mut schema = json!({
         "description": format!("{} is a list of {}", kind.list_kind(), kind.kind), "type": "object", "required": ["items"],
-        "properties": standard_properties(spec_version, "io.k8s.api.core.v1.ConfigMapList", &["apiVersion", "kind", "metadata"]),
     });
+    let names = ["apiVersion", "kind", "metadata"];
+    schema["properties"] =
+        standard_properties(spec_version, "io.k8s.api.core.v1.ConfigMapList", &names).into();
     schema["properties"]["items"] = json!({
         "type": "array", "items": spec_version.reference(&kind.schema.name), "description": format!("List of {}.", kind.plural),
     });
@@ -81,8 +124,7 @@ fn publish_schema(spec_version: OpenApiVersion, schema: &mut Value) {
     match spec_version {
         OpenApiVersion::V2 => downgrade_to_v2(map),
         OpenApiVersion::V3 => {
-            if map.get("x-kubernetes-int-or-string") == Some(&Value::Bool(true)) && !map.contains_key("anyOf")
-            {
+            if map.get(INT_OR_STRING) == Some(&Value::Bool(true)) && !map.contains_key("anyOf") {
                 map.insert("anyOf".to_owned(), json!([{"type": "integer"}, {"type": "string"}]));
             }
         }
@@ -139,6 +181,47 @@ fn downgrade_to_v2(map: &mut Map<String, Value>) {
         });
         if required.is_empty() {
             map.remove("required");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kind_with(property: &Value) -> Kind {
+        let spec = json!({"type": "object", "properties": {"field": property}});
+        let properties = json!({"metadata": {"type": "object"}, "spec": spec, "status": {"type": "object"}});
+        let schema = json!({"type": "object", "required": ["spec"], "properties": properties});
+        let version =
+            json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
+        let crd = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "widgets.example.com"},
+            "spec": {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
+                "versions": [version]},
+        });
+        Kind::from_crd(&crd).unwrap().remove(0)
+    }
+
+    #[test]
+    fn openapi_v3_parses_only_the_properties_that_it_changes() {
+        for (property, is_copied) in [
+            (json!({"type": "string", "description": "For example, a \"name\".", "nullable": true}), true),
+            (json!({"type": "string", "example": "a"}), false),
+            (json!({"type": "string", "externalDocs": {"url": "https://example.com"}}), false),
+            (json!({INT_OR_STRING: true}), false),
+            (json!({"type": "object", EMBEDDED_RESOURCE: true, PRESERVE_UNKNOWN_FIELDS: true}), false),
+        ] {
+            let kind = kind_with(&property);
+            let parsed = serde_json::from_str(kind.strategy.open_api().unwrap()).unwrap();
+            let expected = object_schema(OpenApiVersion::V3, &kind, parsed);
+
+            let published = v3_object_schema(&kind).unwrap();
+            assert_eq!(serde_json::to_string(&published).unwrap(), expected.to_string());
+
+            let JsonTree::Object(properties) = &published["properties"] else { panic!("no properties") };
+            assert_eq!(matches!(properties["spec"], JsonTree::Encoded(_)), is_copied, "{property}");
         }
     }
 }

@@ -5,6 +5,7 @@
 //! document is built on first request and cached. Building the v3 index builds none of them.
 
 mod custom_resources;
+mod json_tree;
 mod parameters;
 mod paths;
 mod protobuf;
@@ -25,11 +26,15 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::catalog::aggregated::{AggregatedApi, add_openapi};
+use json_tree::{JsonTree, parsed_fields};
 use spec_version::OpenApiVersion;
 
 /// The Kubernetes version of the default [`Level`]. Each OpenAPI document reports the Kubernetes version that
 /// its own kinds emulate.
 pub const VERSION: &str = Level::V1_35.version();
+
+/// The bytes that a custom resource takes in a v3 document besides its schema, rounded up.
+const V3_KIND_BYTES: usize = 24 << 10;
 
 /// An encoded document and its content hash.
 #[derive(Debug, Clone)]
@@ -126,7 +131,7 @@ impl OpenApi {
         let group_version = self.specs().get(group_version)?;
         Some(group_version.document.get_or_init(|| {
             let kinds: Vec<&Kind> = group_version.kinds.iter().map(Arc::as_ref).collect();
-            let bytes = build_document(OpenApiVersion::V3, group_version.level, &kinds).to_string().into();
+            let bytes = v3_document(group_version.level, &kinds);
             Document { bytes, hash: group_version.hash().to_owned() }
         }))
     }
@@ -137,8 +142,7 @@ impl OpenApi {
             let kinds: Vec<&Kind> = self.kinds.iter().map(Arc::as_ref).collect();
             let mut hasher = Sha256::new();
             self.specs().values().for_each(|spec| hasher.update(spec.hash()));
-            let mut value =
-                build_document(OpenApiVersion::V2, self.kinds.level().unwrap_or_default(), &kinds);
+            let mut value = v2_document(self.kinds.level().unwrap_or_default(), &kinds);
             for portion in self.aggregated_apis.iter().filter_map(|api| api.openapi_v2()) {
                 hasher.update(portion.to_string());
                 add_openapi(&mut value, portion.clone());
@@ -177,8 +181,10 @@ impl GroupVersionSpec {
                 let row =
                     (&kind.group, &kind.version, &kind.kind, &kind.plural, &kind.verbs, &kind.subresources);
                 hasher.update(format!("{row:?}{:?}", kind.scope));
-                hasher.update(kind.strategy.open_api().unwrap_or_default());
-                if kind.schema.line.is_none() {
+                if let Some(published) = kind.strategy.open_api() {
+                    hasher.update(&kind.schema.name);
+                    hasher.update(published);
+                } else if kind.schema.line.is_none() {
                     hasher.update(format!("{:?}", kind.schema.get()));
                 }
             }
@@ -197,16 +203,46 @@ fn group_version_path(kind: &Kind) -> String {
     format!("{root}/{}", kind.api_version())
 }
 
-fn build_document(spec_version: OpenApiVersion, level: Level, kinds: &[&Kind]) -> Value {
-    let paths: Map<String, Value> = kinds.iter().flat_map(|kind| paths::paths(spec_version, kind)).collect();
+fn v2_document(level: Level, kinds: &[&Kind]) -> Value {
+    let mut schemas = definition_schemas(OpenApiVersion::V2, level, kinds);
+    kinds.iter().for_each(|kind| custom_resources::add_v2_schemas(kind, &mut schemas));
+
+    // `json!` would copy the large parts.
+    let mut document = json!({"swagger": "2.0", "info": info(level)});
+    document["paths"] = path_items(OpenApiVersion::V2, kinds).collect();
+    document["definitions"] = schemas.into();
+    document
+}
+
+fn v3_document(level: Level, kinds: &[&Kind]) -> Bytes {
+    let mut schemas = parsed_fields(definition_schemas(OpenApiVersion::V3, level, kinds));
+    kinds.iter().for_each(|kind| custom_resources::add_v3_schemas(kind, &mut schemas));
+
+    let paths = path_items(OpenApiVersion::V3, kinds).map(|(path, item)| (path, JsonTree::encode(item)));
+    let components = [("schemas".to_owned(), JsonTree::Object(schemas))];
+    let document = BTreeMap::from([
+        ("components", JsonTree::Object(components.into())),
+        ("info", JsonTree::Parsed(info(level))),
+        ("openapi", JsonTree::Parsed("3.0.0".into())),
+        ("paths", JsonTree::Object(paths.collect())),
+    ]);
+
+    let expected_len = |kind: &&Kind| V3_KIND_BYTES + kind.strategy.open_api().map_or(0, str::len);
+    let mut bytes = Vec::with_capacity(kinds.iter().map(expected_len).sum());
+    // Encoding cannot fail, because all keys are strings.
+    let _ = serde_json::to_writer(&mut bytes, &document);
+    bytes.into()
+}
+
+fn info(level: Level) -> Value {
+    json!({"title": "Kubernetes", "version": level.version()})
+}
+
+fn path_items(spec_version: OpenApiVersion, kinds: &[&Kind]) -> impl Iterator<Item = (String, Value)> {
+    kinds.iter().flat_map(move |kind| paths::paths(spec_version, kind))
+}
+
+fn definition_schemas(spec_version: OpenApiVersion, level: Level, kinds: &[&Kind]) -> Map<String, Value> {
     let roots = kinds.iter().flat_map(|kind| paths::definitions(level, kind));
-    let mut schemas = schemas::transitive_schemas(spec_version, roots);
-    kinds.iter().for_each(|kind| custom_resources::add_schemas(spec_version, kind, &mut schemas));
-    let info = json!({"title": "Kubernetes", "version": level.version()});
-    match spec_version {
-        OpenApiVersion::V2 => json!({"swagger": "2.0", "info": info, "paths": paths, "definitions": schemas}),
-        OpenApiVersion::V3 => {
-            json!({"openapi": "3.0.0", "info": info, "paths": paths, "components": {"schemas": schemas}})
-        }
-    }
+    schemas::transitive_schemas(spec_version, roots)
 }

@@ -140,11 +140,11 @@ fn operation_json(
         "operationId": operation_id(kind, path, subresource_name, operation),
         "tags": [format!("{}_{}", camel_case_group(&kind.group, false), kind.version)],
         "description": format!("{} {}", operation.action, kind.kind),
-        "responses": responses,
         "x-kubernetes-action": operation.action,
         "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind_name},
     });
     if let Some(fields) = value.as_object_mut() {
+        fields.insert("responses".to_owned(), responses.into());
         fields.extend(parameters_field(parameters::query(spec_version, operation.parameters)));
     }
     if spec_version == OpenApiVersion::V2 {

@@ -42,7 +42,7 @@ fn referenced_definition(ty: &Type) -> Option<&SchemaRef> {
 }
 
 /// Converts a definition to an OpenAPI schema.
-pub(super) fn definition_schema(spec_version: OpenApiVersion, definition: &Definition) -> Value {
+fn definition_schema(spec_version: OpenApiVersion, definition: &Definition) -> Value {
     let mut value = match &definition.scalar {
         Some(scalar) => scalar_schema(spec_version, scalar),
         None => json!({"type": "object"}),
@@ -69,13 +69,21 @@ pub(super) fn definition_schema(spec_version: OpenApiVersion, definition: &Defin
     value
 }
 
-fn add_properties(spec_version: OpenApiVersion, definition: &Definition, value: &mut Value) {
+/// Returns the schemas of the selected properties of a definition, by name.
+pub(super) fn property_schemas(
+    spec_version: OpenApiVersion,
+    definition: &Definition,
+    is_selected: impl Fn(&str) -> bool,
+) -> Map<String, Value> {
     let property = |(i, property): (usize, &Property)| {
         let text = definition.line.and_then(|line| description(definition.level, line + 1 + i));
         (property.name.clone(), property_schema(spec_version, &property.schema, text))
     };
-    value["properties"] =
-        definition.properties.iter().enumerate().map(property).collect::<Map<_, _>>().into();
+    definition.properties.iter().enumerate().filter(|(_, p)| is_selected(&p.name)).map(property).collect()
+}
+
+fn add_properties(spec_version: OpenApiVersion, definition: &Definition, value: &mut Value) {
+    value["properties"] = property_schemas(spec_version, definition, |_| true).into();
     let required: Vec<&str> =
         definition.properties.iter().filter(|p| p.required).map(|p| p.name.as_str()).collect();
     if !required.is_empty() {

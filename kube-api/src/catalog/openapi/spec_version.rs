@@ -54,7 +54,8 @@ impl OpenApiVersion {
                 }
             }
             Self::V3 => {
-                operation["requestBody"] = json!({"content": content(types, &reference), "required": true})
+                operation["requestBody"] = json!({"required": true});
+                operation["requestBody"]["content"] = content(types, &reference).into();
             }
         }
     }
@@ -66,7 +67,9 @@ impl OpenApiVersion {
             Self::V2 => json!({"description": description, "schema": schema}),
             Self::V3 => {
                 let types = if definition.is_some() { MEDIA_TYPES } else { &["text/plain"] };
-                json!({"description": description, "content": content(types, &schema)})
+                let mut response = json!({"description": description});
+                response["content"] = content(types, &schema).into();
+                response
             }
         }
     }
