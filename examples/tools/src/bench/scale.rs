@@ -7,6 +7,7 @@ mod control_plane;
 mod encoding;
 mod faults;
 mod harness;
+mod idle;
 mod load;
 mod node;
 mod objects;

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::client::SimulatedClient;
 use super::control_plane::{ControlPlane, ControlPlaneProcesses};
 use super::encoding::Encoding;
+use super::idle::CpuUsage;
 use super::load::{self, LoadTestDeployment};
 use super::node::HollowKubelet;
 use super::objects::node_name;
@@ -32,6 +33,8 @@ pub(super) struct ScaleHarness {
     pub(super) admin: Rc<SimulatedClient>,
     pub(super) figures: Vec<Measurement>,
     pub(super) options: ScaleBenchOptions,
+    /// The CPU usage with all nodes and no pods, once the idle phase has run.
+    pub(super) idle: CpuUsage,
     /// The current phase's start time, and the CPU time at that point.
     phase_start: (Instant, f64),
     _observers: JoinSet<()>,
@@ -72,6 +75,7 @@ impl ScaleHarness {
             admin,
             figures,
             options,
+            idle: CpuUsage::default(),
             phase_start,
             _observers: observers,
             control_plane,

@@ -21,7 +21,7 @@ use super::reflector::{Reflector, ReflectorEvent};
 use super::stats::WatchDeliveryChecker;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-const LEASE_RENEW_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const LEASE_RENEW_INTERVAL: Duration = Duration::from_secs(10);
 const STATUS_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(super) struct HollowKubelet {

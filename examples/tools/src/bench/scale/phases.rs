@@ -1,4 +1,4 @@
-//! The regular phases of the scale benchmark: join, create, update, list, backup and delete.
+//! The regular phases of the scale benchmark: join, idle, create, update, list, backup and delete.
 
 use std::rc::Rc;
 
@@ -13,6 +13,7 @@ use super::client::SimulatedClient;
 use super::control_plane::{ControlPlane, low_priority_command};
 use super::encoding::Encoding;
 use super::harness::{FIRST_NON_NODE_CLIENT, ScaleHarness};
+use super::idle::{self, CpuUsage};
 use super::load::{self, JOB_COMPLETIONS};
 use super::{ScaleBenchOptions, faults, rate_steps, reflector, verify};
 use crate::{Failure, progress};
@@ -26,6 +27,7 @@ const MAX_JOINING_NODES: usize = 100;
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Join,
+    Idle,
     Create,
     Update,
     Lists,
@@ -53,6 +55,7 @@ pub(super) async fn run_all(harness: &mut ScaleHarness, side: &ControlPlane) -> 
         progress::step(format!("{side}, {} nodes: {phase:?}", harness.size));
         match phase {
             Phase::Join => join(harness).await?,
+            Phase::Idle => idle::run(harness).await?,
             Phase::Create => create(harness).await?,
             Phase::Update => update(harness).await?,
             Phase::Lists => lists(harness).await?,
@@ -63,8 +66,8 @@ pub(super) async fn run_all(harness: &mut ScaleHarness, side: &ControlPlane) -> 
             Phase::Delete => delete(harness).await?,
         }
 
-        let ends_with_pods =
-            phase == harness.options.stop_after && !matches!(phase, Phase::Join | Phase::Delete);
+        let ends_with_pods = phase == harness.options.stop_after
+            && !matches!(phase, Phase::Join | Phase::Idle | Phase::Delete);
         if ends_with_pods || matches!(phase, Phase::Update | Phase::LostNodes) {
             verify::all(harness).await?;
         }
@@ -112,8 +115,10 @@ async fn create(harness: &mut ScaleHarness) -> Result<(), Failure> {
 
     let requested = harness.apps.iter().map(|app| app.replicas).sum::<usize>();
     let pods = size + requested + jobs(harness).await?;
-    let cpu = harness.end_phase("create")?;
-    harness.record("cpu-per-pod-ms", cpu * 1e3 / pods as f64);
+    let seconds = harness.elapsed();
+    let usage = CpuUsage { cpu_seconds: harness.end_phase("create")?, seconds };
+    harness.record("cpu-per-pod-ms", usage.cpu_seconds * 1e3 / pods as f64);
+    harness.record("net-cpu-per-pod-ms", usage.above(harness.idle) * 1e3 / pods as f64);
     Ok(())
 }
 
@@ -241,7 +246,7 @@ async fn delete(harness: &mut ScaleHarness) -> Result<(), Failure> {
 mod tests {
     use clap::Parser;
 
-    use super::Phase::{Backup, Create, Delete, Join, Lists, Update};
+    use super::Phase::{Backup, Create, Delete, Idle, Join, Lists, Update};
     use super::*;
     use crate::{BenchFlags, BenchSubcommand};
 
@@ -255,8 +260,8 @@ mod tests {
         let upstream = ControlPlane::Upstream("bin".into());
 
         assert_eq!(phases(&cluster, "--patience=5"), Phase::value_variants());
-        assert_eq!(phases(&cluster, "--stop-after=create"), [Join, Create]);
-        assert_eq!(phases(&cluster, "--no-faults"), [Join, Create, Update, Lists, Backup, Delete]);
-        assert_eq!(phases(&upstream, "--stop-after=restart"), [Join, Create, Update, Lists]);
+        assert_eq!(phases(&cluster, "--stop-after=create"), [Join, Idle, Create]);
+        assert_eq!(phases(&cluster, "--no-faults"), [Join, Idle, Create, Update, Lists, Backup, Delete]);
+        assert_eq!(phases(&upstream, "--stop-after=restart"), [Join, Idle, Create, Update, Lists]);
     }
 }

@@ -3,8 +3,9 @@
 use crate::measurement::Measurement;
 
 /// The measurement name and title of each panel.
-const PANELS: [(&str, &str); 4] = [
-    ("cpu-per-pod-ms", "CPU for a pod, ms"),
+const PANELS: [(&str, &str); 5] = [
+    ("net-cpu-per-pod-ms", "CPU for a pod, ms"),
+    ("cpu-per-node-second-us", "CPU for a node, µs per second"),
     ("create-peak-mib", "peak memory, MiB"),
     ("create-call-p99-ms", "p99 of calls, ms"),
     ("create-pod-start-p99-ms", "p99 of pod start, ms"),
@@ -69,8 +70,8 @@ mod tests {
     #[test]
     fn plot_draws_labelled_point_per_value() {
         let figures = [
-            Measurement::new("500-cpu-per-pod-ms", 2.5).with_peer(50.0),
-            Measurement::new("5000-cpu-per-pod-ms", 3.0),
+            Measurement::new("500-net-cpu-per-pod-ms", 2.5).with_peer(50.0),
+            Measurement::new("5000-net-cpu-per-pod-ms", 3.0),
         ];
         let svg = svg(&[500, 5000], &figures, "stock");
         assert_eq!(svg.matches("<circle").count(), 3);
