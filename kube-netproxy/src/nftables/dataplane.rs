@@ -160,7 +160,7 @@ impl Dataplane for Nftables {
             // The table is full or was modified externally, for example by `nft flush ruleset`. Rebuild it
             // immediately.
             Err(Error::Refused { message, source }) if base.is_some() => {
-                tracing::warn!(message, %source, "nftables tables are full or were modified externally, rebuilding them");
+                tracing::warn!(error = message, %source, "nftables tables are full or were modified externally, rebuilding them");
                 let job = RulesetSyncJob::new(ruleset, None);
                 self.blocking(move |inner| inner.run(job)).await
             }

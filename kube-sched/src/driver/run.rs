@@ -383,7 +383,7 @@ impl<'a> SchedulingLoop<'a> {
             SchedulingAttemptResult::Error
         };
         self.metrics.record_attempt(attempt, pod.scheduler_name(), started.elapsed());
-        tracing::debug!(pod = %pod.key, %message, "unable to schedule pod");
+        tracing::debug!(pod = %pod.key, reason = %message, "unable to schedule pod");
         if let NominatedNodeUpdate::Node(node) = &nomination {
             for victim in victims {
                 let by = Arc::clone(&pod);

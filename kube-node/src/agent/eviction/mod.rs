@@ -239,7 +239,7 @@ impl EvictionManager {
             .terminating
             .push((pod, self.clock.now() + SignedDuration::from_secs(grace.clamp(0, 24 * 3600))));
         state.evicted.insert(uid.clone());
-        tracing::info!(uid, message, "evicting a pod");
+        tracing::info!(uid, reason = message, "evicting a pod");
         let ending = PodTermination {
             reason: TerminationReason::Evicted,
             message,
