@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 
 use crate::next_poll;
+use crate::paused::is_time_paused;
 use step::ClockReading;
 
 /// How often a timer polls for steps (jumps) of the system clock, and the smallest step that it reacts to.
@@ -57,14 +58,8 @@ impl Clock {
     }
 
     /// Whether tokio's clock is paused on this thread.
-    #[expect(clippy::disallowed_methods, reason = "the clock that a test cannot pause is the point")]
     pub fn is_paused() -> bool {
-        let tokio_now = Instant::now();
-        let real = std::time::Instant::now();
-        while real.elapsed().is_zero() {
-            std::hint::spin_loop();
-        }
-        tokio_now.elapsed().is_zero()
+        is_time_paused()
     }
 
     /// Returns the current wall-clock time.

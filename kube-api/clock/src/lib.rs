@@ -6,6 +6,7 @@
 
 mod clock;
 mod pacer;
+mod paused;
 mod poll;
 
 pub use clock::Clock;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::Clock;
+use crate::paused::is_time_paused;
 
 /// A configured period is cut to this, so that adding it to an instant cannot overflow.
 const MAX_PERIOD: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
@@ -23,7 +23,7 @@ static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 pub fn next_poll(period: Duration) -> Instant {
     let period = period.min(MAX_PERIOD);
     let now = Instant::now();
-    if Clock::is_paused() {
+    if is_time_paused() {
         return now + period;
     }
     now + delay(now.saturating_duration_since(*EPOCH), period)
