@@ -1,4 +1,4 @@
-//! What surrounds a container: its image, environment, DNS settings, probes, logs and files.
+//! A container's image, environment, DNS settings, probes, logs and files.
 
 pub(crate) mod dns;
 pub(crate) mod env;

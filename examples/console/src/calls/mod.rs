@@ -23,7 +23,7 @@ pub(crate) use crate::target::JSON;
 
 const NDJSON: &str = "application/x-ndjson";
 
-/// What the console's owner has set for the page.
+/// The console's settings that the page reads.
 #[derive(Clone, Copy)]
 pub(crate) struct PageSettings<'a> {
     pub(crate) title: &'a str,
