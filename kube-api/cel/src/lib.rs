@@ -81,7 +81,7 @@ pub use interpreter::scope::Scope;
 pub use program::environment::{Environment, Program};
 pub use scalars::authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
 pub use scalars::text::Text;
-pub use type_system::escape::escape;
+pub use type_system::escape::{escape, is_identifier};
 pub use type_system::types::Type;
 pub use values::value::{ForeignObject, ForeignPosition, Value};
 

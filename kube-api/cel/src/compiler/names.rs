@@ -10,6 +10,7 @@ use crate::interpreter::evaluate::evaluate_constant;
 use crate::program::ast::{Comprehension, Expr, ExprKind, MacroKind, MemberAccess};
 use crate::program::builtin::BuiltinFunction;
 use crate::program::environment::CompositedVariable;
+use crate::type_system::escape::RESERVED;
 use crate::type_system::type_names::{DURATION, TIMESTAMP};
 use crate::values::value::Value;
 
@@ -33,26 +34,6 @@ const TYPE_NAMES: [&str; 16] = [
     "net.IP",
     "net.CIDR",
     "google.protobuf.NullValue",
-];
-/// CEL's reserved words, which cannot be used as identifiers.
-const RESERVED: [&str; 17] = [
-    "as",
-    "break",
-    "const",
-    "continue",
-    "else",
-    "for",
-    "function",
-    "if",
-    "import",
-    "let",
-    "loop",
-    "package",
-    "namespace",
-    "return",
-    "var",
-    "void",
-    "while",
 ];
 /// The total size of the regular expressions that one program keeps compiled: about 2 MB once all are used.
 const MAX_PRECOMPILED_REGEX_SIZE: usize = 20_000;

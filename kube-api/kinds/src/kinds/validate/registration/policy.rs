@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kube_api_cel::is_identifier;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
@@ -136,34 +137,6 @@ fn validate_variable(errors: &mut ErrorList, variable: &Value, path: &FieldPath<
         errors.add(FieldError::invalid(at, name, "must be a valid CEL identifier"));
     }
     require_expression(errors, variable, path, "expression is not specified");
-}
-
-fn is_identifier(name: &str) -> bool {
-    const RESERVED: [&str; 21] = [
-        "true",
-        "false",
-        "null",
-        "in",
-        "as",
-        "break",
-        "const",
-        "continue",
-        "else",
-        "for",
-        "function",
-        "if",
-        "import",
-        "let",
-        "loop",
-        "package",
-        "namespace",
-        "return",
-        "var",
-        "void",
-        "while",
-    ];
-    let word = |c: char| c == '_' || c.is_ascii_alphanumeric();
-    name.chars().all(word) && !name.starts_with(|c: char| c.is_ascii_digit()) && !RESERVED.contains(&name)
 }
 
 fn validate_validation(errors: &mut ErrorList, validation: &Value, path: &FieldPath<'_>) {
