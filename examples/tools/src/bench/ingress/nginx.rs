@@ -12,7 +12,8 @@ use crate::Failure;
 use crate::netproxy::netns::NetNamespace;
 use crate::server_process::ServerProcess;
 
-/// An nginx process with one worker, keepalive and no access log, to match our proxy. It is killed on drop.
+/// An nginx process with one worker, keepalive, no access log and the forwarding headers of ingress-nginx, to match
+/// our proxy. It is killed on drop.
 pub(super) struct Nginx {
     child: ServerProcess,
     http: SocketAddr,
@@ -66,7 +67,9 @@ http {{
             proxy_pass http://web; proxy_http_version 1.1;
             proxy_set_header Connection \"\"; proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr;
             proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Host $host;
-            proxy_set_header X-Forwarded-Proto $scheme;
+            proxy_set_header X-Forwarded-Port $server_port; proxy_set_header X-Forwarded-Proto $scheme;
+            proxy_set_header X-Forwarded-Scheme $scheme; proxy_set_header X-Scheme $scheme;
+            proxy_set_header X-Request-ID $request_id;
         }}
     }}
 }}
