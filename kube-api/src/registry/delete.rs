@@ -16,6 +16,7 @@ use super::graceful::{DeletionOutcome, deletion_outcome};
 use super::update::MAX_CONFLICT_ATTEMPTS;
 use super::{Registry, ResourceRequestContext, WriteResult};
 use crate::policy::admission::{Operation, WebhookVisibleMetadata};
+use crate::policy::flow::FlowController;
 
 /// The number of concurrent deletions in `deletecollection`, so that they share the store's fsyncs.
 const DELETE_CONCURRENCY: usize = 32;
@@ -111,12 +112,14 @@ impl Registry {
         Ok(revision.map(|revision| WriteResult::new(response, if is_returned { revision } else { 0 })))
     }
 
-    /// Deletes all objects that the list options select, and returns them as a list.
+    /// Deletes all objects that the list options select, and returns them as a list. With `flow`, each deletion
+    /// gives way to queued requests of kubelets.
     pub(crate) async fn delete_collection(
         &self,
         subject: &ResourceRequestContext,
         list: &ListOptions,
         options: &DeleteOptions,
+        flow: Option<&FlowController>,
     ) -> Result<super::ListPage> {
         let page = self.list(subject, list).await?;
         let names: Vec<_> = page
@@ -125,6 +128,9 @@ impl Registry {
             .filter_map(|entry| keys::namespace_and_name(&subject.kind, &entry.key))
             .collect();
         let deletions = stream::iter(names).map(|(namespace, name)| async move {
+            if let Some(flow) = flow {
+                flow.yield_to_kubelets(&namespace).await;
+            }
             self.delete(&ResourceRequestContext { namespace, name, ..subject.clone() }, options).await
         });
         let mut deletions = deletions.buffered(DELETE_CONCURRENCY);

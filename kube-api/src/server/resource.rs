@@ -196,7 +196,7 @@ impl ApiServerState {
         }
 
         warn_of_orphans(&subject.kind, &options);
-        let page = self.registry.delete_collection(subject, &list, &options).await?;
+        let page = self.registry.delete_collection(subject, &list, &options, self.flow.as_ref()).await?;
         self.list_response(call, subject, &page).await
     }
 }

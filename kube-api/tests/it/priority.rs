@@ -10,11 +10,13 @@ use kube_api::{ApiServer, Body, Config, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 use test_support::Deadline;
+use tokio::time::Instant;
 use tower::ServiceExt;
 
 use crate::raw::{AdminFixture, collect};
 
 const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
+const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/services";
 
 async fn server(store: &Arc<MemoryStore>, seats: usize) -> AdminFixture {
@@ -27,9 +29,18 @@ async fn server(store: &Arc<MemoryStore>, seats: usize) -> AdminFixture {
 
 /// Sends a GET as an external client with the kube-proxy certificate.
 async fn external_get(admin: &AdminFixture, target: &str) -> Response<Body> {
-    let mut request = Request::get(target).body(Full::<Bytes>::default()).unwrap();
     let proxy = ClientCertificate { common_name: "system:kube-proxy".to_owned(), organizations: Vec::new() };
-    request.extensions_mut().insert(proxy);
+    get_as(admin, proxy, target).await
+}
+
+async fn kubelet_get(admin: &AdminFixture, target: &str) -> Response<Body> {
+    let organizations = vec!["system:nodes".to_owned()];
+    get_as(admin, ClientCertificate { common_name: "system:node:a".to_owned(), organizations }, target).await
+}
+
+async fn get_as(admin: &AdminFixture, certificate: ClientCertificate, target: &str) -> Response<Body> {
+    let mut request = Request::get(target).body(Full::<Bytes>::default()).unwrap();
+    request.extensions_mut().insert(certificate);
     admin.server.clone().oneshot(request).await.unwrap()
 }
 
@@ -139,6 +150,41 @@ async fn apf_queues_request_until_seat_is_free() {
     let watch = external_get(&admin, &format!("{SERVICES}?watch=1")).await;
     assert_eq!(external_get(&admin, SERVICES).await.status(), 200, "a watch that has begun takes no place");
     drop(watch);
+}
+
+/// Creates, binds and deletes pods in-process, and returns the milliseconds of each step.
+async fn pod_step_millis(admin: &AdminFixture) -> Vec<u128> {
+    let mut instants = vec![Instant::now()];
+    for name in ["a", "b", "c"] {
+        let spec =
+            json!({"containers": [{"name": "main", "image": "web"}], "terminationGracePeriodSeconds": 0});
+        admin.post(PODS, json!({"metadata": {"name": name}, "spec": spec})).await.ok();
+    }
+    instants.push(Instant::now());
+
+    let binding = json!({"metadata": {"name": "a"}, "target": {"name": "a"}});
+    admin.post(&format!("{PODS}/a/binding"), binding).await.ok();
+    instants.push(Instant::now());
+
+    for target in [&format!("{PODS}/a"), PODS] {
+        admin.delete(target).await.ok();
+        instants.push(Instant::now());
+    }
+    instants.windows(2).map(|pair| (pair[1] - pair[0]).as_millis()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_delays_bindings_and_deletions_while_kubelets_are_queued() {
+    let admin = server(&Arc::new(MemoryStore::new()), 1).await;
+    let account = json!({"metadata": {"name": "default"}});
+    admin.post("/api/v1/namespaces/default/serviceaccounts", account).await.ok();
+
+    let _seat = kubelet_get(&admin, SERVICES).await;
+    assert_eq!(pod_step_millis(&admin).await, [0; 4]);
+
+    let mut queued = Box::pin(kubelet_get(&admin, "/api/v1/namespaces/default/services/kubernetes"));
+    assert!(futures::poll!(queued.as_mut()).is_pending());
+    assert_eq!(pod_step_millis(&admin).await, [0, 20, 20, 40]);
 }
 
 #[tokio::test]

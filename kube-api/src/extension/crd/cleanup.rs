@@ -112,7 +112,7 @@ async fn delete_instances(
     let everything = ListOptions::parse(&QueryParams::default(), false)?;
     // Skip admission, because the webhooks for custom resources are often deleted before the resources.
     let options = DeleteOptions { skip_admission: true, ..DeleteOptions::default() };
-    registry.delete_collection(&all, &everything, &options).await?;
+    registry.delete_collection(&all, &everything, &options, None).await?;
     if registry.list(&all, &everything).await?.entries.is_empty() {
         return finish_cleanup(
             registry,

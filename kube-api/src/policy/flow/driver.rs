@@ -1,5 +1,6 @@
 //! Runs API Priority and Fairness (APF) in the server.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::level::PriorityLevels;
 use super::metrics::FlowMetricsCollector;
-use super::nodes::{NodeRequest, NodeRequestPacer, max_pacing_wait};
+use super::nodes::{KUBELET_SCHEMA, NodeRequest, NodeRequestPacer, max_pacing_wait};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::reconcile::PendingFlowWrite;
 use super::seat::SeatGuard;
@@ -86,6 +87,15 @@ impl FlowController {
     /// Returns the FlowSchema that matches a request.
     pub(crate) fn matching_schema(&self, user: &User, info: &RequestInfo) -> Option<Arc<CompiledFlowSchema>> {
         self.view.get().matching_schema(user, info).cloned()
+    }
+
+    /// Delays a write that holds no seat of its own while the kubelets' requests are queued. Namespaces take turns.
+    pub(crate) async fn yield_to_kubelets(&self, namespace: &str) {
+        let config = self.view.get();
+        let Some(schema) = config.schemas.iter().find(|schema| schema.name == KUBELET_SCHEMA) else { return };
+
+        let flow = BuildHasherDefault::<DefaultHasher>::new().hash_one(namespace);
+        self.nodes.delay_bulk_write(flow, &schema.level).await;
     }
 
     /// Waits for the seats that a request needs. A Lease renewal may get a spare seat instead.

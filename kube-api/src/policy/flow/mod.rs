@@ -9,7 +9,8 @@
 //! writes to stored objects. All three are pure, and [`driver`] runs them.
 //!
 //! Unlike upstream, a write holds no extra seats for notifying watchers, because that costs almost nothing here.
-//! Also unlike upstream, [`nodes`] puts the Lease renewals of kubelets before their lists and watches.
+//! Also unlike upstream, [`nodes`] puts the Lease renewals of kubelets before their lists and watches, and their
+//! writes before the bindings and deletions that would cause more.
 
 mod borrow;
 mod defaults;
@@ -29,6 +30,7 @@ mod seat;
 mod tests;
 
 pub(crate) use driver::FlowController;
+pub(crate) use nodes::causes_kubelet_writes;
 pub(crate) use plan::{CompiledFlowConfig, CompiledFlowSchema};
 pub(crate) use seat::SeatGuard;
 

@@ -3,6 +3,10 @@
 //! Fair queuing does not help here: thousands of equal flows fill every queue, and Lease renewals are then
 //! rejected like everything else. So renewals get spare seats, and lists and watches wait outside the queues
 //! until their priority level has room.
+//!
+//! The kubelets also all write at once when the pods of a DaemonSet are bound or deleted faster than their status can
+//! be stored. Upstream avoids that with client rate limits and a serial `deletecollection`. Here such writes run at
+//! full speed until the kubelets' requests are queued.
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
@@ -25,6 +29,8 @@ const SPARE_LEASE_SEATS: usize = 512;
 const URGENT_LEASE_RENEWALS: usize = 64;
 /// The default FlowSchema of node Leases. Renewals that an administrator classifies otherwise get no spare seats.
 const LEASE_SCHEMA: &str = "system-node-high";
+/// The default FlowSchema of the kubelets' requests for pods and Events.
+pub(super) const KUBELET_SCHEMA: &str = "system-nodes";
 /// The number of lists and watches that start per round of the run queue.
 const READS_PER_ROUND: usize = 32;
 /// The number of lanes of a [`BacklogGate`].
@@ -66,6 +72,12 @@ impl NodeRequest {
     }
 }
 
+/// Whether a request binds or deletes a pod, which its kubelet answers with several writes.
+pub(crate) fn causes_kubelet_writes(info: &RequestInfo) -> bool {
+    let is_pod = info.group.is_empty() && info.resource == "pods";
+    is_pod && (info.verb == Verb::Delete || info.subresource == "binding")
+}
+
 /// Returns how long a node's request may wait in the [`NodeRequestPacer`] before it is rejected.
 ///
 /// A watch has no request timeout to meet. Rejecting it costs about as much as starting it, and the kubelet retries
@@ -82,6 +94,7 @@ pub(super) struct NodeRequestPacer {
     pod_resyncs: BacklogGate,
     resyncs: BacklogGate,
     reads: BacklogGate,
+    bulk_writes: BacklogGate,
     turnstile: Turnstile,
 }
 
@@ -97,6 +110,8 @@ impl NodeRequestPacer {
             ),
             resyncs: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=20 * POLL_INTERVAL),
             reads: BacklogGate::new(|level| level.backlog() <= 128, Duration::ZERO..=POLL_INTERVAL),
+            // At least 50 pass per second, which is the rate limit of upstream's scheduler.
+            bulk_writes: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=10 * POLL_INTERVAL),
             turnstile: Turnstile::new(READS_PER_ROUND),
         }
     }
@@ -133,6 +148,11 @@ impl NodeRequestPacer {
         };
         self.turnstile.pass_deferring(|| self.has_urgent_renewals()).await;
         gate.pass(flow, level).await;
+    }
+
+    /// Delays a write of the flow with this hash while requests are queued in the kubelets' priority level.
+    pub(super) async fn delay_bulk_write(&self, flow: u64, kubelet_level: &PriorityLevel) {
+        self.bulk_writes.pass(flow, kubelet_level).await;
     }
 
     fn has_urgent_renewals(&self) -> bool {

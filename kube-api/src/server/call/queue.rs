@@ -1,4 +1,4 @@
-//! The flow control filter: max-in-flight limits or APF. In-process callers never wait, and neither do
+//! The flow control filter: max-in-flight limits or APF. In-process callers take no seat, and neither do
 //! long-running requests, except for the start of a watch.
 
 use kube_api_http::request::Verb;
@@ -7,6 +7,7 @@ use kube_api_schema::error::Result;
 use tokio::time::Instant;
 
 use super::{ApiServerState, IncomingRequest};
+use crate::policy::flow::causes_kubelet_writes;
 use crate::server::inflight;
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
@@ -15,8 +16,12 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
     let info = info.as_ref().map_err(Clone::clone)?;
     record.request_info = Some(info.clone());
 
+    let is_in_process = parts.extensions.get::<InProcessUser>().is_some();
     match &server.flow {
-        _ if parts.extensions.get::<InProcessUser>().is_some() => {}
+        Some(flow) if is_in_process && causes_kubelet_writes(info) => {
+            flow.yield_to_kubelets(&info.namespace).await;
+        }
+        _ if is_in_process => {}
         None => permits.0 = server.in_flight.admit(user, info)?,
         Some(_) if info.verb != Verb::Watch && inflight::is_long_running(info) => {}
         Some(flow) => {
