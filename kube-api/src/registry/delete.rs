@@ -113,7 +113,7 @@ impl Registry {
     }
 
     /// Deletes all objects that the list options select, and returns them as a list. With `flow`, each deletion
-    /// gives way to queued requests of kubelets.
+    /// yields to kubelets. That holds for every kind, since a namespace's Events far outnumber its pods.
     pub(crate) async fn delete_collection(
         &self,
         subject: &ResourceRequestContext,

@@ -152,7 +152,8 @@ async fn apf_queues_request_until_seat_is_free() {
     drop(watch);
 }
 
-/// Creates, binds and deletes pods in-process, and returns the milliseconds of each step.
+/// Returns the milliseconds of four in-process steps: creating three pods, binding one, deleting it, and deleting the
+/// other two as a collection.
 async fn pod_step_millis(admin: &AdminFixture) -> Vec<u128> {
     let mut instants = vec![Instant::now()];
     for name in ["a", "b", "c"] {

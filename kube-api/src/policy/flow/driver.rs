@@ -89,7 +89,7 @@ impl FlowController {
         self.view.get().matching_schema(user, info).cloned()
     }
 
-    /// Delays a write that holds no seat of its own while the kubelets' requests are queued. Namespaces take turns.
+    /// Delays one of many writes that take no seats, if requests of kubelets are queued. Namespaces take turns.
     pub(crate) async fn yield_to_kubelets(&self, namespace: &str) {
         let config = self.view.get();
         let Some(schema) = config.schemas.iter().find(|schema| schema.name == KUBELET_SCHEMA) else { return };

@@ -9,8 +9,8 @@
 //! writes to stored objects. All three are pure, and [`driver`] runs them.
 //!
 //! Unlike upstream, a write holds no extra seats for notifying watchers, because that costs almost nothing here.
-//! Also unlike upstream, [`nodes`] puts the Lease renewals of kubelets before their lists and watches, and their
-//! writes before the bindings and deletions that would cause more.
+//! Also unlike upstream, [`nodes`] puts the Lease renewals of kubelets before their lists and watches, and slows
+//! bindings and deletions while the kubelets' requests are queued.
 
 mod borrow;
 mod defaults;

@@ -5,8 +5,8 @@
 //! until their priority level has room.
 //!
 //! The kubelets also all write at once when the pods of a DaemonSet are bound or deleted faster than their status can
-//! be stored. Upstream avoids that with client rate limits and a serial `deletecollection`. Here such writes run at
-//! full speed until the kubelets' requests are queued.
+//! be stored. Upstream avoids that with client rate limits and a serial `deletecollection`. Here bindings and
+//! deletions run at full speed until the kubelets' requests are queued.
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
@@ -72,7 +72,8 @@ impl NodeRequest {
     }
 }
 
-/// Whether a request binds or deletes a pod, which its kubelet answers with several writes.
+/// Whether a request binds or deletes a pod, which its kubelet answers with several writes. Evictions are left
+/// out, since no controller sends them in bulk.
 pub(crate) fn causes_kubelet_writes(info: &RequestInfo) -> bool {
     let is_pod = info.group.is_empty() && info.resource == "pods";
     is_pod && (info.verb == Verb::Delete || info.subresource == "binding")
