@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::{BodyExt, Full};
+use http_body::Frame;
+use http_body_util::{BodyExt, Full, StreamBody};
 use kube_api::serve::ClientCertificate;
 use kube_api::{ApiServer, Body, Config, User};
 use kube_store::MemoryStore;
@@ -29,19 +30,24 @@ async fn server(store: &Arc<MemoryStore>, seats: usize) -> AdminFixture {
 
 /// Sends a GET as an external client with the kube-proxy certificate.
 async fn external_get(admin: &AdminFixture, target: &str) -> Response<Body> {
-    let proxy = ClientCertificate { common_name: "system:kube-proxy".to_owned(), organizations: Vec::new() };
-    get_as(admin, proxy, target).await
-}
-
-async fn kubelet_get(admin: &AdminFixture, target: &str) -> Response<Body> {
-    let organizations = vec!["system:nodes".to_owned()];
-    get_as(admin, ClientCertificate { common_name: "system:node:a".to_owned(), organizations }, target).await
-}
-
-async fn get_as(admin: &AdminFixture, certificate: ClientCertificate, target: &str) -> Response<Body> {
     let mut request = Request::get(target).body(Full::<Bytes>::default()).unwrap();
-    request.extensions_mut().insert(certificate);
+    let proxy = ClientCertificate { common_name: "system:kube-proxy".to_owned(), organizations: Vec::new() };
+    request.extensions_mut().insert(proxy);
     admin.server.clone().oneshot(request).await.unwrap()
+}
+
+/// Sends a kubelet's request whose body never arrives, so that it keeps its seat or its place in the queue.
+async fn stalled_kubelet_request(admin: &AdminFixture) -> impl Sized {
+    let body = StreamBody::new(futures::stream::pending::<std::io::Result<Frame<Bytes>>>());
+    let mut request = Request::post("/apis/authentication.k8s.io/v1/selfsubjectreviews").body(body).unwrap();
+    let organizations = vec!["system:nodes".to_owned()];
+    request
+        .extensions_mut()
+        .insert(ClientCertificate { common_name: "system:node:a".to_owned(), organizations });
+
+    let mut response = Box::pin(admin.server.clone().oneshot(request));
+    assert!(futures::poll!(response.as_mut()).is_pending());
+    response
 }
 
 fn flow_schema(level: &str) -> Value {
@@ -180,11 +186,11 @@ async fn apf_delays_bindings_and_deletions_while_kubelets_are_queued() {
     let account = json!({"metadata": {"name": "default"}});
     admin.post("/api/v1/namespaces/default/serviceaccounts", account).await.ok();
 
-    let _seat = kubelet_get(&admin, SERVICES).await;
+    let _seat = stalled_kubelet_request(&admin).await;
     assert_eq!(pod_step_millis(&admin).await, [0; 4]);
 
-    let mut queued = Box::pin(kubelet_get(&admin, "/api/v1/namespaces/default/services/kubernetes"));
-    assert!(futures::poll!(queued.as_mut()).is_pending());
+    // The priority level may have borrowed the one seat of each other level.
+    let _queued = futures::future::join_all((0..10).map(|_| stalled_kubelet_request(&admin))).await;
     assert_eq!(pod_step_millis(&admin).await, [0, 20, 20, 40]);
 }
 
