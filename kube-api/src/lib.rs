@@ -51,8 +51,9 @@
 //! - Admission control: quotas, limit ranges, the Pod Security Standards, webhooks and admission policies
 //!   ([`admission::AdmissionConfig`]), and custom plugins ([`Builder::admission`], [`Builder::admission_before`]).
 //!
-//! The repository's manual lists the limits (`examples/docs/limits.md`) and the differences from upstream
-//! (`examples/docs/differences.md`). [`Config`] and [`serve::ServeConfig`] bound requests and connections.
+//! The repository's manual lists the limits (`examples/docs/reference/limits.md`) and the differences from
+//! upstream (`examples/docs/reference/differences.md`). [`Config`] and [`serve::ServeConfig`] bound requests
+//! and connections.
 //!
 //! # Extending it
 //! Each of these traits has an example. The `testing` feature adds the `testing` module, for their implementers.

@@ -48,8 +48,8 @@
 //! # }
 //! ```
 //!
-//! The manual describes what pods can use, and the limits: `nodes.md`, `node-resources.md` and `storage.md` in
-//! the repository's `examples/docs`.
+//! The repository's manual describes what pods can use, and the limits (`examples/docs/workloads/nodes.md` and
+//! `examples/docs/workloads/storage.md`).
 //!
 //! # Features
 //! - `embedded` (default): the embedded container runtime, with its image store and pod network.

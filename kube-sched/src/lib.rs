@@ -49,7 +49,7 @@
 //! # Plugins
 //! The default profile has the features that Kubernetes v1.37 enables by default. Those that need an API field have
 //! no effect if the server drops the field; the others [follow the server's version](Snapshot::set_minor_version).
-//! The repository's manual lists the differences from upstream (`examples/docs/differences.md`).
+//! The repository's manual lists the differences from upstream (`examples/docs/reference/differences.md`).
 //!
 //! To write a plugin, start at [`framework::Plugin`]. Each extension point has an example.
 //!

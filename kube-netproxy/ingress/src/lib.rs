@@ -22,8 +22,8 @@
 //! # }
 //! ```
 //!
-//! The manual describes routing, host ownership, annotations and the limits: `ingress.md` in the repository's
-//! `examples/docs`.
+//! The repository's manual describes routing, host ownership, annotations and the limits
+//! (`examples/docs/workloads/ingress.md`).
 //!
 //! # Access control
 //! The proxy implements ingress-nginx's common annotations. One that restricts access is either enforced, or the

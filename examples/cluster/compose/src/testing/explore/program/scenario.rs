@@ -40,7 +40,7 @@ const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 /// - waitReady: database/db
 /// ```
 ///
-/// The manual's page on `cluster explore` lists all keys.
+/// The manual's page "Exploring operators" lists all keys.
 #[derive(Debug)]
 pub struct Scenario {
     pub(super) setup: Vec<Value>,
