@@ -16,9 +16,9 @@ SOURCE = Path(__file__).with_name("intended.toml")
 PAGE = Path(__file__).parents[2] / "docs" / "differences.md"
 INTRODUCTION = """# Differences from upstream
 
-Generated from [intended.toml](../tests/differential/intended.toml). The [differential tests](../tests/differential/README.md) compare
+Generated from [intended.toml](../../tests/differential/intended.toml). The [differential tests](../../tests/differential/README.md) compare
 these components with stock 1.34. [Limits](limits.md) has the details of refused requests, and
-[Stock defaults](takeover.md#stock-defaults) those of absent flags.
+[Stock defaults](../operating/migrating.md#stock-defaults) those of absent flags.
 """
 COMPONENTS = {
     "api-server": "API server",
