@@ -13,31 +13,40 @@ from pathlib import Path
 from .values import Object
 
 SOURCE = Path(__file__).with_name("intended.toml")
-PAGE = Path(__file__).parents[2] / "docs" / "differences.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "differences.md"
 INTRODUCTION = """# Differences from upstream
 
-Generated from [intended.toml](../../tests/differential/intended.toml). The [differential tests](../../tests/differential/README.md) compare
-these components with stock 1.34. [Limits](limits.md) has the details of refused requests, and
-[Stock defaults](../operating/migrating.md#stock-defaults) those of absent flags.
+This page lists where a cluster deliberately behaves differently from upstream Kubernetes. The differences that you are most likely to
+meet come first, also within each section. Other pages have the [limits on requests](limits.md), the
+[missing features](versions.md#missing-features) and the [defaults of flags](../operating/migrating.md#stock-defaults).
+
+The [differential tests](../../tests/differential/README.md) compare with Kubernetes 1.34, so a later version may have fixed a fault that is
+named here. The page is generated from [intended.toml](../../tests/differential/intended.toml), which also has the cosmetic differences.
+
 """
-COMPONENTS = {
-    "api-server": "API server",
-    "controllers": "Controllers",
-    "scheduler": "Scheduler",
-    "kubelet": "Kubelet",
-    "embedded-runtime": "Embedded runtime",
-    "flags": "Flags",
+# The page's sections in order, by their tables in intended.toml.
+SECTIONS = {
+    "pods": "Pods and containers",
+    "security": "Security",
+    "volumes": "Volumes",
+    "messages": "Messages, events and status",
+    "workloads": "Workloads and scheduling",
+    "deletion": "Deletion",
+    "requests": "API requests",
+    "apply": "Server-side apply",
+    "extensions": "Admission and custom resources",
+    "later-versions": "Upstream's changes since 1.34",
 }
+OMITTED_SECTIONS = ("cosmetic", "not-compared")
 
 
 @dataclass(frozen=True)
 class IntendedDifference:
-    component: str
+    section: str
     areas: list[str]
     summary: str
     reason: str
     patterns: Sequence[Sequence[str]] = ()
-    version_change: bool = False
 
 
 @cache
@@ -47,7 +56,7 @@ def load_tables() -> Object:
 
 def load_intended() -> list[IntendedDifference]:
     tables = {key: entries for key, entries in load_tables().items() if key != "fragments"}
-    return [IntendedDifference(COMPONENTS[key], **entry) for key, entries in tables.items() for entry in entries]
+    return [IntendedDifference(key, **entry) for key, entries in tables.items() for entry in entries]
 
 
 @cache
@@ -68,7 +77,7 @@ def expand_fragments(regex: str) -> str:
 
 
 def render_section(title: str, entries: Iterable[IntendedDifference]) -> str:
-    lines = ["", f"## {title}", "", "| difference | reason |", "|---|---|"]
+    lines = ["", f"## {title}", "", "| here | upstream, and why this differs |", "|---|---|"]
     for entry in entries:
         cells = (" ".join(cell.split()).replace("|", r"\|") for cell in (entry.summary, entry.reason))
         lines.append(f"| {' | '.join(cells)} |")
@@ -76,17 +85,24 @@ def render_section(title: str, entries: Iterable[IntendedDifference]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def render_link(title: str) -> str:
+    anchor = re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
+    return f"- [{title}](#{anchor})\n"
+
+
+def render_page(entries: Sequence[IntendedDifference]) -> str:
+    page = INTRODUCTION + "".join(map(render_link, SECTIONS.values()))
+    for section, title in SECTIONS.items():
+        page += render_section(title, (entry for entry in entries if entry.section == section))
+
+    return page
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="fail if the page is out of date")
 
-    entries = [entry for entry in load_intended() if not entry.summary.startswith("Not compared:")]
-    page = INTRODUCTION
-    for title in COMPONENTS.values():
-        page += render_section(title, (each for each in entries if each.component == title and not each.version_change))
-
-    page += render_section("Upstream's changes from 1.34 to 1.36", (each for each in entries if each.version_change))
-
+    page = render_page(load_intended())
     if not parser.parse_args().check:
         PAGE.write_text(page)
     elif PAGE.read_text() != page:

@@ -1,4 +1,4 @@
-"""Checks that each pattern of intended.toml accepts a real difference, and hides no nearby wrong result."""
+"""Checks that each pattern of intended.toml accepts a real difference, and hides no nearby wrong result. Also checks its page."""
 
 import re
 import tomllib
@@ -6,11 +6,12 @@ import unittest
 from dataclasses import replace
 from fnmatch import fnmatch
 from http import HTTPStatus
+from itertools import groupby
 from pathlib import Path
 
 from differential.area import all_areas
 from differential.compare import Difference
-from differential.intended import compile_pattern, intended_patterns, load_intended
+from differential.intended import OMITTED_SECTIONS, SECTIONS, compile_pattern, intended_patterns, load_intended, render_page
 
 TABLES = tomllib.loads(Path(__file__).with_name("intended_examples.toml").read_text())
 EXAMPLES = [(area, example) for area, examples in TABLES.items() for example in examples]
@@ -77,3 +78,16 @@ class IntendedPatterns(unittest.TestCase):
         globs = {glob for entry in load_intended() for glob in entry.areas} | set(TABLES)
 
         self.assertEqual([glob for glob in globs if not any(fnmatch(area, glob) for area in all_areas())], [])
+
+
+class ManualPage(unittest.TestCase):
+    def test_tables_are_the_sections_in_order(self):
+        tables = [section for section, _ in groupby(entry.section for entry in load_intended())]
+
+        self.assertEqual(tables, [*SECTIONS, *OMITTED_SECTIONS])
+
+    def test_page_has_all_entries_except_those_of_omitted_sections(self):
+        page = render_page(load_intended())
+        missing = [entry for entry in load_intended() if entry.summary not in page]
+
+        self.assertEqual(missing, [entry for entry in load_intended() if entry.section in OMITTED_SECTIONS])
