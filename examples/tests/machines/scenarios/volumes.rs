@@ -1,4 +1,4 @@
-//! Follows `docs/volume-backup.md` with a PostgreSQL that has a volume of each built-in StorageClass.
+//! Follows `docs/workloads/storage.md` with a PostgreSQL that has a volume of each built-in StorageClass.
 
 use std::fs;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::network::Network;
 use crate::page;
 use crate::shell::{Output, assert_refused, ensure, eventually, progress, shell};
 
-const GUIDE: &str = include_str!("../../../docs/volume-backup.md");
+const GUIDE: &str = include_str!("../../../docs/workloads/storage.md");
 const FLAGS: &str = "--no-demo --eviction-hard 'nodefs.available<20Mi' --image-gc-high-threshold 100";
 const CHECKSUM: &str = "select count(*), md5(string_agg(value, ',' order by id)) from items";
 
@@ -111,8 +111,7 @@ fn fill_and_back_up(one: &Machine) -> String {
     let rows = query(one, CHECKSUM);
     assert!(rows.starts_with("20000|"), "{rows}");
 
-    run(one, &guide("Create the repository").concat()).unwrap();
-    let output = run(one, &guide("Back up").concat()).unwrap();
+    let output = run(one, &guide("Backing up volumes").concat()).unwrap();
     assert_lists_volumes(&output, "one/data/volumes");
 
     query(one, "delete from items");
@@ -120,7 +119,7 @@ fn fill_and_back_up(one: &Machine) -> String {
 }
 
 fn restore(two: &Machine) {
-    let [cluster, data, move_volumes] = guide("Restore on a new machine").try_into().unwrap();
+    let [cluster, data, move_volumes] = guide("Restoring volumes on a new machine").try_into().unwrap();
     assert_lists_volumes(&run(two, cluster).unwrap(), "one/data/volumes");
     run(two, &format!("OLD=one VOLUMES=$PWD/disk\n{data}")).unwrap();
 
@@ -137,10 +136,10 @@ fn move_to_worker(two: &Machine, worker: &Machine) {
     start(worker, join.trim());
     eventually(|| run(two, "kubectl get --raw /api/v1/nodes/worker/proxy/healthz"));
 
-    let (stop_and_back_up, scale_up) = guide("Back up")[1].trim().rsplit_once('\n').unwrap();
+    let (stop_and_back_up, scale_up) = guide("Backing up volumes")[2].trim().rsplit_once('\n').unwrap();
     run(two, &format!("VOLUMES=$PWD/disk\n{stop_and_back_up}")).unwrap();
 
-    let [copy, move_volume] = guide("Move a volume").try_into().unwrap();
+    let [copy, move_volume] = guide("Moving a volume").try_into().unwrap();
     for name in entries(two, "disk") {
         let move_volume = format!("PV={name} NODE=worker\n{move_volume}");
         assert_refused(run(two, &move_volume), "does not exist");
