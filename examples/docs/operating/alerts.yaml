@@ -1,4 +1,4 @@
-# Prometheus rules for the metrics that each machine serves at --maintenance-metrics-address. See operations.md.
+# Prometheus rules for the metrics that each machine serves at --maintenance-metrics-address. See monitoring.md.
 groups:
 - name: cluster-machine
   rules:
