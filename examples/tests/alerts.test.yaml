@@ -1,5 +1,5 @@
 # Run by `promtool test rules`. In each test, the instance `bad` has the fault, and the others have none.
-rule_files: [../docs/alerts.yaml]
+rule_files: [../docs/operating/alerts.yaml]
 evaluation_interval: 1m
 tests:
 - name: a machine is down

@@ -7,7 +7,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGES: [&str; 2] = ["../docs/tutorial-operator.md", "../docs/tutorial-platform.md"];
+const PAGES: [&str; 2] = ["../docs/tutorials/operator.md", "../docs/tutorials/platform.md"];
 /// The files that this crate includes. Code in any other would go untested.
 const FILES: [&str; 3] = ["src/lib.rs", "tests/operator.rs", "src/main.rs"];
 

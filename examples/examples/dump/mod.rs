@@ -1,4 +1,4 @@
-//! Reads a cluster dump, as printed by `kubectl get -o yaml` or `-o json`. The manual's `plan.md` lists the kinds.
+//! Reads a cluster dump, as printed by `kubectl get -o yaml` or `-o json`. `docs/operating/capacity.md` lists the kinds.
 
 use std::io::Read;
 use std::path::Path;

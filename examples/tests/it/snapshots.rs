@@ -61,7 +61,7 @@ fn help_output_matches_snapshots() {
 #[test]
 fn flag_reference_matches_command_line() {
     assert_snapshot(
-        "docs/flags.md",
+        "docs/reference/flags.md",
         &flag_reference::render(&kube_cluster::cli::cluster::Command::command()),
     );
 }

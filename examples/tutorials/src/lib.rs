@@ -1,3 +1,3 @@
-//! The operator of `tutorial-operator.md`.
+//! The operator of `docs/tutorials/operator.md`.
 
 include!(concat!(env!("OUT_DIR"), "/src-lib.rs"));

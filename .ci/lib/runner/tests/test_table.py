@@ -53,7 +53,7 @@ class RepositoryTest(unittest.TestCase):
 
     def test_scenario_lists_the_pages_that_it_executes(self):
         pages = {(name, page) for name, part in self.table.items() for page in self.executed_pages(part.command)}
-        self.assertLessEqual({("platform", "README.md"), ("volumes", "volume-backup.md")}, pages)
+        self.assertLessEqual({("platform", "kubectl.md"), ("volumes", "storage.md")}, pages)
 
         for name, page in pages:
             with self.subTest(name):
@@ -64,4 +64,4 @@ class RepositoryTest(unittest.TestCase):
         paths += [path for path in MACHINE_SCENARIOS.glob("*.rs") if command == f"on_machines {path.stem}"]
 
         code = "".join(re.sub(r"(?m)^\s*(#|//).*", "", Path(path).read_text()) for path in paths)
-        return re.findall(r"[\w-]+\.md\b", code.replace("lib/tour", "README.md"))
+        return re.findall(r"[\w-]+\.md\b", code.replace("lib/tour", "kubectl.md"))

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/tutorial-app.md` and `docs/tutorial-machines.md` unchanged, and checks the
+//! Runs the commands of `docs/tutorials/app.md` and `docs/tutorials/machines.md` unchanged, and checks the
 //! output that they show.
 
 use std::fs;
@@ -12,7 +12,7 @@ use crate::network::{CONTROL_PLANES, Network, address};
 use crate::page;
 use crate::shell::{eventually, progress};
 
-const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
+const TUTORIALS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/tutorials");
 const LOGIN_ENV: &str = "env -i HOME=/run/home PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const END_OF_STEP: &str = "--- end of step ---";
 
@@ -74,7 +74,7 @@ fn ordinary_user_serves_own_application_with_tls() {
     laptop.run(&format!("{PREPARE_PATHS}{PREPARE_USER}cp {BINARY} bin/")).unwrap();
 
     let as_user = "setpriv --reuid ann --regid 59000 --clear-groups env XDG_RUNTIME_DIR=/run/user/59000 bash";
-    follow(&laptop, "tutorial-app.md", as_user);
+    follow(&laptop, "app.md", as_user);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn three_machines_are_backed_up_and_upgraded() {
 
     // With one more byte the binary is another image, so the upgrade also replaces the static pods.
     machines[0].run(&format!("cd home; cp {BINARY} .; cp cluster cluster-new; echo >>cluster-new")).unwrap();
-    follow(&machines[0], "tutorial-machines.md", "bash");
+    follow(&machines[0], "machines.md", "bash");
 
     for machine in &machines {
         machine.run("cmp home/cluster-new /proc/$(systemctl show -P MainPID cluster)/exe").unwrap();
@@ -111,7 +111,7 @@ fn boot_server(network: &Arc<Network>, name: &'static str) -> Machine {
 
 /// Feeds the whole page to one shell, as a paste does: without pauses, and on the commands' standard input.
 fn follow(machine: &Machine, file: &str, shell: &str) {
-    let markdown = fs::read_to_string(format!("{DOCS}/{file}")).unwrap();
+    let markdown = fs::read_to_string(format!("{TUTORIALS}/{file}")).unwrap();
     let steps = page::steps(&markdown);
     assert!(!steps.is_empty(), "{file} has no commands");
 

@@ -1,4 +1,4 @@
-//! Runs the tests of `tutorial-operator.md` and `tutorial-platform.md`.
+//! Runs the tests of `docs/tutorials/operator.md` and `docs/tutorials/platform.md`.
 
 mod operator {
     include!(concat!(env!("OUT_DIR"), "/tests-operator.rs"));
