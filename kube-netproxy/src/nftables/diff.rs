@@ -247,11 +247,11 @@ impl ServiceTable {
         let after = new.as_ref().map(|installed| installed.entries(&key)).unwrap_or_default();
         for entry in before.iter().filter(|entry| after.binary_search(entry).is_err()) {
             entry.chain().into_iter().for_each(|chain| self.release_chain(chain));
-            plan.removed(entry.map()).push(|out| entry.encode(&key, 0, false, out));
+            plan.removed(entry.map(&key)).push(|out| entry.encode(&key, 0, false, out));
         }
         for entry in after.iter().filter(|entry| before.binary_search(entry).is_err()) {
             let chain = entry.chain().map_or(0, |chain| self.acquire_chain(chain, plan));
-            plan.added(entry.map()).push(|out| entry.encode(&key, chain, true, out));
+            plan.added(entry.map(&key)).push(|out| entry.encode(&key, chain, true, out));
         }
         if let Some(new) = new {
             self.frontends.insert(key, new);

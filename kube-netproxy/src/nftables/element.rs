@@ -35,7 +35,7 @@ pub(super) enum MapElement {
 }
 
 impl MapElement {
-    pub(super) fn map(&self) -> &'static str {
+    pub(super) fn map(&self, frontend: &FrontendKey) -> &'static str {
         match self {
             Self::Service(_) => map::SERVICES,
             Self::Internal(_) => map::INSIDE,
@@ -43,7 +43,7 @@ impl MapElement {
             Self::Endpoint(..) => map::ENDPOINTS,
             Self::Member(..) => map::MEMBERS,
             Self::Restricted => map::GUARDED,
-            Self::Source(_) => map::SOURCES,
+            Self::Source(_) => map::sources(frontend.protocol),
         }
     }
 
@@ -93,11 +93,19 @@ impl MapElement {
             }
             Self::Restricted => encode_data(element, 1, key(&[]).as_slice()),
             Self::Source(range) => {
-                encode_data(element, 1, key(&address_bytes(range.network())).as_slice());
-                encode_data(element, RANGE_END, key(&address_bytes(range.broadcast())).as_slice());
+                encode_data(element, 1, source_key(frontend, range.network()).as_slice());
+                encode_data(element, RANGE_END, source_key(frontend, range.broadcast()).as_slice());
             }
         });
     }
+}
+
+fn source_key(frontend: &FrontendKey, source: std::net::IpAddr) -> RegisterBytes {
+    let mut bytes = RegisterBytes::default();
+    bytes.push(&address_bytes(frontend.destination.address()));
+    bytes.push(&frontend.port.to_be_bytes());
+    bytes.push(&address_bytes(source));
+    bytes
 }
 
 /// The attribute for the end of a key range (`NFTA_SET_ELEM_KEY_END`).

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use super::expr::{AddressField, Expr, Register, Verdict, lookup_number};
 use super::map;
 use super::object::{BaseChainHook, MapSpec, hooks};
-use crate::{Config, Family};
+use crate::{Config, Family, Protocol};
 
 /// `RTN_LOCAL`: the address belongs to this host.
 const RTN_LOCAL: u32 = 2;
@@ -99,6 +99,7 @@ impl TableLayout {
             plain("refuse", self.reject_rules()),
             plain("origin", self.origin_rules(false)),
             plain("origin-node", self.origin_rules(true)),
+            plain("restrict", map::PROTOCOLS.map(|protocol| self.source_range_rule(protocol)).into()),
             plain("dispatch", self.dispatch_rules()),
             plain("stray", self.unmatched_rules()),
             hooked("prerouting", hooks::PREROUTING, jump("dispatch")),
@@ -154,7 +155,11 @@ impl TableLayout {
             rule.extend(self.goto_service_chain(map::SERVICES, map::CHAINS));
             rule
         };
-        let mut rules = vec![self.source_range_rule(), finish(vec![], false)];
+        let mut restrict = self.service_key(false);
+        restrict.push(Expr::InSet(self.registers().address, map::GUARDED));
+        restrict.push(Expr::Verdict(Verdict::Jump("restrict".to_owned())));
+
+        let mut rules = vec![restrict, finish(vec![], false)];
         let mut local = match_address_type(RTN_LOCAL, AddressField::Destination);
         let loopback = match self.family {
             Family::V4 => IpNet::new_assert(Ipv4Addr::LOCALHOST.into(), 8),
@@ -169,15 +174,17 @@ impl TableLayout {
     }
 
     /// Builds the rule that drops traffic to a restricted address from outside its `loadBalancerSourceRanges`.
-    fn source_range_rule(&self) -> Vec<Expr> {
-        let registers = self.registers();
-        let mut rule = self.service_key(false);
-        rule.push(Expr::InSet(registers.address, map::GUARDED));
-        rule.extend(self.service_key(false));
-        rule.push(Expr::Address(registers.slot, self.family, AddressField::Source));
-        rule.push(Expr::NotInSet(registers.address, map::SOURCES));
-        rule.push(Expr::Verdict(Verdict::Drop));
-        rule
+    fn source_range_rule(&self, protocol: Protocol) -> Vec<Expr> {
+        let width = self.registers().width;
+        vec![
+            Expr::Protocol(0),
+            Expr::Equal(0, vec![protocol.number()]),
+            Expr::Address(0, self.family, AddressField::Destination),
+            Expr::Port(width),
+            Expr::Address(width + 1, self.family, AddressField::Source),
+            Expr::NotInSet(0, map::sources(protocol)),
+            Expr::Verdict(Verdict::Drop),
+        ]
     }
 
     /// Builds the rules for `externalTrafficPolicy: Local`: traffic from pods and from this node may use any

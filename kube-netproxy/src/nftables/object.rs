@@ -139,7 +139,11 @@ impl<'a> MapSpec<'a> {
         let service: &[KeyField] = &[Address, Protocol, Port];
         let map =
             |name, key, data| Self { name, family, key, data, limit: None, size: None, is_interval: false };
-        vec![
+        let sources = |protocol| Self {
+            is_interval: true,
+            ..map(map::sources(protocol), &[Address, Port, Address], MapValueType::None)
+        };
+        let mut maps = vec![
             map(map::CHAINS, &[Slot], MapValueType::Verdict),
             map(map::TARGETS, &[Slot], MapValueType::Verdict),
             map(map::SERVICES, service, MapValueType::Number),
@@ -151,14 +155,12 @@ impl<'a> MapSpec<'a> {
             map(map::ADDRESSES, &[Address], MapValueType::None),
             map(map::GUARDED, service, MapValueType::None),
             Self {
-                is_interval: true,
-                ..map(map::SOURCES, &[Address, Protocol, Port, Address], MapValueType::None)
-            },
-            Self {
                 limit: Some(limit),
                 ..map(map::AFFINITY, &[Address, Address, Protocol, Port], MapValueType::Number)
             },
-        ]
+        ];
+        maps.extend(map::PROTOCOLS.map(sources));
+        maps
     }
 
     pub(super) fn with_capacity(self, capacity: Option<MapCapacity>) -> Self {

@@ -165,8 +165,41 @@ async fn as_root_load_balancer_source_ranges_block_other_clients() {
     }
     if has_nft() {
         let listed = network.node.sh("nft list ruleset");
-        assert!(listed.contains("192.168.77.7 . tcp . 80 . 10.0.1.0/24"), "{listed}");
+        assert!(listed.contains("192.168.77.7 . 80 . 10.0.1.0/24"), "{listed}");
     }
+}
+
+#[tokio::test]
+async fn as_root_source_ranges_of_a_shared_address_and_port_differ_by_protocol() {
+    let Some(network) = TestNetwork::new(2) else { return };
+    network.serve(8080);
+    let mut compiler = Compiler::new(config());
+    for (protocol, cluster_ip, range) in
+        [("TCP", "10.96.0.10", "10.0.1.0/24"), ("UDP", "10.96.0.11", "10.0.2.0/24")]
+    {
+        let name = protocol.to_lowercase();
+        let mut balancer = service(json!({"type": "LoadBalancer", "clusterIP": cluster_ip,
+            "ports": [{"port": 53, "protocol": protocol}], "loadBalancerSourceRanges": [range]}));
+        let status = json!({"loadBalancer": {"ingress": [{"ip": "192.168.77.7"}]}});
+        balancer.metadata.name = Some(name.clone());
+        balancer.status = serde_json::from_value(status).expect("a status");
+
+        compiler.set_service(balancer);
+        compiler.set_slice(slice_for_service(
+            &name,
+            protocol,
+            8080,
+            json!([{"addresses": [PODS[0]], "nodeName": "here"}]),
+        ));
+    }
+    dataplane(&network.node).apply(compiler.refresh()).await.expect("applied");
+
+    let clients = [&network.pods[0], &network.pods[1]];
+    assert_eq!(clients.map(|client| probe_tcp(client, "192.168.77.7:53").is_ok()), [true, false]);
+    assert_eq!(
+        clients.map(|client| probe_udp(&udp_client(client, "192.168.77.7:53")).is_ok()),
+        [false, true]
+    );
 }
 
 #[tokio::test]

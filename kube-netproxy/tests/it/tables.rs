@@ -121,7 +121,7 @@ fn normalized_family_rules(node: &NetNs, family: &str) -> Vec<String> {
     // Ignore unreferenced chains, which are deleted lazily.
     let chains =
         table_dump.chains.iter().filter(|(name, _)| !is_balancing_chain(name) || used.contains(*name));
-    let sets = ["hairpin", "addresses", "guarded", "sources"];
+    let sets = ["hairpin", "addresses", "guarded", "sources-tcp", "sources-udp", "sources-sctp"];
     let members =
         sets.iter().flat_map(|set| table_dump.elements_of(set).map(move |(key, _)| format!("{set} {key}")));
     let mut lines: Vec<_> = members.collect();
