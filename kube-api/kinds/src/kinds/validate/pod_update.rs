@@ -7,6 +7,12 @@ use serde_json::Value;
 
 use super::{ErrorList, SPEC, each, items, number, scheduling_gates, text};
 
+const IMMUTABLE_SPEC: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
+    `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),\
+    `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
+const MAX_DIFF_LINES: usize = 40;
+const MAX_VALUE_LENGTH: usize = 1000;
+
 pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = ErrorList::default();
     let (Some(new_spec), Some(old_spec)) = (new.get("spec"), old.get("spec")) else { return Vec::new() };
@@ -27,15 +33,39 @@ pub(super) fn pod_update(new: &Value, old: &Value) -> Vec<FieldError> {
     if !items(old_spec, "schedulingGates").is_empty() {
         scheduling_gates::validate_only_narrowed(&mut errors, new_spec, old_spec);
     }
-    if mask_mutable_fields(new_spec, old_spec) != *old_spec {
-        errors.add(FieldError::forbidden(
-            "spec",
-            "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,\
-             `spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),\
-             `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n",
-        ));
+
+    let masked = mask_mutable_fields(new_spec, old_spec);
+    if masked != *old_spec {
+        let mut diff = Vec::new();
+        push_diff(&mut diff, "spec", old_spec, &masked);
+        errors.add(FieldError::forbidden("spec", format!("{IMMUTABLE_SPEC}\n{}", diff.concat())));
     }
     errors.0
+}
+
+/// Adds a line for the old and for the new value of each field that differs. A list of another length is one field.
+fn push_diff(lines: &mut Vec<String>, path: &str, old: &Value, new: &Value) {
+    match (old, new) {
+        _ if old == new || lines.len() >= MAX_DIFF_LINES => {}
+        (Value::Object(old_fields), Value::Object(new_fields)) => {
+            for key in BTreeSet::from_iter(old_fields.keys().chain(new_fields.keys())) {
+                push_diff(lines, &format!("{path}.{key}"), &old[key], &new[key]);
+            }
+        }
+        (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
+            for (index, (old, new)) in old.iter().zip(new).enumerate() {
+                push_diff(lines, &format!("{path}[{index}]"), old, new);
+            }
+        }
+        _ => {
+            let sides = [('-', old), ('+', new)].into_iter().filter(|(_, value)| !value.is_null());
+            lines.extend(
+                sides.map(|(sign, value)| {
+                    format!("{sign} {path}: {:.MAX_VALUE_LENGTH$}\n", value.to_string())
+                }),
+            );
+        }
+    }
 }
 
 fn validate_deadline_update(errors: &mut ErrorList, new_spec: &Value, old_spec: &Value) {

@@ -83,6 +83,9 @@ fn pod_update_allows_only_mutable_fields() {
     assert!(errors[0].starts_with(
         "spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`"
     ));
+    assert!(errors[0].ends_with("negative)\n+ spec.containers[0].command: [\"y\"]\n"), "{errors:?}");
+    let errors = changed(|spec| spec["containers"][0] = json!({"name": "b", "image": "y"}));
+    assert!(errors[0].ends_with(")\n- spec.containers[0].name: \"a\"\n+ spec.containers[0].name: \"b\"\n"));
     let errors = changed(|spec| spec["containers"] = json!([]));
     assert_eq!(errors, ["spec.containers: Forbidden: pod updates may not add or remove containers"]);
 }
