@@ -2,6 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 
 mod cluster;
+mod guide;
+mod host;
 mod lifetime;
 mod machine;
 mod network;

@@ -1,11 +1,14 @@
 //! One module for each part of `.ci/long`.
 
 mod containerd;
+mod developing;
 mod etcd;
 mod kubeadm;
 mod lifetime;
 mod nat;
 mod node_balancers;
+mod operating;
+mod rollback;
 mod rollout;
 mod scrape_targets;
 mod status;
@@ -13,3 +16,4 @@ mod store;
 mod tutorials;
 mod unattended;
 mod volumes;
+mod workloads;

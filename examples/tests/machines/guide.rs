@@ -1,0 +1,111 @@
+//! The `sh` blocks of a page of the manual, each of which a scenario has to run or to excuse.
+
+use std::cell::Cell;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::shell::progress;
+
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
+
+/// Dropping it fails the test if a block was neither taken nor skipped.
+pub(crate) struct Guide {
+    path: &'static str,
+    blocks: Vec<Block>,
+}
+
+struct Block {
+    heading: String,
+    commands: String,
+    is_handled: Cell<bool>,
+}
+
+impl Guide {
+    /// Reads a page, such as `operating/host.md`.
+    pub(crate) fn open(path: &'static str) -> Self {
+        Self { path, blocks: blocks(&fs::read_to_string(format!("{DOCS}/{path}")).unwrap()) }
+    }
+
+    /// Returns the commands of the `number`th block directly below a heading, counted from 1.
+    #[track_caller]
+    pub(crate) fn commands(&self, heading: &str, number: usize) -> &str {
+        progress(&format!("{}: {heading}, block {number}", self.path));
+        self.take(heading, number)
+    }
+
+    /// Excuses a block that another part runs, or that cannot run on these machines.
+    #[track_caller]
+    pub(crate) fn skip(&self, heading: &str, number: usize, reason: &str) {
+        progress(&format!("{}: {heading}, block {number} is not run here: {reason}", self.path));
+        self.take(heading, number);
+    }
+
+    #[track_caller]
+    fn take(&self, heading: &str, number: usize) -> &str {
+        let mut below = self.blocks.iter().filter(|block| block.heading == heading);
+        let Some(block) = below.nth(number - 1) else {
+            panic!("{} has no block {number} below {heading:?}", self.path);
+        };
+
+        block.is_handled.set(true);
+        &block.commands
+    }
+}
+
+impl Drop for Guide {
+    fn drop(&mut self) {
+        let missed = self.blocks.iter().filter(|block| !block.is_handled.get());
+        let headings = Vec::from_iter(missed.map(|block| &block.heading));
+        assert!(headings.is_empty() || std::thread::panicking(), "{}: not run: {headings:?}", self.path);
+    }
+}
+
+fn blocks(markdown: &str) -> Vec<Block> {
+    let mut parts = markdown.split("```");
+    let mut heading = "";
+    let mut blocks = Vec::new();
+
+    while let (Some(prose), Some(code)) = (parts.next(), parts.next()) {
+        let last_heading = prose.lines().rfind(|line| line.starts_with('#'));
+        heading = last_heading.map_or(heading, |line| line.trim_start_matches(['#', ' ']));
+
+        if let Some(commands) = code.strip_prefix("sh\n") {
+            blocks.push(Block {
+                heading: heading.into(),
+                commands: commands.into(),
+                is_handled: false.into(),
+            });
+        }
+    }
+    blocks
+}
+
+/// Returns the files below a directory.
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+#[test]
+#[should_panic(expected = r#"not run: ["B"]"#)]
+fn guide_fails_if_a_block_is_left_over() {
+    let markdown = "# A\n```sh\n# a\n```\n```text\n```\n```sh\nls\n```\n## B\n```sh\ncd\n```\n";
+    let guide = Guide { path: "page.md", blocks: blocks(markdown) };
+
+    assert_eq!(guide.commands("A", 2), "ls\n");
+    guide.skip("A", 1, "it is a comment");
+}
+
+#[test]
+fn every_guide_with_commands_has_a_scenario() {
+    let scenarios = files(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/scenarios")));
+    let source = String::from_iter(scenarios.iter().map(|path| fs::read_to_string(path).unwrap()));
+
+    for folder in ["developing", "operating", "workloads"] {
+        for path in files(&Path::new(DOCS).join(folder)) {
+            let name = path.strip_prefix(DOCS).unwrap().display();
+            let has_commands = fs::read_to_string(&path).is_ok_and(|page| !blocks(&page).is_empty());
+            assert!(!has_commands || source.contains(&format!("Guide::open(\"{name}\")")), "{name}");
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Runs the commands of the pages in `docs/workloads` as they are written.
