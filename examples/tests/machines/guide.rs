@@ -26,6 +26,13 @@ impl Guide {
         Self { path, blocks: blocks(&fs::read_to_string(format!("{DOCS}/{path}")).unwrap()) }
     }
 
+    /// Reads a page whose other blocks are left to another scenario.
+    pub(crate) fn excerpt(path: &'static str) -> Self {
+        let guide = Self::open(path);
+        guide.blocks.iter().for_each(|block| block.is_handled.set(true));
+        guide
+    }
+
     /// Returns the commands of the `number`th block directly below a heading, counted from 1.
     #[track_caller]
     pub(crate) fn commands(&self, heading: &str, number: usize) -> &str {
