@@ -1,0 +1,73 @@
+//! Follows `docs/workloads/nodes.md`.
+
+use serde_json::Value;
+
+use super::node::{BUILD_IMAGE, Node, yaml};
+use crate::guide::Guide;
+
+const PAGE: &str = include_str!("../../../../docs/workloads/nodes.md");
+
+const LIMITED_POD: &str = "apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec: {containers: [{name: web, image: localhost/demo, resources: {limits: {memory: 64Mi}}}]}";
+
+/// Prints the container's limit under either version of cgroups.
+const MEMORY_LIMIT: &str = "kubectl exec web -- cat /sys/fs/cgroup/memory.max ||
+    kubectl exec web -- cat /sys/fs/cgroup/memory/memory.limit_in_bytes";
+
+#[test]
+#[ignore = "takes minutes: .ci/long workloads"]
+fn kubelet_is_configured_and_inspected() {
+    let Some(node) = Node::boot(&["podman", "busybox"]) else { return };
+    let guide = Guide::open("workloads/nodes.md");
+
+    node.start(guide.commands("Kubelet settings", 1));
+    assert_eq!(node.run("kubectl get node one -o 'jsonpath={.status.capacity.pods}'"), "200");
+
+    resize(&node, &guide);
+
+    let summary: Value = serde_json::from_str(&node.run(guide.commands("The kubelet API", 1))).unwrap();
+    assert_eq!(summary["node"]["nodeName"], "one");
+    assert_eq!(summary["pods"][0]["podRef"]["name"], "web");
+
+    node.apply(yaml(PAGE, "GPUs"));
+    node.await_output("kubectl describe pod gpu", "Insufficient nvidia.com/gpu");
+
+    guide.skip("The CRI socket", 1, "neither Debian nor conda-forge has crictl");
+    guide.skip("Huge pages", 1, "it changes the host's kernel; .ci/scenarios/guest-resources has its own");
+    drop(node);
+
+    serve_another_kubelet(&guide);
+}
+
+fn resize(node: &Node, guide: &Guide) {
+    node.apply(LIMITED_POD);
+    node.await_output(MEMORY_LIMIT, &(64 << 20).to_string());
+
+    node.run(&format!("POD=web\n{}", guide.commands("CPUs and memory", 1)));
+    node.await_output(MEMORY_LIMIT, &(96 << 20).to_string());
+    assert_eq!(node.run("kubectl get pod web -o 'jsonpath={..restartCount}'"), "0");
+}
+
+/// The other kubelet is that of a cluster with another data directory.
+fn serve_another_kubelet(guide: &Guide) {
+    let node = Node::boot(&[]).unwrap();
+    node.run(&format!("{BUILD_IMAGE}install -d /var/lib/runtime/images"));
+    node.run("podman save app:dev >/var/lib/runtime/images/app.tar");
+
+    node.spawn("runtime", guide.commands("The runtime under another kubelet", 1));
+    node.await_log("runtime", "cri.sock");
+    node.start("cluster --runtime cri=/var/lib/runtime/cri.sock");
+
+    node.run("kubectl run app --image localhost/app:dev");
+    node.run("kubectl wait pod/app --for condition=Ready --timeout 2m");
+    node.assert_prints("kubectl get pod app -o wide", " 10.244.0.");
+
+    node.stop("cluster");
+    node.stop("runtime");
+    node.run("pgrep -x busybox");
+
+    node.run(guide.commands("The runtime under another kubelet", 2));
+    node.try_run("pgrep -x busybox").unwrap_err();
+}
