@@ -1,1 +1,14 @@
 //! Runs the commands of the pages in `docs/operating` as they are written.
+
+mod backups;
+mod capacity;
+mod cluster;
+mod components;
+mod configuration;
+mod host;
+mod migrating;
+mod monitoring;
+mod security;
+mod server;
+mod troubleshooting;
+mod upgrading;

@@ -1,0 +1,42 @@
+//! Follows `components.md` with the binaries that were built beside `cluster`.
+
+use super::server::{Server, network};
+use crate::cluster::BINARY;
+use crate::guide::Guide;
+
+const READ_RESTORED: &str = "etcdctl --endpoints http://127.0.0.1:3379 get --prefix --keys-only /registry";
+
+#[test]
+#[ignore = "takes minutes: .ci/long operating"]
+fn separate_processes_form_cluster_and_store_is_restored() {
+    let Some(network) = network(&["etcdctl", "curl"]) else { return };
+    let guide = Guide::open("operating/components.md");
+    let one = Server::boot(&network, "one");
+
+    guide.skip("Starting the components", 1, "a long build, which the part `release` makes");
+    one.machine.run(&format!("ln -s $(dirname {BINARY})/{{kube-*,kubelet,cloud-*}} bin/")).unwrap();
+
+    one.start(&format!("{}wait", guide.commands("Starting the components", 2)));
+    assert_each_component_works(&one);
+
+    one.run("kubectl create configmap earlier");
+    one.run(guide.commands("The store", 1));
+    one.machine.spawn(
+        "restored",
+        "bin/kube-store --data-dir home/restored --listen-client-urls http://127.0.0.1:3379",
+    );
+    one.await_output(READ_RESTORED, "default/earlier");
+}
+
+fn assert_each_component_works(one: &Server) {
+    one.await_ready("one");
+    one.run("kubectl get --raw /api/v1/nodes/one/proxy/healthz");
+
+    one.run("kubectl create deployment web --image localhost/web");
+    one.run("kubectl create service loadbalancer web --tcp 80");
+    one.await_output("kubectl get pods -o 'jsonpath={..nodeName}'", "one");
+    one.await_output("kubectl get service web -o 'jsonpath={.status..ip}'", "10.112.0.");
+
+    let through_service = "curl -sS --max-time 5 --cacert /var/lib/kube/pki/ca.crt https://10.96.0.1/readyz";
+    one.await_output(through_service, "ok");
+}
