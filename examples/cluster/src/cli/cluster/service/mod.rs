@@ -59,7 +59,11 @@ impl ServiceCommand {
                 let resets = flags.extract_if(.., |word| word == "--reset-flags").count() > 0 || reset_flags;
                 install(flags, installed.filter(|_| !resets)).await
             }
-            (Self::Uninstall, Some(_)) => uninstall().await,
+            (Self::Uninstall, Some(_)) => {
+                remove_unit().await?;
+                Progress::new().say(&format!("{UNIT_NAME} is removed; {BINARY_PATH} and the state stay"));
+                Ok(())
+            }
             (Self::Uninstall, None) => Err(format!("{UNIT_PATH} does not exist").into()),
         }
     }
@@ -248,20 +252,23 @@ fn write_with_mode(path: &str, text: &str, mode: u32) -> Result<(), Failure> {
     Ok(written.map_err(|error| format!("{path}: {error}"))?)
 }
 
-async fn uninstall() -> Result<(), Failure> {
+async fn remove_unit() -> Result<(), Failure> {
     systemctl(&["disable", "--quiet", "--now", UNIT_NAME]).await?;
     [UNIT_PATH.to_owned(), format!("{UNIT_PATH}.env")]
         .iter()
         .try_for_each(|file| json_file::remove(Path::new(file)))?;
     systemctl(&["daemon-reload"]).await?;
-    Progress::new().say(&format!("{UNIT_NAME} is removed; {BINARY_PATH} and the state stay"));
     Ok(())
 }
 
 /// Removes the systemd unit if it uses the data directory `dir`, whose node has left the cluster.
 pub(super) async fn uninstall_for(dir: &Path) -> Result<(), Failure> {
     let uses_dir = read_installed_unit().ok().flatten().is_some_and(|text| unit::uses_data_dir(&text, dir));
-    if uses_dir && systemd::is_running() { uninstall().await } else { Ok(()) }
+    if uses_dir && systemd::is_running() {
+        remove_unit().await?;
+        Progress::new().say(&format!("{UNIT_NAME} is removed"));
+    }
+    Ok(())
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
