@@ -23,7 +23,7 @@ pub(crate) struct Backend {
     /// The flags of the first machine.
     pub(crate) flags: String,
     /// A script that runs once, in the parent of the machines' directories.
-    pub(crate) prepare: &'static str,
+    pub(crate) prepare: String,
     /// Starts a machine's servers after it is powered on.
     pub(crate) boot: fn(&Machine),
 }

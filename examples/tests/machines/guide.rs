@@ -1,14 +1,15 @@
-//! The `sh` blocks of a page of the manual, each of which a scenario has to run or to excuse.
+//! The code blocks of a page of the manual. A scenario has to run or to excuse each `sh` block.
 
 use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::shell::progress;
+use crate::step::Step;
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
 
-/// Dropping it fails the test if a block was neither taken nor skipped.
+/// Dropping it fails the test if an `sh` block was neither taken nor skipped.
 pub(crate) struct Guide {
     path: &'static str,
     blocks: Vec<Block>,
@@ -16,7 +17,8 @@ pub(crate) struct Guide {
 
 struct Block {
     heading: String,
-    commands: String,
+    language: String,
+    text: String,
     is_handled: Cell<bool>,
 }
 
@@ -33,7 +35,7 @@ impl Guide {
         guide
     }
 
-    /// Returns the commands of the `number`th block directly below a heading, counted from 1.
+    /// Returns the commands of the `number`th `sh` block directly below a heading, counted from 1.
     #[track_caller]
     pub(crate) fn commands(&self, heading: &str, number: usize) -> &str {
         progress(&format!("{}: {heading}, block {number}", self.path));
@@ -47,23 +49,50 @@ impl Guide {
         self.take(heading, number);
     }
 
+    /// Returns the first block in a language, such as `yaml`, directly below a heading.
+    #[track_caller]
+    pub(crate) fn listing(&self, heading: &str, language: &str) -> &str {
+        &self.below(heading).find(|block| block.language == language).unwrap().text
+    }
+
+    /// Takes every block of the page.
+    pub(crate) fn steps(&self) -> Vec<Step<'_>> {
+        steps(self.blocks.iter())
+    }
+
+    /// Takes every block directly below a heading.
+    pub(crate) fn steps_below(&self, heading: &str) -> Vec<Step<'_>> {
+        progress(&format!("{}: {heading}", self.path));
+        steps(self.below(heading))
+    }
+
+    fn below(&self, heading: &str) -> impl Iterator<Item = &Block> {
+        self.blocks.iter().filter(move |block| block.heading == heading)
+    }
+
     #[track_caller]
     fn take(&self, heading: &str, number: usize) -> &str {
-        let mut below = self.blocks.iter().filter(|block| block.heading == heading);
+        let mut below = self.below(heading).filter(|block| block.is_shell());
         let Some(block) = below.nth(number - 1) else {
             panic!("{} has no block {number} below {heading:?}", self.path);
         };
 
         block.is_handled.set(true);
-        &block.commands
+        &block.text
     }
 }
 
 impl Drop for Guide {
     fn drop(&mut self) {
-        let missed = self.blocks.iter().filter(|block| !block.is_handled.get());
+        let missed = self.blocks.iter().filter(|block| block.is_shell() && !block.is_handled.get());
         let headings = Vec::from_iter(missed.map(|block| &block.heading));
         assert!(headings.is_empty() || std::thread::panicking(), "{}: not run: {headings:?}", self.path);
+    }
+}
+
+impl Block {
+    fn is_shell(&self) -> bool {
+        self.language == "sh"
     }
 }
 
@@ -76,15 +105,31 @@ fn blocks(markdown: &str) -> Vec<Block> {
         let last_heading = prose.lines().rfind(|line| line.starts_with('#'));
         heading = last_heading.map_or(heading, |line| line.trim_start_matches(['#', ' ']));
 
-        if let Some(commands) = code.strip_prefix("sh\n") {
-            blocks.push(Block {
-                heading: heading.into(),
-                commands: commands.into(),
-                is_handled: false.into(),
-            });
-        }
+        let (language, text) = code.split_once('\n').unwrap_or_default();
+        blocks.push(Block {
+            heading: heading.into(),
+            language: language.into(),
+            text: text.into(),
+            is_handled: false.into(),
+        });
     }
     blocks
+}
+
+/// Pairs each `sh` block with the `text` block after it. Panics at any other block, which would go unchecked.
+fn steps<'a>(blocks: impl Iterator<Item = &'a Block>) -> Vec<Step<'a>> {
+    let mut blocks = blocks.peekable();
+    let mut steps = Vec::new();
+
+    while let Some(block) = blocks.next() {
+        assert!(block.is_shell(), "not an sh block: {}", block.text);
+        block.is_handled.set(true);
+
+        let output = blocks.next_if(|block| block.language == "text");
+        steps.push(Step { commands: &block.text, shown_output: output.map_or("", |block| &block.text) });
+    }
+    assert!(!steps.is_empty(), "there are no commands");
+    steps
 }
 
 /// Returns the files below a directory.
@@ -104,6 +149,14 @@ fn guide_fails_if_a_block_is_left_over() {
 }
 
 #[test]
+fn steps_pair_commands_with_shown_output() {
+    let blocks = blocks("```sh\ncd\n```\nThen:\n```sh\nls\n```\n\n```text\na\n```\n");
+    let pairs = steps(blocks.iter()).into_iter().map(|step| (step.commands, step.shown_output));
+
+    assert_eq!(Vec::from_iter(pairs), [("cd\n", ""), ("ls\n", "a\n")]);
+}
+
+#[test]
 fn every_guide_with_commands_has_a_scenario() {
     let scenarios = files(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/scenarios")));
     let source = String::from_iter(scenarios.iter().map(|path| fs::read_to_string(path).unwrap()));
@@ -111,7 +164,8 @@ fn every_guide_with_commands_has_a_scenario() {
     for folder in ["developing", "operating", "workloads"] {
         for path in files(&Path::new(DOCS).join(folder)) {
             let name = path.strip_prefix(DOCS).unwrap().display();
-            let has_commands = fs::read_to_string(&path).is_ok_and(|page| !blocks(&page).is_empty());
+            let has_commands =
+                fs::read_to_string(&path).is_ok_and(|page| blocks(&page).iter().any(Block::is_shell));
             assert!(!has_commands || source.contains(&format!("Guide::open(\"{name}\")")), "{name}");
         }
     }

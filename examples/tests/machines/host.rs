@@ -3,15 +3,23 @@
 use std::fs;
 use std::sync::Arc;
 
+use test_support::{require_programs, require_root};
+
 use crate::cluster::BINARY;
 use crate::machine::Machine;
 use crate::network::{MACHINES, Network, address};
 use crate::shell::{Output, eventually};
 
-pub(crate) const LOGIN_ENV: &str = "env -i HOME=/run/home PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const LOGIN_ENV: &str = "env -i HOME=/run/home PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// A shell of the laptop's ordinary user.
 pub(crate) const USER_SHELL: &str =
     "setpriv --reuid ann --regid 59000 --clear-groups env XDG_RUNTIME_DIR=/run/user/59000 bash";
+
+/// Installs a stand-in for `sudo` that only sets variables, for commands that run as root already.
+pub(crate) const INSTALL_SUDO: &str = "ln -s /usr/bin/env /usr/local/bin/sudo";
+
+/// The programs that [`boot_server`] needs beyond those of a laptop.
+const SERVER_PROGRAMS: [&str; 2] = ["sshd", "systemctl"];
 
 /// Gives a machine its own standard paths. `/var/lib` is in memory, so that the default eviction thresholds
 /// work on a host whose disk is nearly full.
@@ -60,6 +68,17 @@ printf '[Service]\nStandardOutput=append:%s\n' "$PWD/cluster.log" >$units/servic
 exec env -i HOME=/run/home XDG_RUNTIME_DIR=/run SYSTEMD_UNIT_PATH=$units /lib/systemd/systemd --user --log-target=console
 "#;
 
+/// Returns a new LAN for laptops, or `None` if this host lacks root or one of the programs.
+pub(crate) fn laptop_lan(programs: &[&str]) -> Option<Arc<Network>> {
+    let is_possible = require_root() && require_programs(&["kubectl"]) && require_programs(programs);
+    is_possible.then(|| Arc::new(Network::new()))
+}
+
+/// Returns a new LAN for servers and laptops, or `None` if this host lacks root or one of the programs.
+pub(crate) fn server_lan(programs: &[&str]) -> Option<Arc<Network>> {
+    laptop_lan(&[&SERVER_PROGRAMS, programs].concat())
+}
+
 /// Boots a machine that has an ordinary user, and `cluster` on the `PATH`.
 pub(crate) fn boot_laptop(network: &Arc<Network>) -> Machine {
     let laptop = Machine::power_on(network, "one");
@@ -92,10 +111,30 @@ pub(crate) fn as_user(machine: &Machine, commands: &str) -> Output {
     in_login_shell(machine, USER_SHELL, commands)
 }
 
-/// Stops at the first command that fails.
-fn in_login_shell(machine: &Machine, shell: &str, commands: &str) -> Output {
-    fs::write(machine.dir.join("pasted"), commands).unwrap();
-    machine.run_without_timeout(&format!(
-        "exec <pasted; cd /run/home; timeout 20m {LOGIN_ENV} {shell} -eo pipefail"
+/// Runs commands in a shell's home directory and login environment, up to the first one that fails.
+pub(crate) fn in_login_shell(machine: &Machine, shell: &str, commands: &str) -> Output {
+    machine.run_without_timeout(&paste(
+        machine,
+        "command",
+        &format!("timeout 20m {LOGIN_ENV} {shell}"),
+        commands,
     ))
+}
+
+/// Starts commands that stay in the foreground of a terminal, and writes their process group to `JOB.pid`.
+pub(crate) fn spawn_in_login_shell(machine: &Machine, job: &str, shell: &str, commands: &str) {
+    let script = paste(machine, job, &format!("setsid {LOGIN_ENV} {shell}"), commands);
+    machine.spawn(job, &format!("echo $$ >{job}.pid; {script}"));
+}
+
+/// Asserts that the `cluster` service runs this file of the home directory.
+#[track_caller]
+pub(crate) fn assert_service_runs(machine: &Machine, binary: &str) {
+    machine.run(&format!("cmp home/{binary} /proc/$(systemctl show -P MainPID cluster)/exe")).unwrap();
+}
+
+/// Returns a script that feeds commands to a shell as a paste does: without pauses, and on their standard input.
+fn paste(machine: &Machine, job: &str, shell: &str, commands: &str) -> String {
+    fs::write(machine.dir.join(format!("{job}.pasted")), commands).unwrap();
+    format!("exec <{job}.pasted; cd /run/home; exec {shell} -eo pipefail")
 }

@@ -4,10 +4,12 @@
 mod cluster;
 mod guide;
 mod host;
+mod image;
 mod lifetime;
 mod machine;
 mod network;
-mod page;
+mod node;
 mod scenarios;
 mod shell;
+mod step;
 mod writer;

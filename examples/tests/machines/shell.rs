@@ -36,6 +36,13 @@ pub(crate) fn ensure(condition: bool, error: String) -> Result<(), String> {
 }
 
 #[track_caller]
+pub(crate) fn assert_contains(output: &str, expected: &[&str]) {
+    for text in expected {
+        assert!(output.contains(text), "expected {text:?} in:\n{output}");
+    }
+}
+
+#[track_caller]
 pub(crate) fn assert_refused(output: Output, cause: &str) {
     assert!(output.as_ref().is_err_and(|error| error.contains(cause)), "expected {cause:?}: {output:?}");
 }

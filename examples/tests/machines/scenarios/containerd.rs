@@ -3,6 +3,7 @@
 use test_support::{require_programs, require_root};
 
 use crate::cluster::{BINARY, Backend, Cluster};
+use crate::image::{PAUSE, sleeping_archive};
 use crate::machine::Machine;
 use crate::network::{CONTROL_PLANES, MACHINES, except};
 use crate::shell::eventually;
@@ -10,33 +11,19 @@ use crate::shell::eventually;
 /// The socket is not the default one, so the program has to pass it to `ctr`.
 const RUNTIME: &str = "--runtime cri=/run/cri.sock";
 
-/// Builds one image that sleeps, for both sandboxes and containers.
-const BUILD_IMAGE: &str = r#"
-install -D "$(command -v busybox)" layer/bin/sleep
-tar -C layer -cf layer.tar .
-cat >config.json <<JSON
-{"architecture": "$(dpkg --print-architecture)", "os": "linux", "config": {"Cmd": ["/bin/sleep", "1000000"]},
- "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum layer.tar | cut -c -64)"]}}
-JSON
-cat >manifest.json <<JSON
-[{"Config": "config.json", "RepoTags": ["localhost/demo:latest", "localhost/pause:1"], "Layers": ["layer.tar"]}]
-JSON
-tar -cf image.tar config.json manifest.json layer.tar
-"#;
-
 const RUN_CONTAINERD: &str = r#"
 mkdir -p cni/bin cni/conf /var/lib/cni
 mount -t tmpfs cni /var/lib/cni
 ln -sf /usr/lib/cni/loopback cni/bin
 cat >containerd.toml <<TOML
 version = 2
-root = "$PWD/containerd"
+root = "$root"
 [grpc]
-  address = "/run/cri.sock"
+  address = "$socket"
 [plugins."io.containerd.internal.v1.opt"]
   path = "$PWD/opt"
 [plugins."io.containerd.grpc.v1.cri"]
-  sandbox_image = "localhost/pause:1"
+  sandbox_image = "$pause"
   restrict_oom_score_adj = true
   disable_apparmor = true
 [plugins."io.containerd.grpc.v1.cri".cni]
@@ -53,7 +40,8 @@ fn survives_loss_of_any_machine() {
         return;
     }
 
-    let backend = Backend { program: BINARY.into(), flags: RUNTIME.into(), prepare: BUILD_IMAGE, boot };
+    let backend =
+        Backend { program: BINARY.into(), flags: RUNTIME.into(), prepare: sleeping_archive(), boot };
     let mut cluster = Cluster::new(backend);
     cluster.init();
     for name in except(&MACHINES, "one") {
@@ -72,7 +60,12 @@ fn survives_loss_of_any_machine() {
     cluster.leave("one");
 }
 
+/// Starts a containerd that keeps its images in `root`, and runs sandboxes from [`PAUSE`].
+pub(crate) fn start_containerd(machine: &Machine, root: &str, socket: &str) {
+    machine.spawn("containerd", &format!("root={root} socket={socket} pause={PAUSE}{RUN_CONTAINERD}"));
+}
+
 fn boot(machine: &Machine) {
-    machine.spawn("containerd", RUN_CONTAINERD);
+    start_containerd(machine, "$PWD/containerd", "/run/cri.sock");
     eventually(|| machine.run("ctr --address /run/cri.sock --namespace k8s.io images import ../image.tar"));
 }

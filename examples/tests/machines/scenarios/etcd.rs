@@ -22,9 +22,10 @@ create() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes 
 signed='-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE'
 create ca
 create client $signed
-create member $signed -addext subjectAltName=IP:192.0.2.10,IP:192.0.2.11,IP:192.0.2.12,IP:192.0.2.13
+create member $signed -addext subjectAltName=$names
 ";
-const SERVER_TLS: &str = "--client-cert-auth --trusted-ca-file ../tls/ca.crt \
+pub(crate) const CLIENT_TLS: &str = "--cacert tls/ca.crt --cert tls/client.crt --key tls/client.key";
+pub(crate) const SERVER_TLS: &str = "--client-cert-auth --trusted-ca-file ../tls/ca.crt \
     --cert-file ../tls/member.crt --key-file ../tls/member.key";
 
 #[test]
@@ -35,8 +36,8 @@ fn survives_loss_of_any_machine() {
     }
 
     let flags = format!("{} --etcd-prefix /ha", store_flags(TLS_DIR));
-    let mut cluster =
-        Cluster::new(Backend { program: BINARY.into(), flags, prepare: CREATE_CERTIFICATES, boot });
+    let prepare = create_certificates(&MACHINES.map(address));
+    let mut cluster = Cluster::new(Backend { program: BINARY.into(), flags, prepare, boot });
     eventually(|| etcdctl(&cluster, "one", "endpoint health"));
     cluster.init();
 
@@ -202,10 +203,15 @@ fn await_leader(cluster: &Cluster, lease: &str, candidates: &[&'static str]) -> 
 }
 
 fn etcdctl(cluster: &Cluster, member: &str, arguments: &str) -> Output {
-    let tls = "--cacert tls/ca.crt --cert tls/client.crt --key tls/client.key";
-    cluster
-        .network
-        .run(&format!("timeout 60 etcdctl --endpoints https://{}:2379 {tls} {arguments}", address(member)))
+    cluster.network.run(&format!(
+        "timeout 60 etcdctl --endpoints https://{}:2379 {CLIENT_TLS} {arguments}",
+        address(member)
+    ))
+}
+
+/// Returns a script that writes a CA, and the certificates of a client and of the members, into `tls`.
+pub(crate) fn create_certificates(member_addresses: &[String]) -> String {
+    format!("names=IP:{}{CREATE_CERTIFICATES}", member_addresses.join(",IP:"))
 }
 
 fn store_flags(tls_dir: &str) -> String {

@@ -15,7 +15,8 @@ fn kubelets_are_reached_through_tunnels() {
     if !require_root() || !require_programs(&["kubectl", "curl", "nft"]) {
         return;
     }
-    let backend = Backend { program: BINARY.into(), flags: String::new(), prepare: "", boot: |_| {} };
+    let backend =
+        Backend { program: BINARY.into(), flags: String::new(), prepare: String::new(), boot: |_| {} };
     let cluster = Cluster::new(backend);
     let router = Router::insert(&cluster);
 

@@ -20,7 +20,7 @@ fn services_take_only_free_ports() {
     let mut cluster = Cluster::new(Backend {
         program: BINARY.to_owned(),
         flags: "$(<../flags)".to_owned(),
-        prepare: "echo --load-balancer-on-nodes >flags",
+        prepare: "echo --load-balancer-on-nodes >flags".into(),
         boot: |_| {},
     });
     cluster.init();

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use test_support::{require_programs, require_root};
-
 use crate::cluster::BINARY;
 use crate::guide::Guide;
-use crate::host::{as_root, boot_server};
+use crate::host::{as_root, assert_service_runs, boot_server, server_lan};
 use crate::machine::Machine;
 use crate::network::{CONTROL_PLANES, MACHINES, Network};
-use crate::shell::{assert_refused, eventually, progress};
+use crate::shell::{assert_contains, assert_refused, eventually, progress};
 use crate::writer::Writer;
 
 const PAGE: &str = "operating/upgrading.md";
@@ -39,7 +37,7 @@ const CONTAINERS: &str = "kubectl get pods -l app=web -o 'jsonpath={..containerI
 #[test]
 #[ignore = "takes minutes: .ci/long rollback"]
 fn upgrade_under_load_and_back_keeps_writes_and_containers() {
-    let Some(network) = network() else { return };
+    let Some(network) = server_lan(&["curl"]) else { return };
     let cluster = LoadedCluster::start(&network);
     let guide = Guide::excerpt(PAGE);
 
@@ -61,7 +59,7 @@ fn upgrade_under_load_and_back_keeps_writes_and_containers() {
 #[test]
 #[ignore = "takes minutes: .ci/long rollback"]
 fn restore_undoes_raised_version_and_later_writes() {
-    let Some(network) = network() else { return };
+    let Some(network) = server_lan(&["curl"]) else { return };
     let machines = [boot(&network, "one")];
     let machine = &machines[0];
     let guide = Guide::excerpt(PAGE);
@@ -71,14 +69,14 @@ fn restore_undoes_raised_version_and_later_writes() {
     as_root(machine, "kubectl create configmap earlier").unwrap();
 
     let raised = as_root(machine, guide.commands("Raise the emulated version", 1)).unwrap();
-    assert!(raised.contains("Server Version: v1.37"), "{raised}");
+    assert_contains(&raised, &["Server Version: v1.37"]);
     as_root(machine, "kubectl create configmap later").unwrap();
 
     let variables = "OLDER=older BACKUP=$(cluster backup --list | grep manual- | sort | tail -n 1)";
     as_root(machine, &format!("{variables}\n{}", guide.commands("Rolling back with a restore", 1))).unwrap();
 
-    assert_running(machine, "older");
-    assert!(as_root(machine, "kubectl version").unwrap().contains("Server Version: v1.36"));
+    assert_service_runs(machine, "older");
+    assert_contains(&as_root(machine, "kubectl version").unwrap(), &["Server Version: v1.36"]);
     as_root(machine, "kubectl get configmap earlier").unwrap();
     assert_refused(as_root(machine, "kubectl get configmap later"), "NotFound");
 }
@@ -118,7 +116,7 @@ impl LoadedCluster {
         let acknowledged = BTreeSet::from_iter(self.writers.iter().flat_map(Writer::acknowledged));
 
         for machine in &self.machines {
-            assert_running(machine, binary);
+            assert_service_runs(machine, binary);
             eventually(|| as_root(machine, "curl -fsS -H 'Host: web.test' http://localhost/ | grep web-"));
         }
 
@@ -132,11 +130,6 @@ impl LoadedCluster {
     }
 }
 
-fn network() -> Option<Arc<Network>> {
-    let is_possible = require_root() && require_programs(&["kubectl", "curl", "sshd", "systemctl"]);
-    is_possible.then(|| Arc::new(Network::new()))
-}
-
 fn boot(network: &Arc<Network>, name: &'static str) -> Machine {
     let machine = boot_server(network, name);
     machine.run(&format!("cp {BINARY} home/newer; cp \"${{PREVIOUS_BINARY:?}}\" home/older")).unwrap();
@@ -148,8 +141,4 @@ fn upgrade(guide: &Guide, machines: &[Machine], binary: &str) {
         as_root(machine, &format!("NEWER={binary}\n{}", guide.commands("Upgrade", 1))).unwrap();
     }
     as_root(&machines[0], guide.commands("Upgrade", 2)).unwrap();
-}
-
-fn assert_running(machine: &Machine, binary: &str) {
-    machine.run(&format!("cmp home/{binary} /proc/$(systemctl show -P MainPID cluster)/exe")).unwrap();
 }

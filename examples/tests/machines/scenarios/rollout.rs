@@ -146,8 +146,12 @@ fn first_machine() -> Option<Cluster> {
         return None;
     }
 
-    let backend =
-        Backend { program: "./cluster".into(), flags: String::new(), prepare: BAD_BINARIES, boot: |_| {} };
+    let backend = Backend {
+        program: "./cluster".into(),
+        flags: String::new(),
+        prepare: BAD_BINARIES.into(),
+        boot: |_| {},
+    };
     let mut cluster = Cluster::new(backend);
     cluster.network.run(&format!("cp {BINARY} first")).unwrap();
     install(&cluster, "first", &MACHINES);

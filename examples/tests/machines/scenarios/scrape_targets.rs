@@ -31,7 +31,8 @@ fn all_answer_in_process_and_as_static_pods() {
     }
     let flags =
         format!("--metrics-bind-address {} --kube-scheduler-arg bind-address=0.0.0.0", address("one"));
-    let mut cluster = Cluster::new(Backend { program: BINARY.to_owned(), flags, prepare: "", boot: |_| {} });
+    let mut cluster =
+        Cluster::new(Backend { program: BINARY.to_owned(), flags, prepare: String::new(), boot: |_| {} });
     cluster.init();
 
     install(&cluster);

@@ -20,8 +20,12 @@ fn reports_parts_that_do_not_work() {
         return;
     }
 
-    let mut cluster =
-        Cluster::new(Backend { program: BINARY.into(), flags: String::new(), prepare: "", boot: |_| () });
+    let mut cluster = Cluster::new(Backend {
+        program: BINARY.into(),
+        flags: String::new(),
+        prepare: String::new(),
+        boot: |_| (),
+    });
     cluster.init();
     await_healthy(&cluster, &["store files   intact", "1 of 1 answer", NONE_MAY_FAIL]);
 

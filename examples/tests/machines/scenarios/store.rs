@@ -22,7 +22,7 @@ fn survives_loss_of_any_machine() {
     let mut cluster = Cluster::new(Backend {
         program: format!("env SHARED_STORE={urls} {}", example.display()),
         flags: String::new(),
-        prepare: "",
+        prepare: String::new(),
         boot: |machine| start_member(machine, "http", ""),
     });
     eventually(|| cluster.network.run(&format!("etcdctl --endpoints {urls} endpoint health")));

@@ -1,66 +1,49 @@
 //! Runs the commands of `docs/tutorials/app.md` and `docs/tutorials/machines.md` unchanged, and checks the
 //! output that they show.
 
-use std::fs;
-use std::sync::Arc;
-
-use test_support::{require_programs, require_root};
-
 use crate::cluster::BINARY;
-use crate::host::{LOGIN_ENV, USER_SHELL, boot_laptop, boot_server};
+use crate::guide::Guide;
+use crate::host::{
+    USER_SHELL, assert_service_runs, boot_laptop, boot_server, in_login_shell, laptop_lan, server_lan,
+};
 use crate::machine::Machine;
-use crate::network::{CONTROL_PLANES, Network};
-use crate::page;
+use crate::network::CONTROL_PLANES;
 use crate::shell::progress;
 
-const TUTORIALS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/tutorials");
 const END_OF_STEP: &str = "--- end of step ---";
 
 #[test]
 #[ignore = "takes minutes: .ci/long tutorials"]
 fn ordinary_user_serves_own_application_with_tls() {
-    if !require_root() || !require_programs(&["kubectl", "curl", "openssl", "podman", "newuidmap"]) {
-        return;
-    }
-    let network = Arc::new(Network::new());
-    follow(&boot_laptop(&network), "app.md", USER_SHELL);
+    let Some(network) = laptop_lan(&["curl", "openssl", "podman", "newuidmap"]) else { return };
+    follow(&boot_laptop(&network), "tutorials/app.md", USER_SHELL);
 }
 
 #[test]
 #[ignore = "takes minutes: .ci/long tutorials"]
 fn three_machines_are_backed_up_and_upgraded() {
-    if !require_root() || !require_programs(&["kubectl", "curl", "ssh", "sshd", "systemctl"]) {
-        return;
-    }
-    let network = Arc::new(Network::new());
+    let Some(network) = server_lan(&["curl", "ssh"]) else { return };
     let machines = CONTROL_PLANES.map(|name| boot_server(&network, name));
 
     // With one more byte the binary is another image, so the upgrade also replaces the static pods.
     machines[0].run(&format!("cd home; cp {BINARY} .; cp cluster cluster-new; echo >>cluster-new")).unwrap();
-    follow(&machines[0], "machines.md", "bash");
+    follow(&machines[0], "tutorials/machines.md", "bash");
 
     for machine in &machines {
-        machine.run("cmp home/cluster-new /proc/$(systemctl show -P MainPID cluster)/exe").unwrap();
+        assert_service_runs(machine, "cluster-new");
     }
 }
 
-/// Feeds the whole page to one shell, as a paste does: without pauses, and on the commands' standard input.
-fn follow(machine: &Machine, file: &str, shell: &str) {
-    let markdown = fs::read_to_string(format!("{TUTORIALS}/{file}")).unwrap();
-    let steps = page::steps(&markdown);
-    assert!(!steps.is_empty(), "{file} has no commands");
+/// Pastes the whole page into one shell.
+fn follow(machine: &Machine, page: &'static str, shell: &str) {
+    let guide = Guide::open(page);
+    let steps = guide.steps();
 
     let script = String::from_iter(steps.iter().map(|step| format!("{}echo {END_OF_STEP}\n", step.commands)));
-    fs::write(machine.dir.join("pasted"), script).unwrap();
-    machine.spawn(
-        "tutorial",
-        &format!("exec <pasted; cd /run/home; timeout 20m {LOGIN_ENV} {shell} -eo pipefail"),
-    );
-    let code = machine.wait_without_timeout("tutorial");
+    let log = in_login_shell(machine, shell, &script)
+        .unwrap_or_else(|log| panic!("a command of {page} has failed:\n{log}"));
 
-    let log = fs::read_to_string(machine.dir.join("tutorial.log")).unwrap();
-    progress(&format!("{file}\n{log}"));
-    assert_eq!(code, 0, "a command of {file} has failed");
+    progress(&format!("{page}\n{log}"));
     assert_eq!(log.matches(END_OF_STEP).count(), steps.len(), "a command has consumed the pasted text");
 
     for (step, output) in steps.iter().zip(log.split(END_OF_STEP)) {

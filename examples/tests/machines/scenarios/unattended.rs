@@ -15,8 +15,12 @@ fn machines_start_in_any_order() {
     if !require_root() || !require_programs(&["kubectl"]) {
         return;
     }
-    let cluster =
-        Cluster::new(Backend { program: BINARY.to_owned(), flags: String::new(), prepare: "", boot: |_| {} });
+    let cluster = Cluster::new(Backend {
+        program: BINARY.to_owned(),
+        flags: String::new(),
+        prepare: String::new(),
+        boot: |_| {},
+    });
     let prepare = format!("{BINARY} prepare files --address {} --control-plane", address("one"));
     cluster.network.run(&prepare).unwrap();
 

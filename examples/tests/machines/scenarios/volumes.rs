@@ -6,29 +6,22 @@ use std::sync::Arc;
 use test_support::{require_programs, require_root};
 
 use crate::cluster::BINARY;
+use crate::guide::Guide;
+use crate::image;
 use crate::machine::Machine;
 use crate::network::Network;
-use crate::page;
 use crate::shell::{Output, assert_refused, ensure, eventually, progress, shell};
 
-const GUIDE: &str = include_str!("../../../docs/workloads/storage.md");
 const FLAGS: &str = "--no-demo --eviction-hard 'nodefs.available<20Mi' --image-gc-high-threshold 100";
 const CHECKSUM: &str = "select count(*), md5(string_agg(value, ',' order by id)) from items";
 
-/// Writes the manifest, and an image with a shell and the C library. PostgreSQL is mounted from its conda prefix.
+/// Writes the manifest, and a layer with a shell and the C library. PostgreSQL is mounted from its conda prefix.
 const PREPARE: &str = r#"
 prefix=$(dirname "$(dirname "$(realpath "$(command -v postgres)")")")
 install -D "$(command -v busybox)" layer/bin/sh
 ldd "$prefix"/bin/{postgres,initdb,psql} | grep -oP '\s\K(/usr)?/lib\S+' | sort -u | xargs cp --parents -t layer
 mkdir layer/etc
 echo postgres:x:999:999::/:/bin/sh >layer/etc/passwd
-tar -C layer -cf layer.tar .
-cat >config.json <<JSON
-{"architecture": "$(dpkg --print-architecture)", "os": "linux", "config": {"Env": ["PATH=$prefix/bin:/bin", "PGDATA=/data/pg"]},
- "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum layer.tar | cut -c -64)"]}}
-JSON
-echo '[{"Config": "config.json", "RepoTags": ["localhost/postgres:1"], "Layers": ["layer.tar"]}]' >manifest.json
-tar -cf image.tar config.json manifest.json layer.tar
 
 echo secret >password
 cat >postgres.yaml <<YAML
@@ -78,7 +71,9 @@ fn postgres_returns_on_new_machine() {
         return;
     }
     let network = Arc::new(Network::new());
-    shell(&format!("cd {}\n{PREPARE}", network.dir())).unwrap();
+    let config = r#"{"Env": ["PATH=$prefix/bin:/bin", "PGDATA=/data/pg"]}"#;
+    let archive = image::archive(&["localhost/postgres:1"], config);
+    shell(&format!("cd {}\n{PREPARE}\n{archive}", network.dir())).unwrap();
 
     let one = Machine::power_on(&network, "one");
     let rows = fill_and_back_up(&one);
@@ -111,7 +106,7 @@ fn fill_and_back_up(one: &Machine) -> String {
     let rows = query(one, CHECKSUM);
     assert!(rows.starts_with("20000|"), "{rows}");
 
-    let output = run(one, &guide("Backing up volumes").concat()).unwrap();
+    let output = run(one, &commands("Backing up volumes").concat()).unwrap();
     assert_lists_volumes(&output, "one/data/volumes");
 
     query(one, "delete from items");
@@ -119,8 +114,8 @@ fn fill_and_back_up(one: &Machine) -> String {
 }
 
 fn restore(two: &Machine) {
-    let [cluster, data, move_volumes] = guide("Restoring volumes on a new machine").try_into().unwrap();
-    assert_lists_volumes(&run(two, cluster).unwrap(), "one/data/volumes");
+    let [cluster, data, move_volumes] = commands("Restoring volumes on a new machine").try_into().unwrap();
+    assert_lists_volumes(&run(two, &cluster).unwrap(), "one/data/volumes");
     run(two, &format!("OLD=one VOLUMES=$PWD/disk\n{data}")).unwrap();
 
     start(two, &format!("{FLAGS} --local-storage-path disk"));
@@ -136,10 +131,11 @@ fn move_to_worker(two: &Machine, worker: &Machine) {
     start(worker, join.trim());
     eventually(|| run(two, "kubectl get --raw /api/v1/nodes/worker/proxy/healthz"));
 
-    let (stop_and_back_up, scale_up) = guide("Backing up volumes")[2].trim().rsplit_once('\n').unwrap();
+    let backup = commands("Backing up volumes");
+    let (stop_and_back_up, scale_up) = backup[2].trim().rsplit_once('\n').unwrap();
     run(two, &format!("VOLUMES=$PWD/disk\n{stop_and_back_up}")).unwrap();
 
-    let [copy, move_volume] = guide("Moving a volume").try_into().unwrap();
+    let [copy, move_volume] = commands("Moving a volume").try_into().unwrap();
     for name in entries(two, "disk") {
         let move_volume = format!("PV={name} NODE=worker\n{move_volume}");
         assert_refused(run(two, &move_volume), "does not exist");
@@ -195,10 +191,10 @@ fn uninstall(worker: &Machine) {
     worker.run("test -s disk/*/pg/PG_VERSION; test ! -e data/volumes.json").unwrap();
 }
 
-/// Returns the code blocks of a section.
-fn guide(heading: &str) -> Vec<&'static str> {
-    progress(heading);
-    page::steps(page::section(GUIDE, heading)).iter().map(|step| step.commands).collect()
+/// Returns the commands of each block directly below a heading.
+fn commands(heading: &str) -> Vec<String> {
+    let guide = Guide::excerpt("workloads/storage.md");
+    guide.steps_below(heading).iter().map(|step| step.commands.to_owned()).collect()
 }
 
 /// Runs a script with the guide's variables.

@@ -1,13 +1,8 @@
 //! Follows `docs/developing/check.md` as an ordinary user, with valid manifests and with rejected ones.
 
-use std::sync::Arc;
-
-use test_support::{require_programs, require_root};
-
-use super::assert_contains;
 use crate::guide::Guide;
-use crate::host::{as_user, boot_laptop};
-use crate::network::Network;
+use crate::host::{as_user, boot_laptop, laptop_lan};
+use crate::shell::assert_contains;
 
 const HEADING: &str = "Checking manifests without a cluster";
 
@@ -51,11 +46,9 @@ YAML
 #[test]
 #[ignore = "takes minutes: .ci/long developing"]
 fn check_judges_directories_and_charts() {
-    if !require_root() || !require_programs(&["kubectl", "helm"]) {
-        return;
-    }
+    let Some(network) = laptop_lan(&["helm"]) else { return };
     let guide = Guide::open("developing/check.md");
-    let laptop = boot_laptop(&Arc::new(Network::new()));
+    let laptop = boot_laptop(&network);
     laptop.run("cp \"$(command -v helm)\" bin/").unwrap();
     as_user(&laptop, PREPARE).unwrap();
 

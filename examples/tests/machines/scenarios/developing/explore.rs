@@ -1,17 +1,10 @@
 //! Follows `docs/developing/explore.md` as an ordinary user, with the page's scenario and an operator in shell.
 
 use std::fs;
-use std::sync::Arc;
 
-use test_support::{require_programs, require_root};
-
-use super::assert_contains;
 use crate::guide::Guide;
-use crate::host::{as_user, boot_laptop};
-use crate::network::Network;
-use crate::shell::progress;
-
-const PAGE: &str = include_str!("../../../../docs/developing/explore.md");
+use crate::host::{as_user, boot_laptop, laptop_lan};
+use crate::shell::{assert_contains, progress};
 
 /// Writes the files that the page names. The operator exits at any error, and relies on being restarted.
 const PREPARE: &str = r#"
@@ -52,16 +45,13 @@ chmod +x bin/manager
 #[test]
 #[ignore = "takes minutes: .ci/long developing"]
 fn explore_runs_the_scenario_of_the_page() {
-    if !require_root() || !require_programs(&["kubectl"]) {
-        return;
-    }
+    let Some(network) = laptop_lan(&[]) else { return };
     let guide = Guide::open("developing/explore.md");
     guide.skip("In Rust", 1, "it compiles; the part `explore-sweeps` finds this bug in the same example");
 
-    let laptop = boot_laptop(&Arc::new(Network::new()));
+    let laptop = boot_laptop(&network);
     as_user(&laptop, PREPARE).unwrap();
-    let scenario = PAGE.split("```").find_map(|block| block.strip_prefix("yaml\n# tests/scenario/")).unwrap();
-    let scenario = format!("# {scenario}settleTime: 2s\n");
+    let scenario = format!("{}settleTime: 2s\n", guide.listing("In any language", "yaml"));
     fs::write(laptop.dir.join("home/tests/scenario/scenario.yaml"), scenario).unwrap();
 
     let output = as_user(&laptop, guide.commands("In any language", 1)).unwrap();

@@ -1,23 +1,17 @@
 //! Follows `docs/developing/local-clusters.md` from top to bottom as an ordinary user.
 
-use std::sync::Arc;
-
 use regex::Regex;
-use test_support::{require_programs, require_root};
 
-use super::assert_contains;
 use crate::guide::Guide;
-use crate::host::{LOGIN_ENV, USER_SHELL, as_root, as_user, boot_laptop, boot_server};
+use crate::host::{
+    INSTALL_SUDO, USER_SHELL, as_root, as_user, boot_laptop, boot_server, server_lan, spawn_in_login_shell,
+};
+use crate::image::WRITE_APP;
 use crate::machine::Machine;
-use crate::network::Network;
-use crate::shell::{assert_refused, eventually, progress};
+use crate::shell::{assert_contains, assert_refused, eventually, progress};
 
-/// Builds the web server `app:1`, saves it under another name as `app.tar`, and writes the other files of the reader.
+/// Builds `app:1`, saves it under another name as `app.tar`, and writes the other files of the reader.
 const PREPARE: &str = r#"
-mkdir app
-cp "$(command -v busybox)" app/
-echo hello >app/index.html
-printf '%s\n' 'FROM scratch' 'COPY busybox index.html /' 'CMD ["/busybox", "httpd", "-f", "-p", "5432"]' >app/Dockerfile
 podman build --tag app:1 app
 podman build --tag archived:1 --label archived=true app
 podman save --output app.tar archived:1
@@ -30,10 +24,9 @@ echo "{version: 0.1, storage: {inmemory: {}}, http: {addr: 'localhost:5001'}}" >
 exec docker-registry serve registry.yaml
 "#;
 
-/// A user manager's unit as systemd 251 has it, and a `sudo` for root.
+/// A user manager's unit as systemd 251 has it.
 const PREPARE_OLD_SYSTEMD: &str = r"
 printf '[Service]\nExecStart=/bin/true\nDelegate=pids memory\n' >/etc/systemd/system/user@.service
-ln -s /usr/bin/env /usr/local/bin/sudo
 ";
 
 const NODES: &str = "kubectl get nodes -o name";
@@ -41,14 +34,10 @@ const NODES: &str = "kubectl get nodes -o name";
 #[test]
 #[ignore = "takes minutes: .ci/long developing"]
 fn ordinary_user_runs_local_clusters() {
-    let programs =
-        ["kubectl", "curl", "podman", "newuidmap", "busybox", "docker-registry", "sshd", "systemctl"];
-    if !require_root() || !require_programs(&programs) {
-        return;
-    }
-    let network = Arc::new(Network::new());
+    let programs = ["curl", "podman", "newuidmap", "busybox", "docker-registry"];
+    let Some(network) = server_lan(&programs) else { return };
     let reader = Reader { guide: Guide::open("developing/local-clusters.md"), laptop: boot_laptop(&network) };
-    reader.run(PREPARE);
+    reader.run(&format!("{WRITE_APP}{PREPARE}"));
 
     reader.create_and_manage_nodes();
     reader.create_with_settings();
@@ -183,8 +172,7 @@ impl Reader {
             .unwrap();
 
         let start = self.guide.commands("A rootless node", 1);
-        self.laptop
-            .spawn("cluster", &format!("cd /run/home; {LOGIN_ENV} {USER_SHELL} -e <<'END'\n{start}END"));
+        spawn_in_login_shell(&self.laptop, "cluster", USER_SHELL, start);
         eventually(|| self.laptop.run("grep KUBECONFIG cluster.log"));
 
         let second_terminal = self.guide.commands("A rootless node", 2);
@@ -197,7 +185,7 @@ impl Reader {
         ));
     }
 
-    /// Runs the only block below a heading.
+    /// Runs the first block below a heading.
     #[track_caller]
     fn follow(&self, heading: &str) -> String {
         self.run(self.guide.commands(heading, 1))
@@ -213,7 +201,7 @@ impl Reader {
 
 fn delegate_cpu_controller(guide: &Guide, server: &Machine) {
     let controllers = || as_root(server, "systemctl show -P DelegateControllers user@1000").unwrap();
-    as_root(server, PREPARE_OLD_SYSTEMD).unwrap();
+    as_root(server, &format!("{PREPARE_OLD_SYSTEMD}{INSTALL_SUDO}")).unwrap();
     assert_eq!(controllers(), "memory pids\n");
 
     as_root(server, guide.commands("What to install", 1)).unwrap();

@@ -5,10 +5,3 @@ mod crates;
 mod explore;
 mod local_clusters;
 mod testing;
-
-#[track_caller]
-fn assert_contains(output: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(output.contains(part), "expected {part:?} in:\n{output}");
-    }
-}

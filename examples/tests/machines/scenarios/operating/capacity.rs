@@ -1,7 +1,9 @@
 //! Follows `capacity.md` on simulated nodes.
 
-use super::server::{Server, assert_contains, network};
 use crate::guide::Guide;
+use crate::host::server_lan;
+use crate::node::Node;
+use crate::shell::assert_contains;
 
 /// Leaves one pod on the node that it prints, which is alone in the zone `east`.
 const PREPARE: &str = "{
@@ -17,9 +19,9 @@ printf $node";
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn plans_agree_on_cluster_and_dump_and_change_nothing() {
-    let Some(network) = network(&[]) else { return };
+    let Some(network) = server_lan(&[]) else { return };
     let guide = Guide::open("operating/capacity.md");
-    let one = Server::boot(&network, "one");
+    let one = Node::boot(&network, "one");
     one.run("cluster service install --no-demo --runtime fake --nodes 3");
 
     let node = one.run(PREPARE);

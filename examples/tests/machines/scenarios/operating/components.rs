@@ -1,17 +1,18 @@
 //! Follows `components.md` with the binaries that were built beside `cluster`.
 
-use super::server::{Server, network};
 use crate::cluster::BINARY;
 use crate::guide::Guide;
+use crate::host::server_lan;
+use crate::node::Node;
 
 const READ_RESTORED: &str = "etcdctl --endpoints http://127.0.0.1:3379 get --prefix --keys-only /registry";
 
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn separate_processes_form_cluster_and_store_is_restored() {
-    let Some(network) = network(&["etcdctl", "curl"]) else { return };
+    let Some(network) = server_lan(&["etcdctl", "curl"]) else { return };
     let guide = Guide::open("operating/components.md");
-    let one = Server::boot(&network, "one");
+    let one = Node::boot(&network, "one");
 
     guide.skip("Starting the components", 1, "a long build, which the part `release` makes");
     one.machine.run(&format!("ln -s $(dirname {BINARY})/{{kube-*,kubelet,cloud-*}} bin/")).unwrap();
@@ -28,7 +29,7 @@ fn separate_processes_form_cluster_and_store_is_restored() {
     one.await_output(READ_RESTORED, "default/earlier");
 }
 
-fn assert_each_component_works(one: &Server) {
+fn assert_each_component_works(one: &Node) {
     one.await_ready("one");
     one.run("kubectl get --raw /api/v1/nodes/one/proxy/healthz");
 

@@ -1,14 +1,17 @@
 //! Follows `host.md` on a machine that has the binary.
 
-use super::server::{Server, assert_contains, network};
+use super::fixtures::ENABLE_UFW;
 use crate::guide::Guide;
+use crate::host::server_lan;
+use crate::node::{FOREGROUND, Node};
+use crate::shell::assert_contains;
 
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn host_is_checked_opened_and_runs_cluster() {
-    let Some(network) = network(&["ufw", "curl", "journalctl"]) else { return };
+    let Some(network) = server_lan(&["ufw", "curl", "journalctl"]) else { return };
     let guide = Guide::open("operating/host.md");
-    let one = Server::boot(&network, "one");
+    let one = Node::boot(&network, "one");
 
     one.assert_prints(guide.commands("Requirements", 1), &["a test container has run"]);
     lower_thresholds(&guide, &one);
@@ -27,17 +30,17 @@ fn host_is_checked_opened_and_runs_cluster() {
     guide.skip("A faster build", 1, "it takes an hour");
 }
 
-fn lower_thresholds(guide: &Guide, one: &Server) {
+fn lower_thresholds(guide: &Guide, one: &Node) {
     one.start(guide.commands("Disk and memory", 1));
     one.await_ready("one");
 
     let settings = [r#""nodefs.available":"1024Mi""#, r#""imageGCHighThresholdPercent":100"#];
     one.assert_prints("kubectl get --raw /api/v1/nodes/one/proxy/configz", &settings);
-    one.interrupt();
+    one.interrupt(FOREGROUND);
 }
 
-fn open_ports(guide: &Guide, one: &Server) {
-    one.enable_ufw();
+fn open_ports(guide: &Guide, one: &Node) {
+    one.run(ENABLE_UFW);
     let report = one.run(guide.commands("Opening the ports", 1));
 
     for command in report.lines().filter_map(|line| line.find("ufw allow").map(|start| &line[start..])) {

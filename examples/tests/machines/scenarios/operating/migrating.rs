@@ -1,11 +1,10 @@
 //! Follows `migrating.md` with k3s's files, and with the etcd of a stock API server.
 
-use super::server::{Server, first_block, network};
+use super::fixtures::install_helm_and_chart;
 use crate::guide::Guide;
-use crate::host::as_root;
+use crate::host::server_lan;
+use crate::node::Node;
 use crate::shell::eventually;
-
-const PAGE: &str = include_str!("../../../../docs/operating/migrating.md");
 
 const WRITE_K3S_CONFIG: &str = r"mkdir -p /etc/rancher/k3s
 printf 'flannel-backend: host-gw\ndisable-kube-proxy: true\n' >/etc/rancher/k3s/config.yaml";
@@ -31,15 +30,15 @@ const CHART_FIELDS: &str = "CHART=greeter REPO=http://127.0.0.1:8879 VERSION=1.0
 #[ignore = "takes minutes: .ci/long operating"]
 fn stock_objects_and_k3s_charts_move_to_new_cluster() {
     let programs = ["etcd", "etcdctl", "kube-apiserver", "openssl", "helm", "busybox"];
-    let Some(network) = network(&programs) else { return };
+    let Some(network) = server_lan(&programs) else { return };
     let guide = Guide::open("operating/migrating.md");
-    let one = Server::boot(&network, "one");
+    let one = Node::boot(&network, "one");
 
     one.run(WRITE_K3S_CONFIG);
-    let advice = as_root(&one.machine, guide.commands("The config file", 1)).unwrap_err();
-    assert_eq!(advice, first_block(PAGE, "text"));
+    let advice = one.try_run(guide.commands("The config file", 1)).unwrap_err();
+    assert_eq!(advice, guide.listing("The config file", "text"));
 
-    take_snapshot(&guide, Server::boot(&network, "two"));
+    take_snapshot(&guide, Node::boot(&network, "two"));
     one.machine.run("cp ../two/home/before.db home/").unwrap();
     one.start(guide.commands("From a snapshot", 1));
     one.await_ready("one");
@@ -48,7 +47,7 @@ fn stock_objects_and_k3s_charts_move_to_new_cluster() {
     install_charts(&guide, &one);
 }
 
-fn take_snapshot(guide: &Guide, stock: Server) {
+fn take_snapshot(guide: &Guide, stock: Node) {
     stock.machine.spawn("etcd", "etcd --data-dir /var/lib/etcd");
     stock.machine.spawn("kube-apiserver", RUN_STOCK_API_SERVER);
     eventually(|| stock.machine.run(CREATE_STOCK_SERVICE));
@@ -56,9 +55,9 @@ fn take_snapshot(guide: &Guide, stock: Server) {
     stock.run(guide.commands("Taking over a stock cluster", 1));
 }
 
-fn install_charts(guide: &Guide, one: &Server) {
+fn install_charts(guide: &Guide, one: &Node) {
     let greeting = |name| format!("kubectl get configmap {name} -n apps -o 'jsonpath={{.data.greeting}}'");
-    one.install_helm_and_chart();
+    install_helm_and_chart(one);
     one.run(SERVE_REPOSITORY);
 
     one.run(&format!("NAME=released {CHART_FIELDS}\n{}", guide.commands("HelmChart objects", 1)));

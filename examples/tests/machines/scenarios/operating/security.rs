@@ -1,19 +1,19 @@
 //! Follows the procedures of `security.md` that `.ci/scenarios/operations` leaves out.
 
-use super::server::{Server, network};
+use super::fixtures::{PASSWORD, create_secret};
 use crate::guide::Guide;
-use crate::host::as_root;
+use crate::host::server_lan;
+use crate::node::Node;
 use crate::shell::assert_refused;
 
 const ROTATION: &str = "Rotate the CAs and the service account key";
-const PASSWORD: &str = "correct-horse-battery-staple";
 
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn user_is_added_secrets_are_encrypted_and_rotation_is_aborted() {
-    let Some(network) = network(&[]) else { return };
+    let Some(network) = server_lan(&[]) else { return };
     let guide = Guide::open("operating/security.md");
-    let one = Server::with_cluster(&network);
+    let one = Node::with_cluster(&network);
 
     add_user(&guide, &one);
     encrypt_secrets(&guide, &one);
@@ -28,20 +28,20 @@ fn user_is_added_secrets_are_encrypted_and_rotation_is_aborted() {
     }
 }
 
-fn add_user(guide: &Guide, one: &Server) {
+fn add_user(guide: &Guide, one: &Node) {
     let alice = "kubectl --kubeconfig alice.kubeconfig";
     one.run("kubectl create namespace shop");
     one.run(guide.commands("Kubeconfigs for other users", 1));
 
     one.assert_prints(&format!("{alice} auth whoami"), &["alice", "dev"]);
     one.run(&format!("{alice} create configmap cart; kubectl get configmap cart --namespace shop"));
-    assert_refused(as_root(&one.machine, &format!("{alice} get pods --namespace default")), "Forbidden");
+    assert_refused(one.try_run(&format!("{alice} get pods --namespace default")), "Forbidden");
 }
 
-fn encrypt_secrets(guide: &Guide, one: &Server) {
+fn encrypt_secrets(guide: &Guide, one: &Node) {
     let search_store =
         format!("grep -rlF -e {PASSWORD} -e \"$(printf {PASSWORD} | base64)\" /var/lib/kube/store || true");
-    one.run(&format!("kubectl create secret generic database --from-literal password={PASSWORD}"));
+    create_secret(one);
     assert_ne!(one.run(&search_store), "");
 
     one.run(guide.commands("Encryption at rest", 1));
@@ -49,7 +49,7 @@ fn encrypt_secrets(guide: &Guide, one: &Server) {
     assert_eq!(one.run("kubectl get secret database -o 'jsonpath={.data.password}' | base64 -d"), PASSWORD);
 }
 
-fn abort_rotation(guide: &Guide, one: &Server) {
+fn abort_rotation(guide: &Guide, one: &Node) {
     let trusted_cas = || one.run("cat /var/lib/kube/pki/ca.crt");
     let original = trusted_cas();
 

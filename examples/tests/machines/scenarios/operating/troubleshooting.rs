@@ -1,19 +1,20 @@
 //! Follows `troubleshooting.md` on a running cluster.
 
-use super::server::{Server, assert_contains, network};
+use super::fixtures::{PASSWORD, create_secret};
 use crate::guide::Guide;
-
-const PASSWORD: &str = "correct-horse-battery-staple";
+use crate::host::server_lan;
+use crate::node::Node;
+use crate::shell::assert_contains;
 
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn bundle_has_settings_but_no_secrets() {
-    let Some(network) = network(&[]) else { return };
+    let Some(network) = server_lan(&[]) else { return };
     let guide = Guide::open("operating/troubleshooting.md");
-    let one = Server::with_cluster(&network);
+    let one = Node::with_cluster(&network);
 
     // The password gets into the settings as a part of a path.
-    one.run(&format!("kubectl create secret generic database --from-literal password={PASSWORD}"));
+    create_secret(&one);
     one.run(&format!("echo 'backup-dir: /var/lib/leaked/{PASSWORD}' >/var/lib/kube/config.yaml"));
 
     one.run(guide.commands("Report a bug", 1));

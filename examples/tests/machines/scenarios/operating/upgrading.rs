@@ -1,7 +1,9 @@
 //! Follows the release notes in `upgrading.md`. Other parts run its upgrades and rollbacks.
 
-use super::server::{Server, network};
+use super::fixtures::ENABLE_UFW;
 use crate::guide::Guide;
+use crate::host::server_lan;
+use crate::node::Node;
 
 const CLOSE_PORTS: &str = "Close the ports that `doctor` opened";
 
@@ -23,9 +25,9 @@ ufw allow from 192.0.2.0/24 to any port 6443 proto tcp";
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn affected_objects_are_listed_and_old_ports_closed() {
-    let Some(network) = network(&["jq", "ufw"]) else { return };
+    let Some(network) = server_lan(&["jq", "ufw"]) else { return };
     let guide = Guide::open("operating/upgrading.md");
-    let one = Server::with_cluster(&network);
+    let one = Node::with_cluster(&network);
 
     one.run(CREATE_INGRESSES);
     assert_eq!(one.run(guide.commands("Before you upgrade to 0.1.3", 1)), "default/limited\n");
@@ -33,7 +35,7 @@ fn affected_objects_are_listed_and_old_ports_closed() {
     one.run(CREATE_POLICIES);
     assert_eq!(one.run(guide.commands("Format 3", 1)), "default/deny-egress [\"Egress\"]\n");
 
-    one.enable_ufw();
+    one.run(ENABLE_UFW);
     one.run(OPEN_PORTS);
     one.run(guide.commands(CLOSE_PORTS, 1));
     let rules = one.run("ufw show added | grep ^ufw");

@@ -3,11 +3,10 @@
 use regex::Regex;
 use serde_json::Value;
 
-use super::node::Node;
+use super::fixtures::boot_node;
 use crate::guide::Guide;
-use crate::page::Step;
-
-const PAGE: &str = include_str!("../../../../docs/workloads/debugging.md");
+use crate::node::Node;
+use crate::step::Step;
 
 const WORKLOAD: &str = "kubectl create deployment web --image localhost/demo
 kubectl expose deployment web --port 80 --target-port 8080";
@@ -15,9 +14,9 @@ kubectl expose deployment web --port 80 --target-port 8080";
 #[test]
 #[ignore = "takes minutes: .ci/long workloads"]
 fn why_and_console_find_broken_service() {
-    let Some(node) = Node::boot(&[]) else { return };
+    let Some(node) = boot_node(&[]) else { return };
     let guide = Guide::open("workloads/debugging.md");
-    node.start("cluster");
+    node.start_cluster("cluster");
 
     let in_ci = guide.commands("In CI", 1);
     node.run(&format!("{WORKLOAD}\n{in_ci}"));
@@ -30,7 +29,7 @@ fn why_and_console_find_broken_service() {
     assert_eq!(report(&node)["items"][0]["object"]["name"], "db");
 
     let commands = guide.commands("Finding the cause", 1);
-    let shown_output = PAGE.split("```").find_map(|block| block.strip_prefix("text\n")).unwrap();
+    let shown_output = guide.listing("Finding the cause", "text");
     Step { commands, shown_output }.check(&node.try_run(commands).unwrap_err()).unwrap();
 
     open_console(&node, &guide);
@@ -41,9 +40,10 @@ fn report(node: &Node) -> Value {
 }
 
 fn open_console(node: &Node, guide: &Guide) {
-    node.spawn("console", guide.commands("The console", 1));
+    let kubeconfig = "export KUBECONFIG=/var/lib/kube/admin.kubeconfig";
+    node.spawn("console", &format!("{kubeconfig}\n{}", guide.commands("The console", 1)));
     let log = node.await_log("console", "Whoever has this link");
 
     let link = Regex::new(r"http://127\.0\.0\.1:\d+/#token=\S+").unwrap().find(&log).unwrap().as_str();
-    node.assert_prints(&format!("curl -fsS '{link}'"), "<html");
+    node.assert_prints(&format!("curl -fsS '{link}'"), &["<html"]);
 }

@@ -1,11 +1,10 @@
 //! Follows `docs/workloads/images.md`, with its registries and its proxy on a second machine.
 
-use super::node::{BUILD_IMAGE, Node, yaml};
+use super::fixtures::{boot_node, build_image};
 use crate::guide::Guide;
 use crate::machine::Machine;
+use crate::node::Node;
 use crate::shell::eventually;
-
-const PAGE: &str = include_str!("../../../../docs/workloads/images.md");
 
 /// Three registries with the same images. Those with TLS need a password.
 const RUN_REGISTRIES: &str = r#"
@@ -68,27 +67,27 @@ YAML
 #[test]
 #[ignore = "takes minutes: .ci/long workloads"]
 fn images_are_loaded_and_pulled() {
-    let Some(node) = Node::boot(&["podman", "busybox", "docker-registry", "htpasswd", "openssl"]) else {
+    let Some(node) = boot_node(&["podman", "busybox", "docker-registry", "htpasswd", "openssl"]) else {
         return;
     };
     let guide = Guide::open("workloads/images.md");
-    node.run(BUILD_IMAGE);
+    build_image(&node);
     let registries = start_registries(&node);
 
-    node.start("cluster");
+    node.start_cluster("cluster");
     load_and_remove(&node, &guide);
     log_in(&node, &guide);
 
     node.run(INSTALL_PLUGIN);
-    node.start(guide.commands("Credential provider plugins", 1));
-    assert_pulls(&node, "plugin", "registry.example/plugin:1");
+    node.start_cluster(guide.commands("Credential provider plugins", 1));
+    node.run_pod("plugin", "registry.example/plugin:1");
 
     node.run(&format!(
         "cat >/var/lib/kube/registries.yaml <<'YAML'\n{}YAML",
-        yaml(PAGE, "Mirrors, certificates and plain HTTP")
+        guide.listing("Mirrors, certificates and plain HTTP", "yaml")
     ));
-    assert_pulls(&node, "mirrored", "mirrored:1");
-    assert_pulls(&node, "plain", "registry.lan:5000/plain:1");
+    node.run_pod("mirrored", "mirrored:1");
+    node.run_pod("plain", "registry.lan:5000/plain:1");
 
     pull_through_proxy(&node, &guide, &registries);
 }
@@ -108,7 +107,7 @@ fn load_and_remove(node: &Node, guide: &Guide) {
     node.run(guide.commands("Loading images", 1));
     node.run("kubectl rollout status deployment/app --timeout 2m");
 
-    node.assert_prints(guide.commands("Loading images", 2), "app:dev");
+    node.assert_prints(guide.commands("Loading images", 2), &["app:dev"]);
     assert!(!node.run("cluster image list").contains("app:dev"));
     node.run("kubectl exec deployment/app -- /busybox true");
 }
@@ -120,27 +119,19 @@ fn log_in(node: &Node, guide: &Guide) {
 
     node.run(INSTALL_DOCKER);
     node.run(guide.commands("The node's Docker login", 1));
-    assert_pulls(node, "login", "registry.example/login:1");
+    node.run_pod("login", "registry.example/login:1");
     node.run("rm -r .docker");
 }
 
 fn pull_through_proxy(node: &Node, guide: &Guide, proxy: &Machine) {
     node.run("sed -i s/mirror.example:5000:/outside.example:/ /var/lib/kube/registries.yaml");
-    node.start(guide.commands("Proxies", 1));
-    assert_pulls(node, "proxied", "outside.example/proxied:1");
-    assert_pulls(node, "direct", "registry.lan:5000/direct:1");
+    node.start_cluster(guide.commands("Proxies", 1));
+    node.run_pod("proxied", "outside.example/proxied:1");
+    node.run_pod("direct", "registry.lan:5000/direct:1");
 
     let requests = proxy.run("cat requests").unwrap();
     assert!(
         requests.contains("CONNECT outside.example:443") && !requests.contains("registry.lan"),
         "{requests}"
     );
-}
-
-#[track_caller]
-fn assert_pulls(node: &Node, pod: &str, image: &str) {
-    node.run(&format!(
-        "kubectl run {pod} --image {image}
-        kubectl wait pod/{pod} --for condition=Ready --timeout 1m || {{ kubectl events --for pod/{pod}; false; }}"
-    ));
 }

@@ -1,7 +1,8 @@
 //! Follows `docs/workloads/ingress.md` from top to bottom, on one cluster.
 
-use super::node::{NODE_IP, Node};
+use super::fixtures::{NODE_IP, boot_node};
 use crate::guide::Guide;
+use crate::node::Node;
 
 const CERTIFICATE: &str = "openssl req -x509 -newkey rsa:2048 -nodes -keyout tls.key -out tls.crt \
     -subj /CN=web.test -addext subjectAltName=DNS:web.test";
@@ -20,11 +21,11 @@ const OFFICE: &str = "kubectl create ingress office --rule 'office.test/*=web:80
 #[test]
 #[ignore = "takes minutes: .ci/long workloads"]
 fn service_is_published_and_protected() {
-    let Some(node) = Node::boot(&["openssl"]) else { return };
+    let Some(node) = boot_node(&["openssl"]) else { return };
     let guide = Guide::open("workloads/ingress.md");
-    node.start("cluster --gateway-api");
+    node.start_cluster("cluster --gateway-api");
 
-    node.assert_prints(guide.commands("Publishing a Service", 1), "\nweb-");
+    node.assert_prints(guide.commands("Publishing a Service", 1), &["\nweb-"]);
 
     node.run(CERTIFICATE);
     node.run(guide.commands("HTTPS", 1));
@@ -69,7 +70,7 @@ fn share_host(node: &Node, guide: &Guide) {
 
 fn trust_proxies(node: &Node, guide: &Guide) {
     node.run(OFFICE);
-    node.start(guide.commands("Behind a load balancer or proxy", 1));
+    node.start_cluster(guide.commands("Behind a load balancer or proxy", 1));
 
     for (proxy, expected) in [("192.168.1.2", "web-"), ("10.0.5.9", "web-"), ("192.168.1.3", " 403 ")] {
         node.network.run(&format!("ip address add {proxy}/32 dev lan")).unwrap();

@@ -1,9 +1,9 @@
 //! Runs the commands of the pages in `docs/workloads` as they are written.
 
 mod debugging;
+mod fixtures;
 mod images;
 mod ingress;
 mod networking;
-mod node;
 mod nodes;
 mod storage;

@@ -1,11 +1,10 @@
 //! Follows `docs/workloads/networking.md`. The settings that are fixed at the first start get a cluster each.
 
-use super::node::{NODE_IP, Node, yaml};
+use super::fixtures::{NODE_IP, boot_node};
 use crate::guide::Guide;
 use crate::machine::Machine;
+use crate::node::{FOREGROUND, Node};
 use crate::shell::assert_refused;
-
-const PAGE: &str = include_str!("../../../../docs/workloads/networking.md");
 
 /// The page's two nameservers. Each has other names, and the host uses neither.
 const RUN_NAMESERVERS: &str = r#"
@@ -18,24 +17,24 @@ exec coredns
 #[test]
 #[ignore = "takes minutes: .ci/long workloads"]
 fn services_and_names_are_reachable() {
-    let Some(node) = Node::boot(&["coredns", "dig"]) else { return };
+    let Some(node) = boot_node(&["coredns", "dig"]) else { return };
     let guide = Guide::open("workloads/networking.md");
     node.run("ip address add 192.168.1.11/24 dev eth0; echo 'nameserver 192.0.2.10' >/etc/resolv.conf");
     node.network.run("ip address add 192.168.1.1/24 dev lan").unwrap();
-    node.start("cluster");
+    node.start_cluster("cluster");
 
     node.run(guide.commands("Exposing a Service", 1));
-    node.assert_prints(guide.commands("Node ports", 1), "\nweb-");
+    node.assert_prints(guide.commands("Node ports", 1), &["\nweb-"]);
 
     serve_virtual_ips(&node, &guide);
     take_service_back(&node, &guide);
 
-    node.start(guide.commands("Load balancers at the nodes' addresses", 1));
-    node.assert_prints(guide.commands("Load balancers at the nodes' addresses", 2), "\nweb-");
+    node.start_cluster(guide.commands("Load balancers at the nodes' addresses", 1));
+    node.assert_prints(guide.commands("Load balancers at the nodes' addresses", 2), &["\nweb-"]);
     node.await_lan_response(&format!("{NODE_IP}:8000"), "web-");
 
     resolve_names(&node, &guide);
-    restrict_egress(&node);
+    restrict_egress(&node, &guide);
     drop(node);
 
     choose_domain(&guide);
@@ -45,8 +44,8 @@ fn services_and_names_are_reachable() {
 }
 
 fn serve_virtual_ips(node: &Node, guide: &Guide) {
-    node.start(guide.commands("Virtual IPs", 1));
-    node.assert_prints(guide.commands("Virtual IPs", 2), " 192.168.1.2");
+    node.start_cluster(guide.commands("Virtual IPs", 1));
+    node.assert_prints(guide.commands("Virtual IPs", 2), &[" 192.168.1.2"]);
     node.await_lan_response(&node.run(&external_ip("web-lan")), "web-");
 
     node.run(guide.commands("Choosing and sharing a load balancer address", 1));
@@ -64,7 +63,7 @@ fn take_service_back(node: &Node, guide: &Guide) {
         "kubectl patch service web-lan --subresource status --field-manager metallb -p '{status}'"
     ));
     node.await_output("cluster status || true", "web-lan");
-    node.assert_prints(&external_ip("web-lan"), "192.168.1.99");
+    node.assert_prints(&external_ip("web-lan"), &["192.168.1.99"]);
 
     node.run(guide.commands("Another load balancer", 1));
     node.await_output(&external_ip("web-lan"), "192.168.1.245");
@@ -82,42 +81,42 @@ fn resolve_names(node: &Node, guide: &Guide) {
 
     node.run("kubectl -n kube-system delete configmap kube-dns; kubectl create namespace auth");
     node.run("kubectl -n auth create service clusterip keycloak --tcp 80 --clusterip 10.96.7.7");
-    node.apply(yaml(PAGE, "Custom names"));
+    node.apply(guide.listing("Custom names", "yaml"));
     node.await_output(&lookup("nas.lan"), "192.168.1.20");
     node.await_output(&lookup("login.shop.example"), "10.96.7.7");
-    node.assert_prints(&lookup("wiki.corp.example"), "203.0.113.53");
+    node.assert_prints(&lookup("wiki.corp.example"), &["203.0.113.53"]);
 }
 
-fn restrict_egress(node: &Node) {
+fn restrict_egress(node: &Node, guide: &Guide) {
     let get = |url| format!("kubectl exec client -- get {url} 2>&1 || true");
-    node.run_pod("client");
-    node.assert_prints(&get("web-node-port"), "web-");
+    node.run_pod("client", "localhost/demo");
+    node.assert_prints(&get("web-node-port"), &["web-"]);
 
-    node.apply(yaml(PAGE, "Network policies"));
+    node.apply(guide.listing("Network policies", "yaml"));
     node.await_output(&get("web-node-port"), "timed out");
 
     // The demo image has no TLS client, but a TLS alert in response shows that DNS and the connection work.
-    node.assert_prints(&get("http://kubernetes:443/"), "invalid HTTP version");
+    node.assert_prints(&get("http://kubernetes:443/"), &["invalid HTTP version"]);
 }
 
 fn choose_domain(guide: &Guide) {
-    let node = Node::boot(&[]).unwrap();
-    node.start(guide.commands("The cluster domain", 1));
+    let node = boot_node(&[]).unwrap();
+    node.start_cluster(guide.commands("The cluster domain", 1));
 
     node.await_output(&lookup("kubernetes.default.svc.k8s.example"), "10.96.0.1");
-    node.assert_prints("kubectl get --raw /.well-known/openid-configuration", "svc.k8s.example");
+    node.assert_prints("kubectl get --raw /.well-known/openid-configuration", &["svc.k8s.example"]);
 
-    node.stop("cluster");
+    node.interrupt(FOREGROUND);
     assert_refused(node.try_run("timeout 1m cluster --cluster-domain other.example"), "k8s.example");
 }
 
 /// Checks that a pod has an address with each prefix, in that order, and answers through a Service of each family.
 fn choose_families(command: &str, prefixes: &[&str]) {
-    let node = Node::boot(&[]).unwrap();
+    let node = boot_node(&[]).unwrap();
     node.run("ip address add 2001:db8::10/64 dev eth0 nodad; ip route add default via 2001:db8::1");
-    node.start(command);
+    node.start_cluster(command);
 
-    node.run_pod("web");
+    node.run_pod("web", "localhost/demo");
     let addresses = node.run("kubectl get pod web -o 'jsonpath={.status.podIPs[*].ip}'");
     let addresses = Vec::from_iter(addresses.split(' '));
     assert_eq!(addresses.len(), prefixes.len(), "{addresses:?}");

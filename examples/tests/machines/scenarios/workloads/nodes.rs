@@ -2,10 +2,9 @@
 
 use serde_json::Value;
 
-use super::node::{BUILD_IMAGE, Node, yaml};
+use super::fixtures::{boot_node, build_image};
 use crate::guide::Guide;
-
-const PAGE: &str = include_str!("../../../../docs/workloads/nodes.md");
+use crate::node::{FOREGROUND, Node};
 
 const LIMITED_POD: &str = "apiVersion: v1
 kind: Pod
@@ -19,10 +18,10 @@ const MEMORY_LIMIT: &str = "kubectl exec web -- cat /sys/fs/cgroup/memory.max ||
 #[test]
 #[ignore = "takes minutes: .ci/long workloads"]
 fn kubelet_is_configured_and_inspected() {
-    let Some(node) = Node::boot(&["podman", "busybox"]) else { return };
+    let Some(node) = boot_node(&["podman", "busybox"]) else { return };
     let guide = Guide::open("workloads/nodes.md");
 
-    node.start(guide.commands("Kubelet settings", 1));
+    node.start_cluster(guide.commands("Kubelet settings", 1));
     assert_eq!(node.run("kubectl get node one -o 'jsonpath={.status.capacity.pods}'"), "200");
 
     resize(&node, &guide);
@@ -31,7 +30,7 @@ fn kubelet_is_configured_and_inspected() {
     assert_eq!(summary["node"]["nodeName"], "one");
     assert_eq!(summary["pods"][0]["podRef"]["name"], "web");
 
-    node.apply(yaml(PAGE, "GPUs"));
+    node.apply(guide.listing("GPUs", "yaml"));
     node.await_output("kubectl describe pod gpu", "Insufficient nvidia.com/gpu");
 
     guide.skip("The CRI socket", 1, "neither Debian nor conda-forge has crictl");
@@ -52,20 +51,19 @@ fn resize(node: &Node, guide: &Guide) {
 
 /// The other kubelet is that of a cluster with another data directory.
 fn serve_another_kubelet(guide: &Guide) {
-    let node = Node::boot(&[]).unwrap();
-    node.run(&format!("{BUILD_IMAGE}install -d /var/lib/runtime/images"));
-    node.run("podman save app:dev >/var/lib/runtime/images/app.tar");
+    let node = boot_node(&[]).unwrap();
+    build_image(&node);
+    node.run("install -d /var/lib/runtime/images; podman save app:dev >/var/lib/runtime/images/app.tar");
 
     node.spawn("runtime", guide.commands("The runtime under another kubelet", 1));
     node.await_log("runtime", "cri.sock");
-    node.start("cluster --runtime cri=/var/lib/runtime/cri.sock");
+    node.start_cluster("cluster --runtime cri=/var/lib/runtime/cri.sock");
 
-    node.run("kubectl run app --image localhost/app:dev");
-    node.run("kubectl wait pod/app --for condition=Ready --timeout 2m");
-    node.assert_prints("kubectl get pod app -o wide", " 10.244.0.");
+    node.run_pod("app", "localhost/app:dev");
+    node.assert_prints("kubectl get pod app -o wide", &[" 10.244.0."]);
 
-    node.stop("cluster");
-    node.stop("runtime");
+    node.interrupt(FOREGROUND);
+    node.interrupt("runtime");
     node.run("pgrep -x busybox");
 
     node.run(guide.commands("The runtime under another kubelet", 2));

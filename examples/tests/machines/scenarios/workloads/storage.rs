@@ -1,7 +1,8 @@
 //! Follows `docs/workloads/storage.md`, except for the backups that `scenarios::volumes` covers.
 
-use super::node::Node;
+use super::fixtures::boot_node;
 use crate::guide::Guide;
+use crate::node::Node;
 use crate::shell::eventually;
 
 const BACKUP_SECTIONS: [(&str, usize); 3] =
@@ -31,22 +32,22 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, stor
 #[test]
 #[ignore = "takes minutes: .ci/long workloads"]
 fn volumes_are_provisioned_and_mounted() {
-    let Some(node) = Node::boot(&[]) else { return };
+    let Some(node) = boot_node(&[]) else { return };
     let guide = Guide::open("workloads/storage.md");
     let claim = guide.commands("Local volumes", 1);
 
-    node.start("cluster");
-    node.assert_prints(claim, "/var/lib/kube/volumes/pvc-");
-    node.assert_prints(&format!("{WRITE}; cat /var/lib/kube/volumes/pvc-*/file"), "kept");
+    node.start_cluster("cluster");
+    node.assert_prints(claim, &["/var/lib/kube/volumes/pvc-"]);
+    node.assert_prints(&format!("{WRITE}; cat /var/lib/kube/volumes/pvc-*/file"), &["kept"]);
 
     node.run("mount -t tmpfs disk /mnt; mkdir /mnt/disk");
-    node.start(guide.commands("On another disk", 1));
-    node.assert_prints("kubectl exec app -- cat /data/file; stat -c %a /mnt/disk/volumes", "kept\n700");
+    node.start_cluster(guide.commands("On another disk", 1));
+    node.assert_prints("kubectl exec app -- cat /data/file; stat -c %a /mnt/disk/volumes", &["kept\n700"]);
 
     node.run("kubectl delete pod/app pvc/data");
     eventually(|| node.try_run("test ! -e /var/lib/kube/volumes/pvc-*"));
-    node.assert_prints(claim, "/mnt/disk/volumes/pvc-");
-    node.assert_prints(&format!("{WRITE}; cat /mnt/disk/volumes/pvc-*/file"), "kept");
+    node.assert_prints(claim, &["/mnt/disk/volumes/pvc-"]);
+    node.assert_prints(&format!("{WRITE}; cat /mnt/disk/volumes/pvc-*/file"), &["kept"]);
 
     serve_csi(&node, &guide);
     find_selinux_conflict(&node, &guide);
@@ -63,11 +64,11 @@ fn serve_csi(node: &Node, guide: &Guide) {
     node.apply(CSI_VOLUME);
     node.apply(&pod("app", "{}"));
     node.run("kubectl wait pod/app --for condition=Ready --timeout 2m");
-    node.assert_prints(&format!("{WRITE}; cat /srv/volumes/shared/file"), "kept");
+    node.assert_prints(&format!("{WRITE}; cat /srv/volumes/shared/file"), &["kept"]);
 }
 
 fn find_selinux_conflict(node: &Node, guide: &Guide) {
-    node.start(guide.commands("SELinux", 1));
+    node.start_cluster(guide.commands("SELinux", 1));
 
     node.apply(&pod("first", "{seLinuxOptions: {level: 's0:c1'}}"));
     node.apply(&pod("second", "{seLinuxOptions: {level: 's0:c2'}}"));

@@ -4,17 +4,14 @@ mod backends;
 mod nodes;
 mod removal;
 
-use std::sync::Arc;
-
-use super::server::is_possible;
 use crate::guide::Guide;
-use crate::network::Network;
+use crate::host::server_lan;
 
 #[test]
 #[ignore = "takes minutes: .ci/long operating"]
 fn clusters_are_started_grown_and_removed() {
-    if !is_possible(&["nft", "script", "openssl", "etcd", "etcdctl", "containerd", "ctr", "runc", "busybox"])
-    {
+    let programs = ["nft", "script", "openssl", "etcd", "etcdctl", "containerd", "ctr", "runc", "busybox"];
+    if server_lan(&programs).is_none() {
         return;
     }
     let guide = Guide::open("operating/cluster.md");
@@ -28,6 +25,6 @@ fn clusters_are_started_grown_and_removed() {
     ];
 
     for procedure in procedures {
-        procedure(&guide, &Arc::new(Network::new()));
+        procedure(&guide, &server_lan(&programs).unwrap());
     }
 }

@@ -5,7 +5,7 @@ use std::thread;
 
 use crate::guide::Guide;
 use crate::network::Network;
-use crate::scenarios::operating::server::Server;
+use crate::node::{FOREGROUND, Node};
 
 const NAT: &str = "Nodes behind NAT";
 
@@ -23,22 +23,21 @@ const DROP_INBOUND_CONNECTIONS: &str = "nft 'table ip home {
 }'";
 
 pub(super) fn grow_and_shrink(guide: &Guide, network: &Arc<Network>) {
-    let one = Server::boot(network, "one");
+    let one = Node::boot(network, "one");
     one.assert_prints(guide.commands("Starting a cluster", 1), &["one", " Ready ", "control-plane"]);
 
-    let check_store = format!("NODE=one\n{}", guide.commands("The control plane as pods", 1));
-    one.assert_prints(&check_store, &["is healthy"]);
+    one.assert_prints(guide.commands("The control plane as pods", 1), &["is healthy"]);
 
-    add_and_remove_worker(guide, &one, &Server::boot(network, "worker"));
+    add_and_remove_worker(guide, &one, &Node::boot(network, "worker"));
     add_control_plane_nodes(guide, network, one);
 }
 
 pub(super) fn install_unattended(guide: &Guide, network: &Arc<Network>) {
-    let one = Server::boot(network, "one");
+    let one = Node::boot(network, "one");
     one.run(guide.commands("Unattended installs", 1));
     assert_eq!(one.run("ls lab"), "control-plane\nfirst\nworker\n");
 
-    let worker = Server::boot(network, "worker");
+    let worker = Node::boot(network, "worker");
     worker.machine.run("cp -r ../one/home/lab/worker home/").unwrap();
 
     thread::scope(|scope| {
@@ -56,14 +55,14 @@ pub(super) fn join_from_behind_nat(guide: &Guide, network: &Arc<Network>) {
     network.run(FORWARD_PUBLIC_ADDRESS).unwrap();
 
     // The machine's own commands use its public address too, so the router has to send them back.
-    let one = Server::boot(network, "one");
+    let one = Node::boot(network, "one");
     network.run("bridge link set dev one hairpin on").unwrap();
     one.run(START_AT_PUBLIC_ADDRESS);
 
     let join = one.run("cluster token create --print-join-command");
     let value = |flag| join.split_whitespace().skip_while(|word| *word != flag).nth(1).unwrap();
 
-    let worker = Server::boot(network, "worker");
+    let worker = Node::boot(network, "worker");
     worker.run(DROP_INBOUND_CONNECTIONS);
     let variables = format!("TOKEN={} CA_HASH={}", value("--token"), value("--ca-hash"));
     worker.start(&format!("{variables}\n{}", guide.commands(NAT, 3)));
@@ -72,11 +71,11 @@ pub(super) fn join_from_behind_nat(guide: &Guide, network: &Arc<Network>) {
     one.await_output("kubectl get --raw /api/v1/nodes/worker/proxy/healthz", "ok");
 }
 
-fn add_and_remove_worker(guide: &Guide, one: &Server, worker: &Server) {
+fn add_and_remove_worker(guide: &Guide, one: &Node, worker: &Node) {
     worker.start(&one.run(guide.commands("Adding nodes", 1)));
     one.await_ready("worker");
 
-    worker.interrupt();
+    worker.interrupt(FOREGROUND);
     worker.run("cluster service install");
     one.run("kubectl get --raw /api/v1/nodes/worker/proxy/healthz");
 
@@ -86,11 +85,11 @@ fn add_and_remove_worker(guide: &Guide, one: &Server, worker: &Server) {
     assert_eq!(worker.run("nft list tables"), "");
 }
 
-fn add_control_plane_nodes(guide: &Guide, network: &Arc<Network>, one: Server) {
+fn add_control_plane_nodes(guide: &Guide, network: &Arc<Network>, one: Node) {
     let output = one.run(guide.commands("High availability", 1));
     let join = output.lines().find(|line| line.starts_with("cluster join")).unwrap();
 
-    let others = ["two", "three"].map(|name| Server::boot(network, name));
+    let others = ["two", "three"].map(|name| Node::boot(network, name));
     for other in &others {
         other.start(join);
         other.await_ready(other.machine.name);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::guide::Guide;
 use crate::network::Network;
-use crate::scenarios::operating::server::Server;
+use crate::node::Node;
 
 /// Prints the pods' processes, mounts and interfaces, and the nftables tables.
 const LIST_TRACES: &str = "find /sys/fs/cgroup -path '*kubepods*' -name cgroup.procs -exec cat {} +
@@ -13,7 +13,7 @@ ip -br link | grep ^kube || true
 nft list tables";
 
 pub(super) fn remove_in_each_way(guide: &Guide, network: &Arc<Network>) {
-    let one = Server::boot(network, "one");
+    let one = Node::boot(network, "one");
 
     for remove in [clean_and_start_again, uninstall, clean_without_data_directory] {
         one.run("cluster service install");
@@ -23,7 +23,7 @@ pub(super) fn remove_in_each_way(guide: &Guide, network: &Arc<Network>) {
     }
 }
 
-fn clean_and_start_again(guide: &Guide, one: &Server) {
+fn clean_and_start_again(guide: &Guide, one: &Node) {
     one.run("kubectl create configmap kept");
     one.run(guide.commands("Keeping the data", 1));
     assert_eq!(one.run(LIST_TRACES), "");
@@ -32,7 +32,7 @@ fn clean_and_start_again(guide: &Guide, one: &Server) {
 }
 
 /// `script` provides the terminal on which the question is answered.
-fn uninstall(guide: &Guide, one: &Server) {
+fn uninstall(guide: &Guide, one: &Node) {
     one.run("echo 'backup-retention: 3' >/var/lib/kube/config.yaml");
     one.run(&format!("cat >uninstall.sh <<'END'\n{}END", guide.commands("Removing a cluster", 1)));
     let on_terminal = "echo yes | script --quiet --return --command 'bash -e uninstall.sh' /dev/null";
@@ -43,7 +43,7 @@ fn uninstall(guide: &Guide, one: &Server) {
     one.run("test ! -e /etc/systemd/system/cluster.service; test -x /usr/local/bin/cluster");
 }
 
-fn clean_without_data_directory(guide: &Guide, one: &Server) {
+fn clean_without_data_directory(guide: &Guide, one: &Node) {
     // The pods' mounts keep a part of the directory.
     one.run("systemctl stop cluster; rm -rf --one-file-system /var/lib/kube || true");
     assert_ne!(one.run(LIST_TRACES), "");

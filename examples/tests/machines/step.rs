@@ -25,34 +25,16 @@ impl Step<'_> {
     }
 }
 
-/// Panics at any other code block, which would go unchecked.
-pub(crate) fn steps(markdown: &str) -> Vec<Step<'_>> {
-    let mut blocks = markdown.split("```").skip(1).step_by(2).peekable();
-    let mut steps = Vec::new();
-
-    while let Some(block) = blocks.next() {
-        let commands = block.strip_prefix("sh\n").unwrap_or_else(|| panic!("not an sh block: {block}"));
-        let output = blocks.next_if(|block| block.starts_with("text\n")).unwrap_or_default();
-        steps.push(Step { commands, shown_output: output.trim_start_matches("text\n") });
-    }
-    steps
-}
-
-pub(crate) fn section<'a>(page: &'a str, heading: &str) -> &'a str {
-    page.split("\n## ").find(|section| section.lines().next() == Some(heading)).unwrap()
-}
-
 fn collapse_spaces(line: &str) -> String {
     Vec::from_iter(line.split_whitespace()).join(" ")
 }
 
 #[test]
 fn shown_output_must_match_whole_lines_in_order() {
-    let steps = steps("```sh\ncd\n```\nThen:\n```sh\nls\n```\n\n```text\na-...   Ready\nb.c\n```\n");
-    assert_eq!(Vec::from_iter(steps.iter().map(|step| step.commands)), ["cd\n", "ls\n"]);
+    let step = Step { commands: "ls\n", shown_output: "a-...   Ready\nb.c\n" };
 
-    steps[1].check("a-1 Ready\nother\nb.c\n").unwrap();
+    step.check("a-1 Ready\nother\nb.c\n").unwrap();
     for output in ["", "b.c\na-1 Ready", "a-1 NotReady\nb.c", "a-1 Ready\nbxc", "a-1 Ready\nb.cd"] {
-        assert!(steps[1].check(output).is_err(), "{output:?}");
+        assert!(step.check(output).is_err(), "{output:?}");
     }
 }
