@@ -43,7 +43,7 @@ fn check(definition: &SchemaRef, file: &Path) -> Result<(), String> {
 
 #[test]
 #[ignore = "needs KUBERNETES_API_TESTDATA"]
-#[expect(clippy::print_stdout, reason = "the counts are what the manual gives")]
+#[expect(clippy::print_stdout, reason = "the counts show how many objects have a schema")]
 fn upstream_fixtures_round_trip_in_all_encodings() {
     let root = PathBuf::from(std::env::var_os("KUBERNETES_API_TESTDATA").unwrap());
     let mut failures = Vec::new();
