@@ -102,6 +102,19 @@ pub(super) fn has_moved(sandbox: &Path) -> bool {
     shim_origin(sandbox).is_some_and(|origin| inode(&origin.dir) != inode(sandbox))
 }
 
+/// Returns the new place of `file`, if it was moved together with a sandbox's directory.
+pub(super) fn moved_file(sandbox: &Path, file: &Path) -> Option<PathBuf> {
+    if file.exists() {
+        return None;
+    }
+
+    let origin = shim_origin(sandbox)?;
+    let renames = origin.dir.ancestors().zip(sandbox.ancestors());
+    renames
+        .filter_map(|(from, to)| Some(to.join(file.strip_prefix(from).ok()?)))
+        .find(|moved| moved.is_file())
+}
+
 /// Returns the other `sandboxes` directories in which these shims were started.
 fn other_locations(layout: &DataDirLayout, origins: &[ShimOrigin]) -> BTreeSet<PathBuf> {
     // The mount of a pod's shared memory follows its directory through a rename.

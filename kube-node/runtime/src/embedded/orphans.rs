@@ -5,6 +5,7 @@
 use kube_node_seam::SandboxConfig;
 use kube_node_seam::{Error, Result};
 
+use super::data_dir::moved_file;
 use super::record::{ContainerRecord, SandboxRecord};
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner};
 
@@ -18,7 +19,11 @@ impl EmbeddedRuntimeInner {
         for (id, record) in self.layout.load_sandboxes().map_err(failed())? {
             let sandbox = record.unwrap_or_else(|| self.placeholder_sandbox(&id));
             for (id, record) in self.layout.load_containers(&sandbox.id).map_err(failed())? {
-                containers.push(record.unwrap_or_else(|| self.placeholder_container(&id, &sandbox)));
+                let mut record = record.unwrap_or_else(|| self.placeholder_container(&id, &sandbox));
+                if let Some(log_path) = moved_file(&self.layout.sandbox(&sandbox.id), &record.log_path) {
+                    record.log_path = log_path;
+                }
+                containers.push(record);
             }
             sandboxes.push(sandbox);
         }

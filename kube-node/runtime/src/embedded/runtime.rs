@@ -344,10 +344,11 @@ impl Runtime for EmbeddedRuntime {
         if request.command.is_empty() {
             return Err(Error::Invalid("no command to execute".to_owned()));
         }
-        let (_, shim) = self.inner.running_container(id)?;
+        let (record, shim) = self.inner.running_container(id)?;
         let mut exec =
             StartExec::new(&id.0, request.command.clone(), request.tty, session::streams(&request));
         exec.pass_stdin = true;
+        exec.bundle = Some(self.inner.layout.container(&record.sandbox, &record.id));
         session::session(shim.stream(&Request::Exec(exec)).await?, &request)
     }
 

@@ -6,6 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -46,8 +47,22 @@ impl CriLogWriter {
 
     /// Reopens the log file's path, after log rotation has renamed the file.
     pub(super) fn reopen(&mut self) -> io::Result<()> {
+        if let Some(path) = self.moved_path() {
+            self.path = path;
+        }
+
         self.file = open(&self.path)?;
         Ok(())
+    }
+
+    /// Returns the log's path beside the open file, if its directory was moved.
+    fn moved_path(&self) -> Option<PathBuf> {
+        if self.path.parent()?.exists() {
+            return None;
+        }
+
+        let rotated = std::fs::read_link(format!("/proc/self/fd/{}", self.file.as_raw_fd())).ok()?;
+        Some(rotated.with_file_name(self.path.file_name()?)).filter(|_| rotated.exists())
     }
 
     /// Writes all complete lines in `data`, and buffers the remainder until its line ends.

@@ -412,12 +412,16 @@ pub struct StartExec {
     /// with a TTY, and by older shims.
     #[serde(default)]
     pub pass_stdin: bool,
+    /// The current path of the container's bundle, which changes if the data directory is moved. Without it, and in
+    /// older shims, the path is the one with which the container started.
+    #[serde(default)]
+    pub bundle: Option<PathBuf>,
 }
 
 impl StartExec {
     /// Creates a request to run `args` in the container `id`.
     #[must_use]
     pub fn new(id: &str, args: Vec<String>, tty: bool, streams: Streams) -> Self {
-        Self { id: id.to_owned(), args, tty, streams, pass_stdin: false }
+        Self { id: id.to_owned(), args, tty, streams, pass_stdin: false, bundle: None }
     }
 }

@@ -51,12 +51,42 @@ async fn as_root_copied_data_dir_is_refused_and_moved_one_adopts_its_pods() {
     let is_copy_refused = open(&node, copy.path()).await.is_err();
     let adopter = open(&node, &moved).await.unwrap();
     let adopted = adopter.containers(&ContainerFilter::default()).await.unwrap();
+    let can_exec = is_running(&adopter, &id).await;
     let next = adopter.create_container(&pod.0, &shell_container("next", "true"), &pod.1).await;
     fs::rename(&moved, node.dir.path()).unwrap();
 
     assert!(is_copy_refused);
     assert_eq!((&adopted[0].id, adopted[0].state), (&id, ContainerState::Running));
+    assert!(can_exec);
     assert!(next.unwrap_err().to_string().contains("has moved"), "the pod needs a new sandbox");
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn as_root_logs_are_found_and_rotated_in_moved_data_dir() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let pod = node.sandbox("web").await;
+    let id = node.run(&pod, shell_container("c", "echo one; sleep 1000")).await;
+    node.wait_for_log(&id, "one").await;
+
+    let moved = node.dir.path().with_extension("moved");
+    fs::rename(node.dir.path(), &moved).unwrap();
+    let adopter = open(&node, &moved).await.unwrap();
+    let log = adopter.containers(&ContainerFilter::default()).await.unwrap().remove(0).log_path;
+    let text = fs::read_to_string(&log);
+
+    let rotated = fs::rename(&log, log.with_extension("log.1"));
+    adopter.reopen_log(&id).await.unwrap();
+    let is_reopened = log.starts_with(&moved) && log.exists();
+    let is_former_dir_back = fs::remove_dir_all(node.dir.path()).is_ok();
+    fs::rename(&moved, node.dir.path()).unwrap();
+
+    assert!(text.unwrap().ends_with(" one\n"));
+    assert!(rotated.is_ok() && is_reopened);
+    assert!(!is_former_dir_back);
     node.finish().await;
 }
 

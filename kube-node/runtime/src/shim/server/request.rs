@@ -142,7 +142,7 @@ impl ShimServer {
         let init = self.tasks.values().find(is_running).ok_or(None)?;
         let (bundle, cgroup) = self.bundles.get(&request.id).ok_or(None)?;
         let target = ExecTarget {
-            bundle,
+            bundle: request.bundle.as_ref().unwrap_or(bundle),
             cgroup,
             init: init.pidfd.as_fd(),
             init_pid: init.pid,
