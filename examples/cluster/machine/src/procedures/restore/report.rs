@@ -53,6 +53,10 @@ impl NodeAndVolumeInventory {
 }
 
 pub(super) fn how_to_start(facts: &RestorePlanInput) -> String {
+    if facts.is_named_node {
+        return "start the cluster with `cluster start NAME`".to_owned();
+    }
+
     let start = match facts.store {
         _ if facts.custom_store.is_some() => "start this program",
         StoreKind::External => {

@@ -87,6 +87,12 @@ fn restore_refuses_external_ca_change() {
 }
 
 #[test]
+fn restore_on_named_cluster_says_to_start_it_by_name() {
+    let facts = RestorePlanInput { is_named_node: true, ..facts(Some(RestoreTargetKind::Founder)) };
+    assert_eq!(report::how_to_start(&facts), "start the cluster with `cluster start NAME`");
+}
+
+#[test]
 fn restore_does_not_apply_another_machines_config() {
     let config = |text| Some(ConfigFileSummary::parse(text, Path::new("/data")));
     let theirs = "node-name: one\nnode-ip: 203.0.113.77\ntoken: a.b\ndata-dir: /data";
