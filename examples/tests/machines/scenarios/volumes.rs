@@ -92,6 +92,7 @@ fn postgres_returns_on_new_machine() {
     assert_eq!(query(&two, CHECKSUM), rows);
 
     replace_claims(&two, &worker);
+    report_read_only_disk(&worker);
     uninstall(&worker);
 }
 
@@ -179,6 +180,16 @@ fn replace_claims(server: &Machine, worker: &Machine) {
 
     eventually(|| ensure(entries(worker, "data/volumes").is_empty(), "the former path has volumes".into()));
     assert_lists_volumes(&run(server, "cluster volume list").unwrap(), "worker/disk");
+}
+
+fn report_read_only_disk(worker: &Machine) {
+    let status = || run(worker, "cluster status");
+    let warning = "worker/disk is read-only";
+    assert!(!eventually(status).contains(warning));
+
+    worker.run("mount --bind -o ro disk disk").unwrap();
+    assert!(status().unwrap().contains(warning));
+    worker.run("umount disk").unwrap();
 }
 
 fn uninstall(worker: &Machine) {

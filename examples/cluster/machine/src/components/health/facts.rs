@@ -25,6 +25,8 @@ pub(crate) struct MachineFacts {
 pub(crate) struct FileFacts {
     pub(crate) now: Timestamp,
     pub(crate) disk: Option<DiskFacts>,
+    /// The directories outside the data directory that hold local volumes.
+    pub(crate) volume_disks: Vec<DiskFacts>,
     pub(crate) certificates: Vec<CertificateFile>,
     pub(crate) backups: Option<BackupFacts>,
 }

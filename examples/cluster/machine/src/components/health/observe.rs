@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -33,6 +33,7 @@ use crate::resolve::specs::HealthSpec;
 use crate::state::backup_ledger::BackupLedger;
 use crate::state::history::{self, DataDirState};
 use crate::state::membership::ControlPlaneMembership;
+use crate::state::volume_dirs;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -94,8 +95,16 @@ pub(crate) async fn fetch(client: &Client, path: &str) -> Result<http::Response<
 pub(super) fn files(spec: &HealthSpec) -> FileFacts {
     let dir = &spec.data_dir;
     let disk = disk(dir);
+    let volume_disks = volume_disks(dir);
     let certificates = CertificateFile::all(dir);
-    FileFacts { now: Timestamp::now(), disk, certificates, backups: backups(spec) }
+    FileFacts { now: Timestamp::now(), disk, volume_disks, certificates, backups: backups(spec) }
+}
+
+/// Leaves out directories without volumes, since a former one stays recorded after its disk is gone.
+fn volume_disks(data_dir: &Path) -> Vec<DiskFacts> {
+    let volumes = volume_dirs::volumes_on_disk(data_dir);
+    let has_volumes = |dir: &&PathBuf| volumes.iter().any(|volume| volume.parent() == Some(dir));
+    volume_dirs::external(data_dir).iter().filter(has_volumes).filter_map(|dir| disk(dir)).collect()
 }
 
 pub(crate) fn disk(dir: &Path) -> Option<DiskFacts> {

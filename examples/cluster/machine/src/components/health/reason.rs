@@ -48,6 +48,7 @@ reasons! {
         "stop the other machine first; on a clone, run `cluster uninstall --force` and join with another --node-name";
     DiskFull: "disk", Error, 0, "free space there, or enlarge the file system; writes resume by themselves";
     DiskReadOnly: "disk", Error, 0, "look for disk errors in `dmesg`, repair the file system, and restart";
+    VolumeDiskUnwritable: "disk", Warning, 0, "free space there; if it is read-only, look for disk errors in `dmesg`";
     StoreUnavailable: "store", Error, 30, "see `journalctl -u cluster` and DATA_DIR/logs/kube-system_etcd-*";
     StoreWritesFailing: "store", Error, 0, "free space on its disk; after any other disk error, repair the disk and restart";
     StoreCorrupt: "store", Error, 0,

@@ -30,6 +30,7 @@ pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
     let now = facts.files.now;
 
     let mut conditions = Vec::from_iter(files.disk.as_ref().and_then(disk));
+    conditions.extend(volume_disks(&files.volume_disks));
     conditions.extend(certificates(&files.certificates, now));
     match &facts.store {
         Some(Ok(facts)) => conditions.extend(store(facts)),
@@ -62,6 +63,12 @@ pub(crate) fn disk(facts: &DiskFacts) -> Option<Condition> {
         _ => return None,
     };
     Some(reason.because(format!("the disk of {} {fault}", facts.path.display())))
+}
+
+/// Gives only a warning, since the machine and its other pods keep working.
+fn volume_disks(facts: &[DiskFacts]) -> Option<Condition> {
+    let faults = facts.iter().filter_map(disk);
+    Reason::VolumeDiskUnwritable.because_of_any(faults.map(|fault| fault.cause))
 }
 
 pub(crate) fn certificates(files: &[CertificateFile], now: Timestamp) -> Vec<Condition> {

@@ -32,6 +32,18 @@ fn disk_without_space_or_inodes_is_full() {
 }
 
 #[test]
+fn full_or_read_only_volume_disks_give_one_warning() {
+    let at = |path: &str| DiskFacts { path: path.into(), free_bytes: 1 << 30, ..DiskFacts::default() };
+    check(volume_disks(&[at("/a")]), &[]);
+
+    let disks =
+        [at("/a"), DiskFacts { free_bytes: 0, ..at("/b") }, DiskFacts { is_read_only: true, ..at("/c") }];
+    let condition = volume_disks(&disks).unwrap();
+    assert_eq!(condition.cause, "the disk of /b is full; the disk of /c is read-only");
+    check([condition], &[Reason::VolumeDiskUnwritable]);
+}
+
+#[test]
 fn store_errors_size_and_members_give_conditions() {
     let healthy = || StoreFacts { quota_bytes: 100 << 20, has_quorum: true, ..StoreFacts::default() };
     let with_error = |error: &str| store(&StoreFacts { errors: vec![error.to_owned()], ..healthy() });
