@@ -59,6 +59,7 @@ pub(crate) struct ApiServerFailover {
 struct ProbeClient {
     url: Uri,
     client: Client,
+    epoch: Option<RecoveryEpoch>,
     since: Instant,
 }
 
@@ -145,31 +146,33 @@ impl ApiServerFailover {
 
     async fn probe_ready(&self, url: Uri) -> Option<Uri> {
         let cached = self.probe.lock().take_if(|probe| probe.url == url);
-        let (probe, epoch) = match cached.filter(|probe| probe.since.elapsed() < EPOCH_CHECK_INTERVAL) {
-            Some(probe) => (probe, self.epoch()),
-            None => {
-                let epoch = self.epoch_for(&url).await;
-                if self.is_foreign(&url, epoch).await {
-                    return None;
-                }
-
-                let client = connect(&self.initial_config, &url, epoch).ok()?;
-                (ProbeClient { url: url.clone(), client, since: Instant::now() }, epoch)
-            }
+        let probe = match cached.filter(|probe| probe.since.elapsed() < EPOCH_CHECK_INTERVAL) {
+            Some(probe) => is_ready(&probe.client).await.then_some(probe)?,
+            None => self.first_probe(&url).await?,
         };
 
-        let request = Request::get("/readyz").body(Body::empty()).ok()?;
-        let response = tokio::time::timeout(TIMEOUT, probe.client.send(request)).await.ok()?.ok()?;
-        if !response.status().is_success() || epoch < self.epoch() {
+        if probe.epoch < self.epoch() {
             return None;
         }
 
-        if std::mem::replace(&mut *self.epoch.lock(), epoch) != epoch {
+        if std::mem::replace(&mut *self.epoch.lock(), probe.epoch) != probe.epoch {
             // Close open connections, which may lead to a server that predates the recovery.
             std::mem::take(&mut self.current.lock().1).cancel();
         }
         *self.probe.lock() = Some(probe);
         Some(url)
+    }
+
+    /// Connects to a server, and returns the client if the server is ready and belongs to this cluster.
+    async fn first_probe(&self, url: &Uri) -> Option<ProbeClient> {
+        let epoch = self.epoch_for(url).await;
+        let client = connect(&self.initial_config, url, epoch).ok()?;
+
+        // Readiness comes first, since a recovery may end while that request waits.
+        let is_usable = is_ready(&client).await
+            && self.epoch_for(url).await == epoch
+            && !self.is_foreign(url, epoch).await;
+        is_usable.then(|| ProbeClient { url: url.clone(), client, epoch, since: Instant::now() })
     }
 
     /// A server that cannot be asked is not foreign, so that a node with an expired certificate still finds one.
@@ -202,6 +205,12 @@ impl ApiServerFailover {
     }
 }
 
+async fn is_ready(client: &Client) -> bool {
+    let Ok(request) = Request::get("/readyz").body(Body::empty()) else { return false };
+    let response = tokio::time::timeout(TIMEOUT, client.send(request)).await;
+    matches!(response, Ok(Ok(response)) if response.status().is_success())
+}
+
 fn connect(config: &Config, url: &Uri, epoch: Option<RecoveryEpoch>) -> kube::Result<Client> {
     let mut config = config.clone();
     config.cluster_url = url.clone();
@@ -222,7 +231,11 @@ mod tests {
     use std::sync::atomic::AtomicU16;
 
     use http_body_util::BodyExt;
+    use kube_api::pki::Pki;
+    use rustls::pki_types::pem::PemObject;
+    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio_rustls::TlsAcceptor;
 
     use super::*;
 
@@ -240,6 +253,57 @@ mod tests {
             }
         });
         url
+    }
+
+    fn acceptor(pki: &Pki, names: &[&str]) -> TlsAcceptor {
+        let identity = pki.server("apiserver", "kube-apiserver", names, &[]).unwrap();
+        let certificate = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes()).unwrap();
+        let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).unwrap();
+
+        let builder = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into());
+        let config = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        Arc::new(config.with_single_cert(vec![certificate], key).unwrap()).into()
+    }
+
+    /// Starts a ready server whose certificate has the epoch from the second connection on.
+    async fn recovering_server(pki: &Pki, epoch: RecoveryEpoch) -> String {
+        let mut before = Some(acceptor(pki, &[fence::API_SERVER_NAME]));
+        let after = acceptor(pki, &[fence::API_SERVER_NAME, &epoch.server_name()]);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+
+        tokio::spawn(async move {
+            while let Ok((connection, _)) = listener.accept().await {
+                let handshake = before.take().unwrap_or_else(|| after.clone()).accept(connection);
+                tokio::spawn(async move {
+                    let mut connection = handshake.await?;
+                    while connection.read(&mut [0; 4096]).await? > 0 {
+                        connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await?;
+                    }
+                    std::io::Result::Ok(())
+                });
+            }
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn server_that_recovers_during_a_probe_is_used_only_with_its_epoch() {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now()).unwrap();
+        let epoch = fence::advance(dir.path(), jiff::Timestamp::now()).unwrap();
+        let others = [recovering_server(&pki, epoch).await];
+
+        let mut config = Config::new(server(Arc::new(500.into())).await.parse().unwrap());
+        config.root_cert =
+            Some(vec![CertificateDer::from_pem_slice(pki.ca_pem().as_bytes()).unwrap().to_vec()]);
+        let servers = ApiServerFailover::new(config, pki.ca_pem(), None);
+
+        for _ in 0..2 {
+            servers.check_and_fail_over(&others).await;
+        }
+        assert_eq!(servers.current.lock().0, *others[0]);
+        assert_eq!(servers.epoch(), Some(epoch));
     }
 
     #[tokio::test]
