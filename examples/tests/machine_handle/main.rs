@@ -108,6 +108,8 @@ async fn machine_restarts_in_process_for_new_ca_and_streams_health() {
     });
 
     let machine = Machine::start(config).await.unwrap();
+    assert!(host.path("data/health.sock").exists(), "`cluster status` would say that it is starting");
+
     let nodes = Api::<Node>::all(machine.client());
     let starts_before = starts.load(Ordering::SeqCst);
     // A first start records its keys just after it has become ready.

@@ -147,8 +147,7 @@ impl Lifecycle {
                 Err(error) => return error,
             };
             stop_message = Some(running.stop_message.clone());
-            self.report_ready(&running);
-            Box::pin(wait_for_restart(&running, &self.health)).await
+            self.serve(&running).await
         };
 
         let ended = supervisor.shutdown().run_until_cancelled_owned(components).await;
@@ -167,6 +166,20 @@ impl Lifecycle {
             (_, ended) => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
         };
         Err(revert::after_failure(&self.data_dir, error))
+    }
+
+    /// Opens the health socket before it reports readiness, so that `cluster status` agrees with systemd at once.
+    async fn serve(&self, running: &RunningMachine) -> Failure {
+        let run = async {
+            self.report_ready(running);
+            Box::pin(wait_for_restart(running, &self.health)).await
+        };
+
+        tokio::select! {
+            biased;
+            never = health::socket::serve(&running.machine.health.data_dir, &self.health) => match never {},
+            error = run => error,
+        }
     }
 
     fn report_ready(&self, RunningMachine { machine, assembly, .. }: &RunningMachine) {

@@ -12,17 +12,16 @@ use super::facts::MachineFacts;
 use super::metrics::HealthMetrics;
 use super::publish::HealthPublisher;
 use super::tracker::{Change, ConditionTracker, Transition};
-use super::{HealthBoard, checks, observe, socket};
+use super::{HealthBoard, checks, observe};
 use crate::host::task::in_task;
 use crate::resolve::specs::HealthSpec;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Observes the machine, and serves and publishes its health. `client` has the machine's own credentials.
+/// Observes the machine, and publishes its health. `client` has the machine's own credentials.
 pub(crate) async fn monitor(spec: &HealthSpec, board: &HealthBoard, client: Client) -> Infallible {
     let metrics = HealthMetrics::new(spec, board);
     tokio::select! {
-        never = socket::serve(&spec.data_dir, board) => never,
         never = metrics.serve(spec.maintenance.metrics_address()) => never,
         never = Box::pin(follow(spec, board, client, &metrics)) => never,
     }

@@ -35,7 +35,7 @@ fn short_path(dir: &File) -> String {
 }
 
 /// Sends the reported conditions to each client.
-pub(super) async fn serve(dir: &Path, board: &HealthBoard) -> Infallible {
+pub(crate) async fn serve(dir: &Path, board: &HealthBoard) -> Infallible {
     loop {
         let Err(error) = listen(dir, board).await;
         tracing::debug!(%error, "failed to serve {FILE}, retrying");
