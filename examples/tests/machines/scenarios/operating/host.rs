@@ -41,6 +41,9 @@ fn lower_thresholds(guide: &Guide, one: &Node) {
 
 fn open_ports(guide: &Guide, one: &Node) {
     one.run(ENABLE_UFW);
+    // The running cluster has yet to add its rules for pods.
+    one.await_output("cluster doctor", "ufw allow");
+
     let report = one.run(guide.commands("Opening the ports", 1));
 
     for command in report.lines().filter_map(|line| line.find("ufw allow").map(|start| &line[start..])) {
