@@ -51,7 +51,9 @@ def workload_objects() -> list[Step]:
 def in_any_order(objects: Callable[[], list[Step]]) -> Callable[[Random], Iterator[Shape]]:
     def generate(rng: Random) -> Iterator[Shape]:
         steps = objects()
-        yield from rng.sample(steps, len(steps))
+        *earlier, last = rng.sample(steps, len(steps))
+        # If the Node comes last, stock attaches the volume only at its next periodic scan.
+        yield from [last, *earlier] if last["kind"] == "Node" else [*earlier, last]
         yield {"do": "attach"}
 
         for step in rng.sample(steps, len(steps)):
@@ -77,7 +79,11 @@ def attachments(player: Player) -> list[Object]:
 
 def volume_view(player: Player, kinds: list[str]) -> Object:
     attached = [volume["name"].replace(player.namespace, "$NS") for each in player.all("Node") for volume in each["status"].get("volumesAttached", [])]
-    return controller_view(player, [PV, PVC]) | {"attachments": len(attachments(player)), "attached": attached}
+    nodes = {each["metadata"]["name"] for each in player.all("Node")}
+    has_node = [each["spec"]["nodeName"] in nodes for each in attachments(player)]
+
+    counts = {"attachments": has_node.count(True), "attachmentsWithoutNode": has_node.count(False)}
+    return controller_view(player, [PV, PVC]) | counts | {"attached": attached}
 
 
 AREAS = {
