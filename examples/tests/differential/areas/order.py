@@ -56,11 +56,16 @@ def in_any_order(objects: Callable[[], list[Step]]) -> Callable[[Random], Iterat
         yield from [last, *earlier] if last["kind"] == "Node" else [*earlier, last]
         yield {"do": "attach"}
 
+        forced: set[str] = set()
         for step in rng.sample(steps, len(steps)):
             kind = step["kind"]
             name = step["body"]["metadata"]["name"]
+            if kind == "Pod" and forced & {PV, PVC}:  # only that scan would detach the volume
+                continue
+
             yield call("delete", kind, name)
             if rng.random() < 0.6:
+                forced.add(kind)
                 yield call("merge", kind, name, {"metadata": {"finalizers": None}})
 
     return generate
