@@ -18,7 +18,8 @@ fn separate_processes_form_cluster_and_store_is_restored() {
     one.machine.run(&format!("ln -s $(dirname {BINARY})/{{kube-*,kubelet,cloud-*}} bin/")).unwrap();
     // That part does not build `kube-store`, which is the same program.
     let store = format!(r#"printf '#!/bin/bash\nexec -a etcd %s "$@"' {BINARY}"#);
-    one.machine.run(&format!("{store} >bin/kube-store; chmod +x bin/kube-store")).unwrap();
+    one.machine.run(&format!("rm -f bin/kube-store; {store} >bin/kube-store")).unwrap();
+    one.machine.run("chmod +x bin/kube-store").unwrap();
 
     one.start(&format!("{}wait", guide.commands("Starting the components", 2)));
     assert_each_component_works(&one);
