@@ -6,6 +6,7 @@ from dataclasses import replace
 from .compare import Difference, differences
 from .races import is_listed_race
 from .scenario import Outcome
+from .values import Object
 
 IsIgnored = Callable[[str, Difference], bool]  # gets the area's name
 
@@ -44,8 +45,12 @@ def stock_gave_result(attempt: Outcome, other: Outcome, is_ignored: IsIgnored) -
     if other is attempt or not 0 <= step < len(other.stock_states):
         return False
 
-    found = differences(other.stock_states[step], attempt.product_state)
-    return all(is_ignored(attempt.scenario.area, difference) for difference in found)
+    def is_result(state: Object) -> bool:
+        return all(is_ignored(attempt.scenario.area, each) for each in differences(state, attempt.product_state))
+
+    # If it ended here, stock's state was the product's, apart from a listed fault or choice.
+    has_ended_here = bool(other.ended_at) and step == len(other.stock_states) - 1
+    return is_result(other.stock_states[step]) or (has_ended_here and is_result(other.product_state))
 
 
 def judge_replay_alone(undecided: Outcome, alone: list[Outcome]) -> Outcome:

@@ -49,6 +49,14 @@ class ScenarioVerdict(unittest.TestCase):
         self.check("agree", played(A, A))
         self.check("differ", played(A, B), played(A, A))
 
+    def test_race_if_only_a_listed_fault_keeps_stock_from_our_result(self):
+        def ended(product, earlier=()):
+            return Outcome(SCENARIO, ended_at="a fault of stock", stock_states=[*earlier, MIXED], product_state=product)
+
+        self.check("race", played(A, B), ended(B))
+        self.check("differ", played(A, B), ended(A))
+        self.check("differ", played(A, B), ended(B, earlier=[A]))
+
     def test_mix_of_stock_results_differs(self):
         self.check("differ", played(A, MIXED), played(B, B))
 
