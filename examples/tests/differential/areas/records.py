@@ -23,6 +23,7 @@ from ..values import Object, Shape, dig
 from ..views import whole_response
 from ..wait import wait_for
 from .extensions.mock import SERVERS, serve_webhooks
+from .wire.view import causes_view
 
 register_kind("PodTemplate", "v1")
 WEBHOOKS = "ValidatingWebhookConfiguration"
@@ -188,8 +189,15 @@ def event_view(event: Object) -> Object:
     status = event.get("responseStatus", {})
     for part in [status, *dig(status, "details.causes", [])]:
         part["message"] = part.get("message", "").partition("\n")[0]
-    if dig(event, "responseObject.metadata.continue") == "":
-        del event["responseObject"]["metadata"]["continue"]
+
+    for details in (dig(status, "details", {}), dig(event, "responseObject.details", {})):
+        if "causes" in details:
+            details["causes"] = causes_view(details["causes"])
+
+    # The token is opaque.
+    metadata = dig(event, "responseObject.metadata", {})
+    if metadata.pop("continue", ""):
+        metadata["continue"] = "<token>"
 
     return event
 
