@@ -55,13 +55,19 @@ stop() {
 }
 
 run() {
-    trap 'stop TERM' TERM
-    trap 'stop USR1' USR1
+    # A signal waits until the report is complete.
+    early_signal=
+    trap 'early_signal=TERM' TERM
+    trap 'early_signal=USR1' USR1
     record start
     [ -t 1 ] && record terminal
     { section arguments; printf '<%s>' "$@"; describe_process; } >"$report.process"
     describe_files
     echo "$name has started"
+
+    trap 'stop TERM' TERM
+    trap 'stop USR1' USR1
+    [ -z "$early_signal" ] || stop "$early_signal"
     eval "$1"
 
     echo $$ >"$report.pid"
