@@ -30,7 +30,7 @@ fn hot_loop_never_settles() {
 #[ignore = "takes minutes"]
 fn full_sweep_finds_each_planted_bug() {
     for (bug, kind, symptom) in [
-        (Bug::NonAtomicSetup, PerturbationKind::Crash, Symptom::DifferentEndState),
+        (Bug::NonAtomicSetup, PerturbationKind::Crash, Symptom::DifferentStepState),
         (Bug::BlindRetry, PerturbationKind::LostResponse, Symptom::LeakedObject),
         (Bug::CachedLookup, PerturbationKind::Lag, Symptom::LeakedObject),
         (Bug::SingleStep, PerturbationKind::Coalesce, Symptom::LeakedObject),
