@@ -200,7 +200,10 @@ impl<'d> Evaluator<'d, '_> {
                 evaluated.push((Arc::clone(field), value));
             }
         }
-        Ok(Value::Struct(Arc::new(StructValue { name: Arc::clone(name), fields: evaluated })))
+
+        let object = StructValue { name: Arc::clone(name), fields: evaluated };
+        object.check_field_types().map_err(Failure::Error)?;
+        Ok(Value::Struct(Arc::new(object)))
     }
 
     fn eval_all(&mut self, exprs: &[Expr]) -> Result<Vec<Value<'d>>, Failure> {

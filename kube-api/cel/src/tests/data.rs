@@ -174,3 +174,20 @@ fn struct_literals_convert_to_json() {
     assert!(make("Object{spec: Object.status{}}").unwrap_err().contains("expected \"Object.spec\""));
     assert_eq!(environment.compile("JSONPatch{up: 1}").unwrap_err().message(), "undefined field 'up'");
 }
+
+#[test]
+fn json_patch_with_mistyped_field_fails_when_built() {
+    let environment = Environment::new().with_patches();
+    let evaluate = |expression: &str| {
+        let program = environment.compile(expression).unwrap();
+        Scope::new(&environment, Vec::new()).evaluate(&program, &mut MAX_COST.clone()).map(drop)
+    };
+
+    for field in ["op", "path", "from"] {
+        let expected = format!("unexpected type int for JSONPatchType '{field}' field");
+        assert_eq!(evaluate(&format!("JSONPatch{{{field}: dyn(1)}}")), Err(Failure::Error(expected)));
+    }
+
+    assert_eq!(evaluate("JSONPatch{op: dyn('add'), value: 1}"), Ok(()));
+    assert_eq!(evaluate("Object{path: 1}"), Ok(()));
+}

@@ -61,6 +61,21 @@ impl Value<'_> {
 }
 
 impl StructValue<'_> {
+    /// Checks that a `JSONPatch` has strings in all fields but `value`. `dyn` hides their types from the type checker.
+    pub(crate) fn check_field_types(&self) -> Result<(), String> {
+        if &*self.name != "JSONPatch" {
+            return Ok(());
+        }
+
+        for (field, value) in &self.fields {
+            let found = value.type_name();
+            if &**field != "value" && found != "string" {
+                return Err(format!("unexpected type {found} for JSONPatchType '{field}' field"));
+            }
+        }
+        Ok(())
+    }
+
     fn to_json(&self) -> Result<Json, String> {
         let mut map = Map::new();
         for (field, value) in &self.fields {
