@@ -53,7 +53,7 @@ fn cel_values_do_not_nest_without_limit() {
 
 #[test]
 fn cel_shared_values_do_not_expand_into_json() {
-    for double in ["[a, a]", "{'x': a, 'y': a}", "JSONPatch{from: a, value: a}"] {
+    for double in ["[a, a]", "{'x': a, 'y': a}", "Object{x: a, y: a}"] {
         let text = format!("[self]{}", format!(".map(a, {double})").repeat(11));
         assert!(fails_with(within_memory(1 << 20, || evaluate(&text)), "too large"), "{double}");
     }
