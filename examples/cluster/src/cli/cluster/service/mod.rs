@@ -22,6 +22,7 @@ use super::config_file;
 
 const UNIT_NAME: &str = "cluster.service";
 const UNIT_PATH: &str = "/etc/systemd/system/cluster.service";
+const BINARY_DIR: &str = "/usr/local/bin";
 /// The install path of the binary, so that the unit does not run it from a build directory.
 const BINARY_PATH: &str = "/usr/local/bin/cluster";
 /// The binary of the Debian package. It is linked and not copied, so that a newer package reaches the unit.
@@ -229,6 +230,8 @@ async fn check_data_dir_not_in_use(dir: &Path) -> Result<(), Failure> {
 
 /// Installs the current binary atomically, by renaming a copy, so that a running instance is not affected.
 fn install_binary() -> Result<(), Failure> {
+    create_public_dir(Path::new(BINARY_DIR)).map_err(|error| format!("{BINARY_DIR}: {error}"))?;
+
     if std::env::current_exe().is_ok_and(|path| path == Path::new(PACKAGED_PATH)) {
         let link = format!("{BINARY_PATH}.link");
         json_file::remove(Path::new(&link))?;
@@ -244,6 +247,18 @@ fn install_binary() -> Result<(), Failure> {
     };
     let replaced = kube_api_compat::file::replace_with(Path::new(BINARY_PATH), 0o755, copy);
     Ok(replaced.map_err(|error| format!("{BINARY_PATH}: {error}"))?)
+}
+
+/// Creates a directory and its missing parents for every user, whatever root's umask is.
+fn create_public_dir(dir: &Path) -> std::io::Result<()> {
+    if dir.exists() {
+        return Ok(());
+    }
+    if let Some(parent) = dir.parent() {
+        create_public_dir(parent)?;
+    }
+    fs::create_dir(dir)?;
+    fs::set_permissions(dir, Permissions::from_mode(0o755))
 }
 
 fn write_with_mode(path: &str, text: &str, mode: u32) -> Result<(), Failure> {
