@@ -129,7 +129,7 @@ pub use kube_node_seam as seam;
 pub use kube_node_seam::testing;
 pub use kube_node_seam::{Error, Result};
 pub use storage::csi;
-pub use storage::volumes::{LocalVolumes, VolumeFolders};
+pub use storage::volumes::{LocalVolumes, VolumeFolders, VolumeGuard};
 
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;

@@ -241,7 +241,8 @@ fn query(server: &Machine, sql: &str) -> String {
 
 fn entries(machine: &Machine, dir: &str) -> Vec<String> {
     let entries = fs::read_dir(machine.dir.join(dir)).unwrap();
-    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| !name.starts_with('.')).collect()
 }
 
 #[track_caller]

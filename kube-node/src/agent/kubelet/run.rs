@@ -290,6 +290,7 @@ impl Kubelet {
                 self.plugins.clone(),
             )
             .with_attached_volumes(self.attached.clone())
+            .with_local_volumes(self.local.clone())
             .with_events(events.clone())
             .with_metrics(self.metrics.volumes()),
             events,

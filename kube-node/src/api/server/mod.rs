@@ -276,12 +276,8 @@ impl KubeletServer {
                 }
                 None => not_found(),
             },
-            KubeletRoute::VolumeStatus(name) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
-                Some(local) => volumes::inspect(local, &name).await,
-                None => not_found(),
-            },
-            KubeletRoute::Volume(name, create) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
-                Some(local) => volumes::handle(local, name, create).await,
+            KubeletRoute::Volume(name, request) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
+                Some(local) => volumes::handle(local, name, request).await,
                 None => not_found(),
             },
             KubeletRoute::PortForward(target, parameters) => {

@@ -3,6 +3,7 @@ use kube_api_compat::url;
 use kube_api_compat::zpages::ZPage;
 
 use super::stats::StatsEndpoint;
+use super::volumes::VolumeRequest;
 use crate::seam::ExecRequest;
 
 /// The kubelet API endpoint that a request addresses, with its parsed arguments.
@@ -22,9 +23,8 @@ pub(super) enum KubeletRoute {
     ZPage(ZPage),
     /// A path under the node's system log directory, and the parameters of a log query.
     SystemLogs(String, Vec<(String, String)>),
-    /// Creates a local volume with the given parameters, or deletes it if there are none.
-    Volume(String, Option<Vec<(String, String)>>),
-    VolumeStatus(String),
+    /// A local volume's name, and what to do with it.
+    Volume(String, VolumeRequest),
 }
 
 /// The permission that a request needs: `verb` on any one of these Node subresources.
@@ -64,9 +64,9 @@ impl KubeletRoute {
             Self::ZPage(ZPage::Flagz) => ("get", &["configz"]),
             Self::ZPage(ZPage::Statusz) => ("get", &["statusz"]),
             Self::SystemLogs(..) => ("get", &["log"]),
-            Self::VolumeStatus(_) => ("get", &["proxy"]),
-            Self::Volume(_, Some(_)) => ("update", &["proxy"]),
-            Self::Volume(_, None) => ("delete", &["proxy"]),
+            Self::Volume(_, VolumeRequest::Inspect | VolumeRequest::Resolve(_)) => ("get", &["proxy"]),
+            Self::Volume(_, VolumeRequest::Create(_)) => ("update", &["proxy"]),
+            Self::Volume(_, VolumeRequest::Delete) => ("delete", &["proxy"]),
         };
         RequiredNodePermission { verb, subresources }
     }
@@ -86,11 +86,9 @@ impl KubeletRoute {
                 let path = url::path_unescape(&path.join("/")).ok_or(StatusCode::NOT_FOUND)?;
                 Ok(Self::SystemLogs(path, parameters))
             }
-            (["volumes", name @ ..], &Method::GET) => {
-                parse_names(name).map(|[name]| Self::VolumeStatus(name))
+            (["volumes", name @ ..], &Method::GET | &Method::PUT | &Method::DELETE) => {
+                parse_names(name).map(|[name]| Self::Volume(name, VolumeRequest::new(method, parameters)))
             }
-            (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => parse_names(name)
-                .map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters))),
             (["containerLogs", target @ ..], &Method::GET) => {
                 Ok(Self::Logs(ContainerPathParams::parse(target)?, parameters))
             }

@@ -1,7 +1,9 @@
 //! The `/volumes/NAME` endpoint, through which the control plane creates, inspects and deletes a
 //! node's local volumes. A node's own credentials cannot, and should not, write PersistentVolumes.
 
-use http::{Response, StatusCode};
+use std::path::PathBuf;
+
+use http::{Method, Response, StatusCode};
 
 use super::{Body, json, text};
 use crate::{
@@ -9,16 +11,52 @@ use crate::{
     seam::{NewVolume, VolumeProvisioner},
 };
 
-/// Creates a local volume and responds with its path if the request has parameters (`bytes`, `block`,
-/// `fsType`). Without them, deletes the volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum VolumeRequest {
+    /// Has the parameters `bytes`, `block` and `fsType`.
+    Create(Vec<(String, String)>),
+    Delete,
+    Inspect,
+    /// Has the path in the volume's PersistentVolume.
+    Resolve(PathBuf),
+}
+
+impl VolumeRequest {
+    pub(super) fn new(method: &Method, parameters: Vec<(String, String)>) -> Self {
+        match *method {
+            Method::PUT => Self::Create(parameters),
+            Method::DELETE => Self::Delete,
+            _ => match parameters.into_iter().find(|(key, _)| key == "path") {
+                Some((_, path)) => Self::Resolve(path.into()),
+                None => Self::Inspect,
+            },
+        }
+    }
+}
+
 pub(super) async fn handle(
     local: &LocalVolumes,
     name: String,
-    create: Option<Vec<(String, String)>>,
+    request: VolumeRequest,
 ) -> Result<Response<Body>> {
-    let Some(parameters) = create else {
-        return local.delete(&name).await.map(|()| text(StatusCode::OK, ""));
-    };
+    match request {
+        VolumeRequest::Create(parameters) => create(local, name, parameters).await,
+        VolumeRequest::Delete => local.delete(&name).await.map(|()| text(StatusCode::OK, "")),
+        VolumeRequest::Inspect => inspect(local, &name).await,
+        VolumeRequest::Resolve(recorded) => {
+            // A refused volume has no path.
+            let used = local.resolve(&name, &recorded).await.ok();
+            Ok(json(&serde_json::json!({"usedPath": used.as_ref().and_then(|path| path.to_str())})))
+        }
+    }
+}
+
+/// Creates a volume, and responds with its path.
+async fn create(
+    local: &LocalVolumes,
+    name: String,
+    parameters: Vec<(String, String)>,
+) -> Result<Response<Body>> {
     let mut volume = NewVolume::new(name, 0);
     for (key, value) in parameters {
         let invalid = || Error::Invalid(format!("invalid parameter {key}={value}"));
@@ -35,7 +73,7 @@ pub(super) async fn handle(
 
 /// Responds with a volume's `path`, its size in `bytes` (0 for a directory), and whether it is `empty`. For a volume
 /// that does not exist, there is only the `path` at which it is expected.
-pub(super) async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
+async fn inspect(local: &LocalVolumes, name: &str) -> Result<Response<Body>> {
     let mut status = serde_json::json!({"path": local.locate(name).await?.to_string_lossy()});
 
     match local.capacity(name).await {

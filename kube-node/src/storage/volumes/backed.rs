@@ -193,7 +193,13 @@ impl VolumeManager {
         source: &LocalVolumeSource,
         bound: &BoundClaim,
     ) -> Result<VolumeSetupResult, MountError> {
-        let path = PathBuf::from(&source.path);
+        let mut path = PathBuf::from(&source.path);
+        if let Some(local) = &self.local
+            && bound.is_provisioned_at(&path)
+        {
+            path = local.resolve(&bound.name, &path).await?;
+        }
+
         let is_device =
             blocking::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
         let setup = match (is_device, bound.is_block()) {

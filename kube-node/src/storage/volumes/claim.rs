@@ -1,6 +1,6 @@
 //! Resolves a PVC to its PersistentVolume.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume,
@@ -23,6 +23,9 @@ use crate::{
 const PROTECTION_FINALIZER: &str = "kubernetes.io/pvc-protection";
 /// The deprecated form of a PV's `mountOptions`. It takes precedence, but does not apply to CSI.
 const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
+const PROVISIONED_BY_ANNOTATION: &str = "pv.kubernetes.io/provisioned-by";
+/// The provisioner whose volumes are a node's [`LocalVolumes`](super::LocalVolumes).
+const LOCAL_PROVISIONER: &str = "kube-node/local-path";
 
 /// A PVC and the PV that it is bound to.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -32,6 +35,8 @@ pub(super) struct BoundClaim {
     pub(super) spec: PersistentVolumeSpec,
     /// The supplemental group that the PV's annotation gives to its pods.
     pub(super) gid: Option<u32>,
+    /// The PV's provisioner, which is empty if a user wrote it. `None` in a record of an earlier release.
+    provisioner: Option<String>,
 }
 
 impl BoundClaim {
@@ -92,6 +97,15 @@ impl BoundClaim {
                 "NodeAffinity check failed for volume {name:?} : no matching NodeSelectorTerms"
             ))),
         }
+    }
+
+    /// Whether the built-in provisioner, rather than a user, has chosen the PV's `path`.
+    pub(super) fn is_provisioned_at(&self, path: &Path) -> bool {
+        let is_provisioned = match &self.provisioner {
+            Some(provisioner) => provisioner == LOCAL_PROVISIONER,
+            None => self.name.starts_with("pvc-"),
+        };
+        is_provisioned && path.ends_with(&self.name)
     }
 
     pub(super) fn is_block(&self) -> bool {
@@ -182,11 +196,12 @@ pub(super) async fn get_bound_claim(
     }
     let gid = volume.annotations().get("pv.beta.kubernetes.io/gid").and_then(|gid| gid.parse().ok());
     let options = volume.annotations().get(MOUNT_OPTIONS_ANNOTATION).cloned();
+    let provisioner = volume.annotations().get(PROVISIONED_BY_ANNOTATION).cloned().unwrap_or_default();
     let mut spec = volume.spec.unwrap_or_default();
     if let Some(options) = options.filter(|_| spec.csi.is_none()) {
         spec.mount_options =
             Some(options.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect());
     }
 
-    Ok(BoundClaim { claim, name, spec, gid })
+    Ok(BoundClaim { claim, name, spec, gid, provisioner: Some(provisioner) })
 }

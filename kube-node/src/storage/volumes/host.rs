@@ -120,6 +120,10 @@ pub(super) fn bind_local_dir(path: &Path, target: &Path) -> Result<()> {
 /// Records the use of a directory or device with a symlink in the pod's directory.
 pub(super) fn ensure_symlink(path: &Path, link: &Path) -> Result<()> {
     link.parent().map_or(Ok(()), make_private).map_err(io("create", link))?;
+    // The volume may have moved with the node's directories.
+    if link.read_link().is_ok_and(|target| target != path) {
+        fs::remove_file(link).map_err(io("remove", link))?;
+    }
     match symlink(path, link) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", link)(error)),
         _ => Ok(()),

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::MountError;
 use super::{
-    AttachedVolumes, PodDirs, StoragePlugins, dir_names, dirs,
+    AttachedVolumes, LocalVolumes, PodDirs, StoragePlugins, dir_names, dirs,
     drivers::CsiVolumeManager,
     fs_group::FsGroup,
     host,
@@ -138,6 +138,7 @@ pub(crate) struct VolumeManager {
     pub(super) sources: VolumeContentFetcher,
     pub(super) drivers: CsiVolumeManager,
     pub(super) attached: AttachedVolumes,
+    pub(super) local: Option<LocalVolumes>,
     pub(super) selinux: SeLinuxHost,
     /// Per-device locks, so that a device is formatted only once.
     pub(super) device_locks: KeyedLocks<PathBuf>,
@@ -174,6 +175,7 @@ impl VolumeManager {
             sources,
             drivers,
             attached,
+            local: None,
             selinux: SeLinuxHost::default(),
             device_locks: KeyedLocks::default(),
             reservation_locks: KeyedLocks::default(),
@@ -187,6 +189,10 @@ impl VolumeManager {
     /// Sets the tracker of attached volumes, which a mount uses to wait until its volume is attached to the node.
     pub(crate) fn with_attached_volumes(self, attached: AttachedVolumes) -> Self {
         Self { attached, ..self }
+    }
+
+    pub(crate) fn with_local_volumes(self, local: Option<LocalVolumes>) -> Self {
+        Self { local, ..self }
     }
 
     pub(crate) fn with_metrics(self, metrics: VolumeMetrics) -> Self {

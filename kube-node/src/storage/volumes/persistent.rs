@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use kube_node_host::safe_dir::SafeDir;
 
-use super::local;
 use super::manager::io;
+use super::{VolumeGuard, local};
 use crate::{
     Error, Result,
     host::{blocking::blocking, files::make_private},
@@ -41,12 +42,13 @@ use crate::{
 pub struct VolumeFolders {
     dir: PathBuf,
     former_dirs: Vec<PathBuf>,
+    pub(super) guard: Option<Arc<dyn VolumeGuard>>,
 }
 
 impl VolumeFolders {
     /// Keeps volumes in `dir`, which is created on demand with no access for other users of the host.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into(), former_dirs: Vec::new() }
+        Self { dir: dir.into(), former_dirs: Vec::new(), guard: None }
     }
 
     /// Also finds and removes the volumes in `dirs`, but creates none there. Any use of a name that exists in two
@@ -55,6 +57,12 @@ impl VolumeFolders {
     pub fn with_former_dirs(mut self, dirs: impl IntoIterator<Item = PathBuf>) -> Self {
         self.former_dirs.extend(dirs);
         self
+    }
+
+    /// Has [`LocalVolumes`](crate::LocalVolumes) ask `guard` before it mounts or deletes a volume.
+    #[must_use]
+    pub fn with_guard(self, guard: Arc<dyn VolumeGuard>) -> Self {
+        Self { guard: Some(guard), ..self }
     }
 
     /// Creates an empty, world-writable volume directory and returns its path. An existing directory is left
@@ -99,6 +107,18 @@ impl VolumeFolders {
         }
 
         self.remove(name).await
+    }
+
+    /// Fails if the guard keeps a volume from being deleted.
+    pub(super) async fn release(&self, name: &str) -> Result<()> {
+        let Some(guard) = self.guard.clone() else { return Ok(()) };
+        let path = match self.locate(name).await {
+            Err(Error::Invalid(_)) => return Ok(()),
+            path => path?,
+        };
+
+        let name = name.to_owned();
+        blocking(move || guard.release(&name, &path)).await
     }
 
     /// Records a volume that is about to be created, with an empty file. An entry that exists already is not claimed.

@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Prepares the directory for new volumes.
 pub(super) fn prepare(node: &LocalNode, progress: &Progress) -> Result<(), Failure> {
-    node.volume_dirs.prepare(&node.data_dir)?;
+    node.volume_dirs.prepare()?;
 
     // Volumes are world-writable, since a pod may run as any user. A directory of the operator's keeps its mode.
     let dir = &node.volume_dirs.current;
@@ -43,7 +43,7 @@ pub(super) fn prepare(node: &LocalNode, progress: &Progress) -> Result<(), Failu
 }
 
 /// Returns this machine's local volumes, for the kubelet.
-pub(super) fn local(node: &LocalNode) -> LocalVolumes {
+pub(crate) fn local(node: &LocalNode) -> LocalVolumes {
     LocalVolumes::new(node.volume_dirs.folders())
 }
 

@@ -17,6 +17,11 @@ pub(crate) fn default_path(data_dir: &Path) -> PathBuf {
     data_dir.join("volumes")
 }
 
+/// Returns the data directory whose [`default_path`] would be `dir`.
+pub(crate) fn data_dir_of(dir: &Path) -> Option<&Path> {
+    dir.parent().filter(|parent| default_path(parent) == dir)
+}
+
 /// Rejects a path that a PersistentVolume cannot name, or whose volumes other commands would move or delete.
 pub(crate) fn check(path: &Path, data_dir: &Path) -> Result<(), String> {
     let cause = if path == default_path(data_dir) {

@@ -23,11 +23,26 @@ use super::rootless::processes::processes;
 use super::{dns_standby, rootless};
 use crate::config::{MachineConfig, Runtime};
 use crate::state::last_runtime::{self, LastRuntime};
+use crate::state::volume_dirs::owner::is_same_file;
 
 /// The file that describes a named cluster.
 pub(crate) const NAMED_RECORD: &str = "cluster.json";
 /// A named cluster's directory with each node's root file system.
 pub(crate) const NAMED_NODES: &str = "nodes";
+/// The subdirectories of a data directory in which a start changes or deletes files.
+const WRITTEN_DIRS: [&str; 11] = [
+    "etcd",
+    "kubelet",
+    "layers",
+    "logs",
+    "manifests",
+    "network",
+    "pki",
+    "rocksdb",
+    "sandboxes",
+    "store",
+    "volumes",
+];
 
 /// The other data directories that have processes on this host.
 #[derive(Debug)]
@@ -109,8 +124,11 @@ impl Neighbors {
     }
 }
 
-/// Fails if the node's containers run from another copy of `dir`, because opening the runtime would kill them.
+/// Fails if the node's containers run from another copy of `dir`, because opening the runtime would kill them. Also
+/// fails if `dir` is a copy that would write into its original's files through a symbolic link.
 pub fn refuse_copy_of_running(dir: &Path) -> Result<(), Failure> {
+    refuse_shared_links(dir)?;
+
     let neighbors = Neighbors::find(dir);
     let Some(twin) = neighbors.running_twin().map(|twin| shell::quote(twin)) else { return Ok(()) };
     Err(Refusal::Final(format!(
@@ -168,6 +186,8 @@ pub(crate) fn other_runtime_dir(machine: &MachineConfig) -> Option<PathBuf> {
 
 /// Fails if `dir` is a copy, and so must not act for the node. With `force`, it may if its original is not in use.
 pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
+    refuse_shared_links(dir)?;
+
     let neighbors = Neighbors::find(dir);
     let Some(original) = neighbors.original() else { return Ok(()) };
     let is_in_use = neighbors.others.contains_key(&original) || holder(&original).is_some();
@@ -186,6 +206,21 @@ pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
     Err(if is_in_use { Refusal::Final(text) } else { Refusal::NeedsForce(text) })
 }
 
+/// Fails if a copy's state is its original's, because `cp -a` has copied a link instead of its target.
+fn refuse_shared_links(dir: &Path) -> Result<(), Refusal> {
+    let Some(original) = recorded_original(dir) else { return Ok(()) };
+    let is_shared = |name: &&str| is_same_file(&dir.join(name), &original.join(name));
+    let Some(name) = WRITTEN_DIRS.into_iter().find(is_shared) else { return Ok(()) };
+
+    Err(Refusal::Final(format!(
+        "{} is a copy of {}, and both have the same {name}; nothing was changed: replace {} by a copy of what it \
+         links to, or move the original away",
+        dir.display(),
+        original.display(),
+        dir.join(name).display()
+    )))
+}
+
 /// Whether this is the host's path of the data directory of a named cluster's node.
 pub(crate) fn is_named_node(data_dir: &Path) -> bool {
     let data_dir = data_dir.canonicalize().unwrap_or_default();
@@ -194,7 +229,7 @@ pub(crate) fn is_named_node(data_dir: &Path) -> bool {
 }
 
 /// Returns the directory of the last start, if `dir` was copied from there rather than moved.
-fn recorded_original(dir: &Path) -> Option<PathBuf> {
+pub(super) fn recorded_original(dir: &Path) -> Option<PathBuf> {
     let record = DataDirRecord::read(dir)?;
     let original = PathBuf::from(record.path);
     (DataDirRecord::read(&original)?.id == record.id && !is_same_dir(&original, dir)).then_some(original)

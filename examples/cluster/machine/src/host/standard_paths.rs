@@ -11,6 +11,8 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use rustix::mount::UnmountFlags;
 
+use crate::state::volume_dirs::owner::is_same_file;
+
 const POD_LOGS: &str = "/var/log/pods";
 const CONTAINER_LOGS: &str = "/var/log/containers";
 /// Each entry: a subdirectory of the data directory, its mount target, and the mode that it needs because the
@@ -36,7 +38,7 @@ pub(crate) fn mount(data_dir: &Path, progress: &Progress) {
 }
 
 fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
-    if is_same_inode(source, target) {
+    if is_same_file(source, target) {
         return Ok(());
     }
     if has_files(target) {
@@ -51,14 +53,14 @@ fn bind(source: &Path, target: &Path, mode: u32) -> io::Result<()> {
 
 /// Points the kubelet at the standard log paths that DaemonSets expect.
 pub(crate) fn configure(config: &mut kube_node::Config) {
-    if is_same_inode(&config.log_dir, Path::new(POD_LOGS)) {
+    if is_same_file(&config.log_dir, Path::new(POD_LOGS)) {
         config.log_dir = POD_LOGS.into();
         config.container_log_links = Some(CONTAINER_LOGS.into());
     }
 }
 
 pub(crate) fn unmount(data_dir: &Path) -> Result<(), Failure> {
-    if is_same_inode(&data_dir.join("logs"), Path::new(POD_LOGS)) {
+    if is_same_file(&data_dir.join("logs"), Path::new(POD_LOGS)) {
         let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
         links
             .filter(|link| link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)))
@@ -70,7 +72,7 @@ pub(crate) fn unmount(data_dir: &Path) -> Result<(), Failure> {
         let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
         if is_mount
             && data_dir.join(name) != Path::new(target)
-            && is_same_inode(&data_dir.join(name), Path::new(target))
+            && is_same_file(&data_dir.join(name), Path::new(target))
         {
             rustix::mount::unmount(target, UnmountFlags::DETACH)
                 .map_err(|error| format!("unmount {target}: {error}"))?;
@@ -92,11 +94,6 @@ pub(crate) fn unmount_deleted(data_dir: &Path) {
             let _unless_used = fs::remove_dir(target);
         }
     }
-}
-
-fn is_same_inode(one: &Path, other: &Path) -> bool {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
-    identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
 /// Whether `dir` contains any file, recursively. Empty directories do not count, because a

@@ -25,7 +25,8 @@ use crate::components::{
 use crate::config::store_spec::StoreSpec;
 use crate::config::{ClusterSettings, MachineConfig};
 use crate::host::local_node::LocalNode;
-use crate::host::{neighbors, rootless};
+use crate::host::{copied_mounts, neighbors, rootless};
+use crate::procedures::admin::volume::path_update;
 use crate::resolve::membership::check_shared_flags;
 use crate::resolve::settings::SettingsSpec;
 use crate::resolve::specs::CertificatesSpec;
@@ -61,6 +62,7 @@ pub(super) fn inspect(machine: MachineConfig) -> Result<(MachineConfig, DataDir)
 pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result<(), Failure> {
     let (machine, dir) = inspect(machine)?;
     neighbors::refuse_second_runtime(&machine)?;
+    copied_mounts::clear(&machine.data_dir);
     lifecycle.keep_lock(dir.open()?);
 
     let fallback_runtime = rootless::select_runtime(&machine, &lifecycle.progress()).await?;
@@ -268,6 +270,7 @@ async fn start_cluster_services(
     api_server_names::publish(&control_plane.node.name, &control_plane.controllers.reserved_names, assembly)
         .await;
 
+    Box::pin(path_update::start(&control_plane.node, assembly)).await;
     encryption::start(&machine.encryption, assembly.admin(), supervisor);
     metrics_api::start(control_plane, assembly, progress).await;
     ingress::start(&machine.ingress, assembly, Some(handle), forwarding, health, progress).await?;

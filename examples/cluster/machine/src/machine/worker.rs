@@ -16,6 +16,7 @@ use crate::components::identity::{ClusterCheck, RequestGate, claim_node};
 use crate::components::node::{self, ControlPlaneHosting};
 use crate::components::{host_setup, ingress, virtual_ips};
 use crate::config::{JoinRequest, MachineConfig};
+use crate::procedures::admin::volume::path_update;
 use crate::resolve::{self, ResolvedMachine, settings};
 use crate::state::joined::{self, JoinRecord};
 
@@ -80,6 +81,7 @@ pub(super) async fn start(
     let forwarding = &GatewayForwarding::default();
     node::start_and_wait(&machine.node, &assembly, role, health, forwarding, progress).await?;
 
+    path_update::request(machine.node.local(), &assembly).await;
     virtual_ips::start(&machine.virtual_ips, &assembly, forwarding, health, progress);
     ingress::start(&machine.ingress, &assembly, None, forwarding, health, progress).await?;
     Ok((machine, assembly))

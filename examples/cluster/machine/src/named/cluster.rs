@@ -178,6 +178,7 @@ impl NamedCluster {
         helper::require_hook()?;
         let record = ClusterRecord::read(&self.dir)?;
         let is_first_start = !record.has_started();
+        super::copy::refuse_shared_volumes(&record, &self.dir)?;
 
         self.start_supervisor().await?;
         let explain = |error| {
@@ -201,7 +202,7 @@ impl NamedCluster {
         }
 
         let api_port = endpoints.iter().find(|it| it.is_api_server()).map(|api| api.address.port());
-        Ok(self.update_record(|record| record.api_port = api_port)?)
+        Ok(self.update_record(|record| record.set_started(&self.dir, api_port))?)
     }
 
     /// Starts one node of a running cluster, and returns when pods can run on it.

@@ -78,6 +78,7 @@ impl Clusters {
             kubeconfigs: Vec::new(),
             has_config_files: true,
             layer_cache: Some(layer_cache::path(&self.dir)),
+            home: None,
         };
         record.write(&dir).inspect_err(|_| drop(fs::remove_dir(&dir)))?;
         self.open(name)

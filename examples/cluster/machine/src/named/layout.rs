@@ -10,7 +10,7 @@ use kube_cluster_programs::json_file;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, NamedNode, plan};
+use super::{ClusterSpec, NamedNode, copy, plan};
 pub(super) use crate::host::neighbors::{NAMED_NODES as NODES, NAMED_RECORD as RECORD};
 
 pub(super) const KUBECONFIG: &str = "kubeconfig";
@@ -45,11 +45,27 @@ pub(super) struct ClusterRecord {
     /// The layer cache when the cluster was created. Clusters of earlier releases use none.
     #[serde(default)]
     pub(super) layer_cache: Option<PathBuf>,
+    /// The cluster's directory at its last start. A copy keeps its original's, for as long as that exists.
+    #[serde(default)]
+    pub(super) home: Option<PathBuf>,
 }
 
 impl ClusterRecord {
     pub(super) fn read(dir: &Path) -> Result<Self, Failure> {
-        Ok(json_file::read(&dir.join(RECORD))?.ok_or_else(|| format!("{} has no {RECORD}", dir.display()))?)
+        let mut record: Self = json_file::read(&dir.join(RECORD))?
+            .ok_or_else(|| format!("{} has no {RECORD}", dir.display()))?;
+
+        // The contexts have the CA of a copy too, but they lead to the original.
+        if copy::original(&record, dir).is_some() {
+            record.kubeconfigs.clear();
+        }
+        Ok(record)
+    }
+
+    /// Records a complete start in `dir`.
+    pub(super) fn set_started(&mut self, dir: &Path, api_port: Option<u16>) {
+        self.api_port = api_port;
+        self.home = Some(copy::original(self, dir).unwrap_or_else(|| dir.to_owned()));
     }
 
     pub(super) fn nodes(&self, dir: &Path) -> Vec<NamedNode> {

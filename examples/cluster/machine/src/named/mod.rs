@@ -28,6 +28,7 @@
 mod cluster;
 mod clusters;
 mod context;
+mod copy;
 mod helper;
 mod host_checks;
 mod host_paths;

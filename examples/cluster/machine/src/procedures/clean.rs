@@ -29,7 +29,7 @@ use crate::procedures::report::Reporter;
 use crate::procedures::termination::terminate;
 use crate::resolve::custom_runtime;
 use crate::state::last_runtime::{self, LastRuntime};
-use crate::state::volume_dirs;
+use crate::state::volume_dirs::{self, owner::other_owner};
 
 /// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
 /// Each pod gets SIGTERM and its grace period, up to [`MachineConfig::max_grace_period`].
@@ -182,10 +182,13 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
 /// Detaches the loop devices of volumes, except in directories that a copy shares with its original.
 async fn detach_volumes(dir: &Path, host_owner: Option<&Path>) -> Result<(), Failure> {
     let shared = host_owner.map(volume_dirs::external).unwrap_or_default();
-    let own = &volume_dirs::external(dir) - &shared;
+    let mut dirs = &volume_dirs::external(dir) - &shared;
+    dirs.insert(local_storage::default_path(dir));
 
-    let folders = VolumeFolders::new(local_storage::default_path(dir)).with_former_dirs(own);
-    Ok(LocalVolumes::new(folders).detach_all().await?)
+    for own in dirs.iter().filter(|volumes| other_owner(volumes, dir).is_none()) {
+        LocalVolumes::new(VolumeFolders::new(own)).detach_all().await?;
+    }
+    Ok(())
 }
 
 /// Returns the configured runtime or, for a program with its own, the one that ran in the directory before.

@@ -7,6 +7,8 @@ use std::path::Path;
 use kube_cluster_backup::BackupFileName;
 
 use super::history::DataDirState;
+use super::volume_dirs::owner::{is_same_file, previous_path};
+use crate::config::MaintenanceConfig;
 
 /// How many names of each reason are kept beyond the retention, for backups whose deletion has failed so far.
 const SPARE_NAMES: usize = 32;
@@ -16,7 +18,7 @@ pub(crate) struct BackupLedger(BTreeSet<BackupFileName>);
 
 impl BackupLedger {
     pub(crate) fn read(dir: &Path) -> Self {
-        Self(parse(&DataDirState::read(dir).unwrap_or_default().backups).collect())
+        Self(own_names(dir, &DataDirState::read(dir).unwrap_or_default()))
     }
 
     pub(crate) fn contains(&self, name: &BackupFileName) -> bool {
@@ -32,7 +34,7 @@ impl BackupLedger {
     /// Records a backup. On a full disk this value keeps the name, and a later call saves it.
     pub(crate) fn add(&mut self, dir: &Path, name: BackupFileName, retention: usize) {
         let saved = DataDirState::update(dir, |state| {
-            self.0.extend(parse(&state.backups));
+            self.0.extend(own_names(dir, state));
             self.keep_newest(retention.saturating_add(SPARE_NAMES));
             self.0.insert(name);
             state.backups = self.0.iter().map(ToString::to_string).collect();
@@ -54,13 +56,50 @@ impl BackupLedger {
     }
 }
 
-fn parse(names: &[String]) -> impl Iterator<Item = BackupFileName> {
-    names.iter().filter_map(|name| name.parse().ok())
+/// Leaves out the backups of the directory that `dir` was copied from, if both may keep them in one place.
+fn own_names(dir: &Path, state: &DataDirState) -> BTreeSet<BackupFileName> {
+    let mut names = state.backups.clone();
+
+    if let Some(original) = previous_path(dir) {
+        let config = MaintenanceConfig::stored(dir).unwrap_or_default();
+        let original_config = MaintenanceConfig::stored(&original).unwrap_or_default();
+        let shares_dir = is_same_file(&config.backup_dir(dir), &original_config.backup_dir(&original));
+
+        if shares_dir || config.target.backup_s3_url.is_some() {
+            let originals = DataDirState::read(&original).unwrap_or_default().backups;
+            names.retain(|name| !originals.contains(name));
+        }
+    }
+    names.iter().filter_map(|name| name.parse().ok()).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use kube_cluster_programs::data_dir::DataDir;
+
     use super::*;
+
+    #[test]
+    fn backup_ledger_of_copy_leaves_out_originals_backups_in_shared_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let original = root.path().join("original");
+        let copy = root.path().join("copy");
+        let name: BackupFileName = "scheduled-n-20260101T000000Z.tar.gz".parse().unwrap();
+
+        std::fs::create_dir_all(original.join("backups")).unwrap();
+        DataDir::inspect(&original).unwrap().claim().unwrap();
+        BackupLedger::default().add(&original, name.clone(), 1);
+        std::process::Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap();
+        assert!(BackupLedger::read(&copy).contains(&name));
+
+        let mut config = MaintenanceConfig::default();
+        config.target.backup_dir = Some(original.join("backups"));
+        config.store(&copy).unwrap();
+        assert!(!BackupLedger::read(&copy).contains(&name));
+
+        std::fs::rename(&original, root.path().join("moved")).unwrap();
+        assert!(BackupLedger::read(&root.path().join("moved")).contains(&name));
+    }
 
     #[test]
     fn backup_ledger_is_bounded_for_each_reason_and_ends_with_state_file() {

@@ -5,7 +5,11 @@ mod plugin;
 #[cfg(test)]
 mod tests;
 
-use std::{io::ErrorKind, path::PathBuf, sync::Arc};
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 
@@ -101,6 +105,24 @@ impl LocalVolumes {
         self.folders.locate(name).await
     }
 
+    /// Returns the path that pods get for a volume whose PersistentVolume has the path `recorded`. An image is
+    /// always found by its name. For a directory, the [guard](VolumeFolders::with_guard) decides.
+    ///
+    /// # Errors
+    /// Fails if the guard refuses the volume.
+    pub async fn resolve(&self, name: &str, recorded: &Path) -> Result<PathBuf> {
+        let (recorded, own) = match self.find(name).await {
+            Ok(LocalVolumeBacking::Image(path, _)) => (path.clone(), Some(path)),
+            Ok(LocalVolumeBacking::Directory(path)) => (recorded.to_owned(), Some(path)),
+            // A broken disk, or a second copy, is no reason to refuse the recorded path.
+            Err(_) => (recorded.to_owned(), None),
+        };
+
+        let Some(guard) = self.folders.guard.clone() else { return Ok(recorded) };
+        let name = name.to_owned();
+        blocking(move || guard.resolve(&name, &recorded, own.as_deref())).await
+    }
+
     /// Detaches the loop devices of all images, for a node that has no pods left. The volumes are kept.
     ///
     /// # Errors
@@ -187,6 +209,7 @@ impl VolumeProvisioner for LocalVolumes {
 
     async fn delete(&self, name: &str) -> Result<()> {
         let _guard = self.locks.lock(&name.to_owned()).await;
+        self.folders.release(name).await?;
         match self.find(name).await {
             Ok(LocalVolumeBacking::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
                 Err(Error::Conflict(format!("volume {name:?} is still staged")))

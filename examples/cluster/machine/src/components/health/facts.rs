@@ -27,6 +27,10 @@ pub(crate) struct FileFacts {
     pub(crate) disk: Option<DiskFacts>,
     /// The directories outside the data directory that hold local volumes.
     pub(crate) volume_disks: Vec<DiskFacts>,
+    /// A description of each volume whose PersistentVolume names data that is not this machine's.
+    pub(crate) volume_conflicts: Vec<String>,
+    /// A description of each directory of volumes that belongs to another data directory.
+    pub(crate) shared_volume_dirs: Vec<String>,
     pub(crate) certificates: Vec<CertificateFile>,
     pub(crate) backups: Option<BackupFacts>,
 }

@@ -94,10 +94,15 @@ pub(crate) async fn fetch(client: &Client, path: &str) -> Result<http::Response<
 /// Reads the facts that files give. Performs blocking I/O.
 pub(super) fn files(spec: &HealthSpec) -> FileFacts {
     let dir = &spec.data_dir;
-    let disk = disk(dir);
-    let volume_disks = volume_disks(dir);
-    let certificates = CertificateFile::all(dir);
-    FileFacts { now: Timestamp::now(), disk, volume_disks, certificates, backups: backups(spec) }
+    FileFacts {
+        disk: disk(dir),
+        volume_disks: volume_disks(dir),
+        volume_conflicts: volume_dirs::conflicts(dir),
+        shared_volume_dirs: volume_dirs::shared(dir),
+        certificates: CertificateFile::all(dir),
+        now: Timestamp::now(),
+        backups: backups(spec),
+    }
 }
 
 /// Leaves out directories without volumes, since a former one stays recorded after its disk is gone.

@@ -116,6 +116,10 @@ reasons! {
         "give that host another address, or change --virtual-ip or --load-balancer-range";
     VolumeWithoutNode: "storage", Error, 0,
         "join a machine of that name with the data, or copy the data and run `cluster volume move`, or delete the claim";
+    VolumePathConflict: "storage", Error, 0,
+        "stop the volume's pods, put the data to keep at this machine's path, and run `cluster volume move VOLUME --to NODE` with this node";
+    VolumeDirectoryShared: "storage", Error, 0,
+        "stop `cluster` and run `cluster --clean`, copy the volumes to a new directory, and start with that as --local-storage-path";
     // This is only a warning, because a host that drops ICMP fails the probes while its pods work.
     PodNetworkDegraded: "network", Warning, 60, "open the ports that `cluster doctor` prints, or change --pod-network";
 }

@@ -16,7 +16,7 @@ mod prepare;
 pub(crate) mod status;
 mod token;
 mod user;
-pub(super) mod volume;
+pub(crate) mod volume;
 
 pub use crate::components::health::facts::{MemberFacts, MemberState, StoreFacts};
 pub use crate::procedures::rollout::{RolloutState, RolloutStatus};

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::components::bootstrap::discover;
 use crate::config::{JoinRequest, MachineConfig};
+use crate::host::copied_mounts;
 use crate::procedures::error::Error;
 use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
@@ -84,6 +85,7 @@ async fn attempt(
         return Ok(JoinOutcome::StartOwnCluster);
     };
 
+    copied_mounts::clear(&machine.data_dir);
     let lock = DataDir::inspect(&machine.data_dir)?.open()?;
     let executor = JoinExecutor { machine, request, enrollment };
     for (step, _activity) in reporter.steps(steps, false) {

@@ -25,7 +25,7 @@ use ipnet::IpNet;
 use jiff::Timestamp;
 use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::{DataDir, Removal};
+use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, Removal};
 use kube_cluster_programs::state_dir::{StateDir, holder};
 use kube_store::{Config, EmbeddedStore, Store, StoreExt};
 
@@ -131,6 +131,7 @@ impl Restore {
         let steps = plan(&facts)?;
 
         dir.claim()?;
+        DataDirRecord::update(&self.data_dir, |record| record.history.mark_relocated())?;
         for (step, _activity) in reporter.steps(steps, false) {
             executor.apply(step, reporter).await?;
         }

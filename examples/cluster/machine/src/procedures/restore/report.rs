@@ -12,7 +12,7 @@ use crate::components::ha;
 use crate::config::local_storage;
 use crate::procedures::admin::volume::stored::{describe_all, list, omitted_note};
 use crate::procedures::admin::volume::{HOSTNAME, VolumeInfo, is_built_in, is_sized, pinned_host};
-use crate::state::volume_dirs;
+use crate::state::volume_dirs::{self, owner::other_owner};
 
 /// The restored cluster's Nodes and PersistentVolumes, and the volumes on this machine's disks.
 #[derive(Debug, Default)]
@@ -20,7 +20,8 @@ pub(super) struct NodeAndVolumeInventory {
     pub(super) data_dir: PathBuf,
     pub(super) nodes: BTreeMap<String, Value>,
     pub(super) persistent_volumes: BTreeMap<String, Value>,
-    /// The volumes in this machine's directories, and those that exist at a PersistentVolume's path.
+    /// The volumes in this machine's directories, and those at a PersistentVolume's path that no other data
+    /// directory owns.
     pub(super) on_disk: BTreeSet<PathBuf>,
 }
 
@@ -32,23 +33,30 @@ impl NodeAndVolumeInventory {
         let mut on_disk = volume_dirs::volumes_on_disk(data_dir);
         let built_in = persistent_volumes.iter().filter(|(_, volume)| is_built_in(volume));
         let paths = built_in.map(|(name, volume)| PathBuf::from(VolumeInfo::new(name, volume).location));
-        on_disk.extend(paths.filter(|path| path.exists()));
+        let is_foreign = |path: &Path| path.parent().and_then(|dir| other_owner(dir, data_dir)).is_some();
+        on_disk.extend(paths.filter(|path| path.exists() && !is_foreign(path)));
 
         Ok(Self { data_dir: data_dir.to_owned(), nodes, persistent_volumes, on_disk })
     }
 
-    /// Returns the entry of a volume directory that a PersistentVolume uses. A sized one is found in any of them.
+    /// Returns the entry of a volume directory that a PersistentVolume uses. A built-in one is found in any of them.
     fn entry_of(&self, volume: &Value) -> Option<PathBuf> {
         let spec = &volume["spec"];
         let dir = local_storage::default_path(&self.data_dir);
+        let find = |name: &Path| self.on_disk.iter().find(|path| path.ends_with(name)).cloned();
         if is_sized(volume) {
-            let name = spec["csi"]["volumeHandle"].as_str()?;
-            return self.on_disk.iter().find(|path| path.ends_with(name)).cloned().or(Some(dir.join(name)));
+            let name = Path::new(spec["csi"]["volumeHandle"].as_str()?);
+            return find(name).or(Some(dir.join(name)));
         }
 
         let path = Path::new(spec["local"]["path"].as_str().or(spec["hostPath"]["path"].as_str())?);
+        if is_built_in(volume) {
+            let name = Path::new(path.file_name()?);
+            return find(path).or_else(|| find(name)).or(Some(dir.join(name)));
+        }
+
         let is_entry = |entry: &&Path| entry.parent() == Some(&dir) || self.on_disk.contains(*entry);
-        path.ancestors().find(is_entry).or(is_built_in(volume).then_some(path)).map(Path::to_owned)
+        path.ancestors().find(is_entry).map(Path::to_owned)
     }
 }
 
@@ -126,9 +134,12 @@ pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInvento
     let mut lines = Vec::from_iter(omitted_note(&describe_all(&inventory.persistent_volumes)));
     lines.extend(lost.iter().map(|(node, volumes)| lost_node(facts, node, volumes)));
 
-    let heading =
-        "these PersistentVolumes of this node have no data at their paths; copy it there before the start";
-    lines.extend(format_list(heading, &empty));
+    let heading = format!(
+        "these PersistentVolumes of this node have no data on it; before the start, copy it to {} or the \
+         --local-storage-path",
+        local_storage::default_path(&inventory.data_dir).display()
+    );
+    lines.extend(format_list(&heading, &empty));
 
     let heading =
         "no PersistentVolume refers to these volumes; delete them, or create PersistentVolumes for them";

@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_store::engine::Format;
 
 use super::listing::{Listing, generated_names, lockout_error, names};
-use super::{DataDirRecord, DirectoryRefusal, layout};
+use super::{DataDirRecord, DirectoryRefusal, Origin, PathHistory, layout};
 use crate::failure::about;
 use crate::storage::dir_lock::StateDir;
 use crate::storage::private_dir::{is_accessible_to_others, restrict};
@@ -85,7 +85,7 @@ impl DataDir {
     pub fn claim(&self) -> Result<(), Failure> {
         let stored = DataDirRecord::read(&self.path);
         let mut record = stored.clone().unwrap_or_else(|| self.new_record());
-        record.path = self.path.canonicalize()?.to_string_lossy().into_owned();
+        record.set_path(&self.path)?;
         if stored.as_ref() == Some(&record) {
             return Ok(());
         }
@@ -114,8 +114,14 @@ impl DataDir {
 
     fn new_record(&self) -> DataDirRecord {
         let found = self.unclaimed.iter().flat_map(|listing| listing.generated.iter().chain(&listing.dirs));
+        let mut history = PathHistory::default();
+        if !self.is_ours() {
+            history.origin = Origin::Creation;
+        }
+
         DataDirRecord {
             id: uuid::Uuid::new_v4().to_string(),
+            history,
             preexisting: found.filter(|path| *path != layout::LOCK_FILE).cloned().collect(),
             ..DataDirRecord::default()
         }

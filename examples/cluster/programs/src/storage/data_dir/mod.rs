@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `record` | the file that identifies the directory |
+//! | `path_history` | the part of it that shows moves and copies |
 //! | `layout` | the names and formats of the files that the cluster writes |
 //! | `listing` | sorts a directory's content by that layout |
 //! | `directory` | checks and claims a directory |
@@ -12,6 +13,7 @@
 mod directory;
 mod layout;
 mod listing;
+mod path_history;
 mod prepared_ca;
 mod record;
 mod removal;
@@ -22,6 +24,7 @@ pub use crate::storage::refusal::DirectoryRefusal;
 pub use directory::{DataDir, is_disk_full};
 pub(crate) use listing::check_component_dir;
 pub use listing::generated_names;
+pub use path_history::{Origin, PathHistory};
 #[doc(hidden)]
 pub use prepared_ca::record_prepared_ca;
 pub use record::DataDirRecord;

@@ -6,6 +6,7 @@ use std::path::Path;
 use kube_cluster_compose::Failure;
 use serde::{Deserialize, Serialize};
 
+use super::PathHistory;
 use super::layout::RECORD_FILE;
 use crate::storage::json_file;
 
@@ -20,6 +21,9 @@ pub struct DataDirRecord {
     pub id: String,
     /// The canonical path at the last start.
     pub path: String,
+    /// The paths of the earlier starts.
+    #[serde(default)]
+    pub history: PathHistory,
     /// The container runtime of the last start, as a value of `--runtime`.
     pub runtime: Option<String>,
     /// The real pods and sandboxes whose files were left at the last simulated start. Any others show that an earlier
@@ -47,6 +51,20 @@ impl DataDirRecord {
         change(&mut record);
 
         if record == stored { Ok(()) } else { record.write(dir) }
+    }
+
+    /// Records the directory's path, also in the form in which it was given.
+    pub(super) fn set_path(&mut self, dir: &Path) -> std::io::Result<()> {
+        let canonical = dir.canonicalize()?;
+        self.history.add(&canonical);
+        self.history.add(&std::path::absolute(dir)?);
+
+        let last = std::mem::replace(&mut self.path, canonical.to_string_lossy().into_owned());
+        if !last.is_empty() && last != self.path {
+            self.history.previous = Some(last);
+            self.history.mark_relocated();
+        }
+        Ok(())
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<(), Failure> {

@@ -31,6 +31,8 @@ pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
 
     let mut conditions = Vec::from_iter(files.disk.as_ref().and_then(disk));
     conditions.extend(volume_disks(&files.volume_disks));
+    conditions.extend(Reason::VolumePathConflict.because_of_any(files.volume_conflicts.clone()));
+    conditions.extend(Reason::VolumeDirectoryShared.because_of_any(files.shared_volume_dirs.clone()));
     conditions.extend(certificates(&files.certificates, now));
     match &facts.store {
         Some(Ok(facts)) => conditions.extend(store(facts)),

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::config::{MachineConfig, Store};
 use crate::host::rootless;
+use crate::state::volume_dirs::VolumeDirs;
 
 /// Returns the configuration's values by flag name, with defaults filled in.
 pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
@@ -43,7 +44,7 @@ fn node_values(machine: &MachineConfig) -> Value {
         "cgroup-driver": machine.cgroup_driver().to_string(),
         "kubelet-port": machine.kubelet_port(),
         "no-firewall-rules": node.no_firewall_rules == Some(true),
-        "local-storage-path": machine.local_storage_path().to_string_lossy(),
+        "local-storage-path": VolumeDirs::of(machine).current.to_string_lossy(),
         "cni": node.cni.is_on(),
         "cni-chaining": node.cni.is_chaining(),
         "cni-private-netns": node.cni.cni_private_netns == Some(true),

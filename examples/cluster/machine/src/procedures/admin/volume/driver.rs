@@ -9,6 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use serde_json::{Value, json};
 
+use super::info::FILE_ANNOTATION;
 use super::plan::{
     ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, config_map_name, node_and_path, plan,
 };
@@ -66,6 +67,10 @@ impl ClusterAdminAccess {
             if let MoveStep { name, action: MoveAction::Create(moved) } = &step {
                 let old = node_and_path(name, cluster.volume(name)?);
                 reporter.say(&format!("{name} now uses {} instead of {old}", node_and_path(name, moved)));
+
+                // This ends a conflict of paths. Otherwise the node notices when it mounts the volume.
+                let path = VolumeInfo::new(name, moved).location;
+                drop(with_timeout(ask_kubelet(&client, &request.to, name, &path)).await);
             }
         }
         Ok(reporter.finish())
@@ -73,6 +78,12 @@ impl ClusterAdminAccess {
 }
 
 async fn observe_cluster(client: &Client) -> Result<ClusterFacts, Failure> {
+    let nodes = by_name(objects::all::<Node>(client)).await?;
+    Ok(ClusterFacts { nodes, ..observe_volumes(client).await? })
+}
+
+/// Returns the facts without the nodes.
+pub(super) async fn observe_volumes(client: &Client) -> Result<ClusterFacts, Failure> {
     let mut saved = BTreeMap::new();
     for config_map in config_maps(client).list(&ListParams::default().labels(SAVED_LABEL)).await? {
         let text = config_map.data["data"]["volume"].as_str().unwrap_or_default();
@@ -81,9 +92,8 @@ async fn observe_cluster(client: &Client) -> Result<ClusterFacts, Failure> {
         saved.insert(volume.name_any(), json!(volume));
     }
 
-    let nodes = by_name(objects::all::<Node>(client)).await?;
     let volumes = by_name(objects::all::<PersistentVolume>(client)).await?;
-    Ok(ClusterFacts { nodes, volumes, saved })
+    Ok(ClusterFacts { nodes: BTreeMap::new(), volumes, saved })
 }
 
 async fn observe_volume(
@@ -119,8 +129,23 @@ async fn inspect_copy(client: &Client, node: &str, name: &str) -> Result<VolumeC
     Err(format!("failed to look for {name} on the node {node}: {cause}").into())
 }
 
+/// Returns the path at which a node uses a volume whose PersistentVolume has the path `recorded`. There is none if it
+/// refuses the volume, or runs an earlier release.
+pub(super) async fn ask_kubelet(
+    client: &Client,
+    node: &str,
+    name: &str,
+    recorded: &str,
+) -> Result<Option<String>, Failure> {
+    let path = kube_api_compat::url::escape(recorded);
+    let request = http::Request::get(format!("/api/v1/nodes/{node}/proxy/volumes/{name}?path={path}"));
+
+    let answer: Value = serde_json::from_str(&client.request_text(request.body(Vec::new())?).await?)?;
+    Ok(answer["usedPath"].as_str().map(str::to_owned))
+}
+
 /// Fails if the API server would reject a replacement, while the original still exists.
-async fn check_admission(client: &Client, step: &MoveStep) -> Result<(), Failure> {
+pub(super) async fn check_admission(client: &Client, step: &MoveStep) -> Result<(), Failure> {
     let MoveAction::Create(volume) = &step.action else { return Ok(()) };
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
 
@@ -134,7 +159,7 @@ async fn check_admission(client: &Client, step: &MoveStep) -> Result<(), Failure
     }
 }
 
-async fn apply(client: &Client, MoveStep { name, action }: &MoveStep) -> Result<(), Failure> {
+pub(super) async fn apply(client: &Client, MoveStep { name, action }: &MoveStep) -> Result<(), Failure> {
     let volumes = objects::all::<PersistentVolume>(client);
     let saved_name = config_map_name(name);
 
@@ -151,6 +176,10 @@ async fn apply(client: &Client, MoveStep { name, action }: &MoveStep) -> Result<
             false => Err("it exists already".into()),
         },
         MoveAction::DeleteSaved => objects::delete_if(&config_maps(client), &saved_name, |_| true).await,
+        MoveAction::AnnotateFile(path) => {
+            let patch = Patch::Merge(json!({"metadata": {"annotations": {FILE_ANNOTATION: path}}}));
+            Ok(volumes.patch(name, &PatchParams::default(), &patch).await.map(drop)?)
+        }
     }
 }
 
@@ -174,7 +203,7 @@ async fn by_name(api: Api<DynamicObject>) -> Result<BTreeMap<String, Value>, Fai
     Ok(list.iter().map(|object| (object.name_any(), json!(object))).collect())
 }
 
-async fn with_timeout<T>(call: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+pub(super) async fn with_timeout<T>(call: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     tokio::time::timeout(TIMEOUT, call)
         .await
         .map_err(|_| "the API server or the node's kubelet does not answer")?

@@ -2,6 +2,7 @@
 
 mod driver;
 mod info;
+pub(crate) mod path_update;
 mod plan;
 mod request;
 pub(crate) mod stored;

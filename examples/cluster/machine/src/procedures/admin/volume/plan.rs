@@ -53,9 +53,13 @@ pub(super) struct MoveStep {
 #[derive(Debug)]
 pub(super) enum MoveAction {
     Save(Value),
-    Delete { uid: Value },
+    Delete {
+        uid: Value,
+    },
     Create(Value),
     DeleteSaved,
+    /// Sets the path that a sized volume shows.
+    AnnotateFile(String),
 }
 
 impl fmt::Display for MoveStep {
@@ -66,6 +70,7 @@ impl fmt::Display for MoveStep {
             MoveAction::Delete { .. } => write!(f, "delete {name}, and keep its data"),
             MoveAction::Create(volume) => write!(f, "create {name} at {}", node_and_path(name, volume)),
             MoveAction::DeleteSaved => write!(f, "delete the ConfigMap of {name}"),
+            MoveAction::AnnotateFile(path) => write!(f, "annotate {name} with {path}"),
         }
     }
 }
@@ -225,8 +230,7 @@ fn claim_capacity(claim: &Value) -> Option<u64> {
 }
 
 fn replacement(volume: &Value, facts: &VolumeFacts, node: &str, host: &str) -> Value {
-    let kept = ["name", "labels", "annotations", "finalizers", "ownerReferences"];
-    let mut metadata = Value::from_iter(kept.map(|field| (field, volume["metadata"][field].clone())));
+    let mut metadata = kept_metadata(volume);
     let annotations = &mut metadata["annotations"];
     annotations[NODE_ANNOTATION] = node.into();
 
@@ -248,4 +252,46 @@ fn replacement(volume: &Value, facts: &VolumeFacts, node: &str, host: &str) -> V
     }
 
     json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+}
+
+fn kept_metadata(volume: &Value) -> Value {
+    let kept = ["name", "labels", "annotations", "finalizers", "ownerReferences"];
+    Value::from_iter(kept.map(|field| (field, volume["metadata"][field].clone())))
+}
+
+/// Plans to put `path`, at which the node already uses a volume, into its PersistentVolume. Pods may run meanwhile,
+/// since their data stays the same.
+pub(super) fn plan_path_update(cluster: &ClusterFacts, name: &str, path: &str) -> Vec<MoveStep> {
+    let Ok(volume) = cluster.volume(name) else { return Vec::new() };
+    let is_resumed = cluster.saved.contains_key(name);
+    let is_terminating = !volume["metadata"]["deletionTimestamp"].is_null();
+    let is_released = matches!(volume["status"]["phase"].as_str(), Some("Released" | "Failed"));
+    let is_reclaimed = is_released && volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
+
+    let mut actions = Vec::new();
+    if VolumeInfo::new(name, volume).location == path {
+        // A saved volume with another path on the same node is left from an interrupted update.
+        let is_updated = |saved: &Value| {
+            let saved = VolumeInfo::new(name, saved);
+            saved.location != path && saved.node == VolumeInfo::new(name, volume).node
+        };
+        if cluster.saved.get(name).is_some_and(is_updated) && !is_terminating {
+            actions.push(MoveAction::DeleteSaved);
+        }
+    } else if is_sized(volume) {
+        if !is_resumed {
+            actions.push(MoveAction::AnnotateFile(path.to_owned()));
+        }
+    } else if is_resumed || !(is_terminating || is_reclaimed) {
+        if cluster.volumes.contains_key(name) {
+            actions.push(MoveAction::Save(volume.clone()));
+            actions.push(MoveAction::Delete { uid: volume["metadata"]["uid"].clone() });
+        }
+
+        let mut updated = json!({"apiVersion": "v1", "kind": "PersistentVolume",
+            "metadata": kept_metadata(volume), "spec": volume["spec"]});
+        updated["spec"]["local"]["path"] = path.into();
+        actions.extend([MoveAction::Create(updated), MoveAction::DeleteSaved]);
+    }
+    actions.into_iter().map(|action| MoveStep { name: name.to_owned(), action }).collect()
 }

@@ -4,7 +4,9 @@ use kube_store::{MemoryStore, StoreExt, snapshot};
 use serde_json::{Value, json};
 
 use super::info::NODE_ANNOTATION;
-use super::plan::{ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, node_and_path, plan};
+use super::plan::{
+    ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, node_and_path, plan, plan_path_update,
+};
 use super::*;
 use crate::host::refusal::Refusal;
 
@@ -45,12 +47,17 @@ impl Fixture {
     }
 
     fn apply(&mut self, step_count: usize) {
-        for MoveStep { name, action } in self.plan().unwrap().into_iter().take(step_count) {
+        self.execute(self.plan().unwrap(), step_count);
+    }
+
+    fn execute(&mut self, steps: Vec<MoveStep>, step_count: usize) {
+        for MoveStep { name, action } in steps.into_iter().take(step_count) {
             match action {
                 MoveAction::Save(volume) => drop(self.cluster.saved.insert(name, volume)),
                 MoveAction::Delete { .. } => self.cluster.volumes.clear(),
                 MoveAction::Create(volume) => assert!(self.cluster.volumes.insert(name, volume).is_none()),
                 MoveAction::DeleteSaved => self.cluster.saved.clear(),
+                MoveAction::AnnotateFile(_) => panic!("the volume is a directory"),
             }
         }
     }
@@ -68,6 +75,34 @@ fn volume_move_resumes_after_each_step() {
         assert_eq!(node_and_path("v", volume), "new:/new/v");
         assert_eq!(pinned_host(volume), Some("host"));
         assert_eq!(volume["spec"]["claimRef"]["uid"], "2");
+    }
+}
+
+#[test]
+fn volume_path_update_resumes_after_each_step_and_changes_only_the_path() {
+    for step_count in 0..4 {
+        let mut fixture = Fixture::new();
+        let mut expected = fixture.volume()["spec"].clone();
+        expected["local"]["path"] = json!("/moved/v");
+
+        for count in [step_count, usize::MAX] {
+            fixture.execute(plan_path_update(&fixture.cluster, "v", "/moved/v"), count);
+        }
+        assert!(fixture.cluster.saved.is_empty());
+        assert_eq!(fixture.volume()["spec"], expected);
+    }
+}
+
+#[test]
+fn volume_path_update_leaves_reclaimed_volume_and_users_move_alone() {
+    let mut fixture = Fixture::new();
+    fixture.volume()["status"] = json!({"phase": "Released"});
+    assert!(plan_path_update(&fixture.cluster, "v", "/moved/v").is_empty());
+
+    for step_count in 0..3 {
+        let mut fixture = Fixture::new();
+        fixture.apply(step_count);
+        assert!(plan_path_update(&fixture.cluster, "v", "/old/v").is_empty());
     }
 }
 

@@ -1,0 +1,52 @@
+//! Keeps a copy of a named cluster away from what its original has on the host.
+//!
+//! A node cannot do that itself: it has the same paths wherever its cluster is.
+
+use std::path::{Path, PathBuf};
+
+use kube_cluster_programs::data_dir::DataDirRecord;
+
+use super::layout::ClusterRecord;
+use super::{Mount, NamedNode};
+use crate::Error;
+use crate::state::volume_dirs::{self, owner::is_same_file};
+
+/// Returns the directory that the cluster in `dir` was copied from, while the original is still there.
+pub(super) fn original(record: &ClusterRecord, dir: &Path) -> Option<PathBuf> {
+    // An earlier release recorded only the layer cache, which it created beside the cluster.
+    let created_at = record.layer_cache.as_ref().map(|cache| cache.with_file_name(&record.name));
+    let home = record.home.clone().or(created_at).filter(|home| !is_same_file(home, dir))?;
+
+    let identity = |dir| Some(DataDirRecord::read(&record.nodes(dir).first()?.data_dir())?.id);
+    let is_copy = identity(dir)? == identity(&home)?;
+    is_copy.then_some(home)
+}
+
+/// Refuses a copy whose nodes would keep their volumes in the same mount as the original's.
+pub(super) fn refuse_shared_volumes(record: &ClusterRecord, dir: &Path) -> Result<(), Error> {
+    let Some(original) = original(record, dir) else { return Ok(()) };
+    let originals = ClusterRecord::read(&original)?.nodes(&original);
+    let taken = Vec::from_iter(originals.iter().flat_map(volume_dirs_on_host));
+
+    let mut own = record.nodes(dir).into_iter().flat_map(|node| volume_dirs_on_host(&node));
+    let Some(shared) = own.find(|own| taken.iter().any(|other| is_same_file(own, other))) else {
+        return Ok(());
+    };
+    Err(Error::Refused(format!(
+        "{} is a copy of {}, whose volumes are in {}: copy those too and change the mount in the copy's \
+         cluster.json, or move the original away",
+        dir.display(),
+        original.display(),
+        shared.display()
+    )))
+}
+
+/// Returns the host's paths of those directories of a node's volumes that are in a user's mount.
+fn volume_dirs_on_host(node: &NamedNode) -> Vec<PathBuf> {
+    let mut on_host = Vec::new();
+    for dir in volume_dirs::external(&node.data_dir()) {
+        let through = |mount: &Mount| Some(mount.host.join(dir.strip_prefix(&mount.node).ok()?));
+        on_host.extend(node.spec.mounts.iter().filter_map(through));
+    }
+    on_host
+}

@@ -1,0 +1,145 @@
+//! Updates PersistentVolumes after their node's data directory has been moved or copied.
+//!
+//! Pods do not wait for this, since the kubelet resolves the path itself. But users, backups and an earlier release
+//! read it from the PersistentVolume. Every control plane node runs the updates without an election: each deletes
+//! only the object that it has just saved, so a race costs one of them an error.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use kube::Client;
+use kube::api::{Patch, PatchParams};
+use kube_cluster_compose::{ComponentAssembler, Failure, objects};
+use kube_ctrl_informer::{Source, WatchedMap, seed_for};
+use serde_json::json;
+
+use super::VolumeInfo;
+use super::driver::{apply, ask_kubelet, check_admission, observe_volumes, with_timeout};
+use super::plan::{ClusterFacts, plan_path_update};
+use crate::components::storage;
+use crate::host::local_node::LocalNode;
+use crate::state::volume_dirs;
+
+/// The label of a worker whose volumes have not been checked since its start. It may not list them itself.
+const PENDING_LABEL: &str = "cluster.local/check-volumes";
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Updates the volumes of a control plane node, and from then on those of each worker that asks for it.
+pub(crate) async fn start(node: &LocalNode, assembly: &ComponentAssembler) {
+    let workers = serve_workers(assembly.admin_without_retries(), seed_for(&node.name));
+    assembly.supervisor().spawn_until_shutdown("the workers' volume paths", workers);
+
+    if node.has_pod_files {
+        let node = node.clone();
+        assembly.reconcile_once("the volumes' paths", move |admin| update_own(admin, node.clone())).await;
+    }
+}
+
+/// Asks the control plane to update a worker's volumes.
+pub(crate) async fn request(node: &LocalNode, assembly: &ComponentAssembler) {
+    if volume_dirs::volumes_on_disk(&node.data_dir).is_empty() {
+        return;
+    }
+
+    let name = node.name.clone();
+    let label = move |client| set_label(client, name.clone(), Some("true"));
+    assembly.reconcile_once("the request to check the volumes", label).await;
+}
+
+async fn update_own(client: Client, node: LocalNode) -> Result<(), Failure> {
+    let cluster = with_timeout(observe_volumes(&client)).await?;
+    let local = storage::local(&node);
+
+    for VolumeInfo { name, location, .. } in volumes_of(&cluster, &node.name) {
+        // A refused volume is reported by the machine's health.
+        if let Ok(used) = local.resolve(&name, Path::new(&location)).await {
+            update(&client, &cluster, &name, &used.to_string_lossy()).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn serve_workers(client: Client, seed: u64) {
+    let source = Source::all::<Node>(client.clone(), seed).labels(PENDING_LABEL);
+    let mut pending = WatchedMap::<Node, ()>::of(source, |_| Some(()));
+    let mut retry = None;
+
+    loop {
+        let nodes = Vec::from_iter(pending.changed(retry).await.keys().cloned());
+        retry = None;
+
+        if !nodes.is_empty() {
+            retry = Some(RETRY_INTERVAL);
+            if let Err(error) = update_workers(&client, nodes).await {
+                tracing::debug!(%error, "failed to list the PersistentVolumes, retrying");
+            }
+        }
+    }
+}
+
+async fn update_workers(client: &Client, nodes: Vec<String>) -> Result<(), Failure> {
+    let cluster = with_timeout(observe_volumes(client)).await?;
+
+    for node in nodes {
+        if let Err(error) = update_worker(client, &cluster, &node).await {
+            tracing::debug!(%error, node, "failed to check a worker's volumes, retrying");
+        }
+    }
+    Ok(())
+}
+
+async fn update_worker(client: &Client, cluster: &ClusterFacts, node: &str) -> Result<(), Failure> {
+    for VolumeInfo { name, location, .. } in volumes_of(cluster, node) {
+        if let Some(used) = with_timeout(ask_kubelet(client, node, &name, &location)).await? {
+            update(client, cluster, &name, &used).await?;
+        }
+    }
+    with_timeout(set_label(client.clone(), node.to_owned(), None)).await
+}
+
+async fn update(client: &Client, cluster: &ClusterFacts, name: &str, path: &str) -> Result<(), Failure> {
+    let steps = plan_path_update(cluster, name, path);
+    if steps.is_empty() {
+        return Ok(());
+    }
+
+    with_timeout(check_unchanged(client, cluster, name)).await?;
+    for step in &steps {
+        with_timeout(check_admission(client, step)).await?;
+    }
+    for step in &steps {
+        with_timeout(apply(client, step)).await?;
+    }
+
+    tracing::info!(volume = name, path, "updated the path of a PersistentVolume");
+    Ok(())
+}
+
+/// Fails if a volume has changed since it was listed, because its replacement would undo that.
+async fn check_unchanged(client: &Client, cluster: &ClusterFacts, name: &str) -> Result<(), Failure> {
+    let current = objects::all::<PersistentVolume>(client).get_opt(name).await?;
+    let current = current.and_then(|volume| volume.metadata.resource_version);
+    let listed = cluster.volumes.get(name).and_then(|volume| volume["metadata"]["resourceVersion"].as_str());
+
+    if current.as_deref() != listed {
+        return Err(format!("the PersistentVolume {name} has changed meanwhile").into());
+    }
+    Ok(())
+}
+
+/// Returns a node's built-in volumes, with those that an interrupted update has deleted.
+fn volumes_of(cluster: &ClusterFacts, node: &str) -> Vec<VolumeInfo> {
+    let names = BTreeSet::from_iter(cluster.volumes.keys().chain(cluster.saved.keys()));
+    let volumes =
+        names.into_iter().filter_map(|name| Some(VolumeInfo::new(name, cluster.volume(name).ok()?)));
+
+    let is_provisioned = |volume: &VolumeInfo| Path::new(&volume.location).ends_with(&volume.name);
+    volumes.filter(|volume| volume.node.as_deref() == Some(node) && is_provisioned(volume)).collect()
+}
+
+async fn set_label(client: Client, node: String, value: Option<&'static str>) -> Result<(), Failure> {
+    let patch = Patch::Merge(json!({"metadata": {"labels": {PENDING_LABEL: value}}}));
+    Ok(objects::all::<Node>(&client).patch(&node, &PatchParams::default(), &patch).await.map(drop)?)
+}
