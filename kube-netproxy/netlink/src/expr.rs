@@ -35,6 +35,7 @@ const FIB_F_SADDR: u32 = 1;
 const FIB_F_DADDR: u32 = 2;
 const FIB_RESULT_ADDRTYPE: u32 = 3;
 const LOOKUP_F_INV: u32 = 1;
+const NAT_SNAT: u32 = 0;
 const NAT_DNAT: u32 = 1;
 const NETWORK_HEADER: u32 = 1;
 const TRANSPORT_HEADER: u32 = 2;
@@ -185,6 +186,11 @@ pub fn dnat(out: &mut AttributeWriter<'_>, family: ProtocolFamily, address: u32,
             (NAT_REG_PROTO_MIN, port),
         ],
     );
+}
+
+/// SNATs to the address in the given register.
+pub fn snat(out: &mut AttributeWriter<'_>, family: ProtocolFamily, address: u32) {
+    numeric(out, "nat", &[(NAT_TYPE, NAT_SNAT), (NAT_FAMILY, family as u32), (NAT_REG_ADDR_MIN, address)]);
 }
 
 /// Encodes attributes that are 32-bit numbers.

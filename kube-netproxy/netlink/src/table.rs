@@ -10,12 +10,14 @@ pub const SUBSYSTEM: u16 = 10;
 #[derive(Debug, Clone, Copy)]
 pub enum NftMessageType {
     NewTable = 0,
+    GetTable = 1,
     DeleteTable = 2,
     NewChain = 3,
     GetChain = 4,
     DeleteChain = 5,
     NewRule = 6,
     GetRule = 7,
+    DeleteRule = 8,
     NewSet = 9,
     NewElements = 12,
     DeleteElements = 14,

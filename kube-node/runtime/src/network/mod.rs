@@ -27,7 +27,7 @@
 //! | `undo` | the host's original settings, saved for cleanup |
 //! | `netlink`, `nft` | netlink sockets and nftables rules, built on `kube-netproxy-netlink` |
 //! | [`host`] | the host's own networks, which cluster CIDRs must not overlap |
-//! | [`firewall`] | rules that let pod traffic through a default-drop host firewall, such as Docker's or ufw |
+//! | [`firewall`] | rules that let the cluster's traffic through a default-drop host firewall, such as Docker's or ufw |
 //! | [`mesh`] | routes to pods on other nodes |
 //!
 //! Pods on other nodes are reachable only if [`mesh::Mesh`] or the network's own routers provide the routes.

@@ -1,9 +1,12 @@
 //! The nftables hooks, matches and actions that the pod network needs.
 
+mod connection;
 mod list;
+mod mark;
 mod set;
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 use kube_netproxy_netlink::attribute::AttributeWriter;
@@ -12,8 +15,12 @@ use kube_netproxy_netlink::message::ProtocolFamily;
 use kube_netproxy_netlink::table::BaseChainHook;
 
 use super::family::{IpFamily, octets};
-pub(super) use list::{BaseChain, chains, count_rules, generation, has_rule_comparing};
-pub(super) use set::{AddressSet, source_not_in_set};
+pub(super) use connection::{dnated, established, not_dnated, original_destination_in};
+pub(super) use list::{BaseChain, TableRules, chains, count_rules, generation, table_handle};
+pub(super) use mark::{clear_mark, has_mark, set_mark};
+pub(super) use set::{
+    AddressSet, KeyType, source_in_set, source_not_in_set, to_port_in_set, write_elements, write_set,
+};
 
 pub(super) const IPV4: u8 = ProtocolFamily::Ipv4 as u8;
 pub(super) const IPV6: u8 = ProtocolFamily::Ipv6 as u8;
@@ -91,31 +98,47 @@ fn match_port(operator: Comparison, l4_protocol: u8, port: u16) -> [NftExpressio
     [match_meta(expr::META_L4PROTO, operator, &[l4_protocol]), port]
 }
 
-fn masked_equals(out: &mut AttributeWriter<'_>, mask: &[u8], expected: &[u8]) {
+fn compare_masked(out: &mut AttributeWriter<'_>, mask: &[u8], operator: Comparison, value: &[u8]) {
     expr::bitwise(out, DATA_REGISTER, mask, &vec![0; mask.len()]);
-    expr::compare(out, DATA_REGISTER, Comparison::Equal, expected);
+    expr::compare(out, DATA_REGISTER, operator, value);
 }
 
-fn address_in(field: AddressField, range: IpNet) -> NftExpressions {
+fn match_address(field: AddressField, operator: Comparison, range: IpNet) -> NftExpressions {
     encode(|out| {
         expr::address(out, DATA_REGISTER, protocol_family(IpFamily::from_address(range.addr())), field);
-        masked_equals(out, &octets(range.netmask()), &octets(range.network()));
+        compare_masked(out, &octets(range.netmask()), operator, &octets(range.network()));
     })
 }
 
 /// Matches packets whose source address is in `range`.
 pub(super) fn source_in(range: IpNet) -> NftExpressions {
-    address_in(AddressField::Source, range)
+    match_address(AddressField::Source, Comparison::Equal, range)
+}
+
+pub(super) fn source_not_in(range: IpNet) -> NftExpressions {
+    match_address(AddressField::Source, Comparison::NotEqual, range)
 }
 
 /// Matches packets whose destination address is in `range`.
 pub(super) fn destination_in(range: IpNet) -> NftExpressions {
-    address_in(AddressField::Destination, range)
+    match_address(AddressField::Destination, Comparison::Equal, range)
+}
+
+pub(super) fn destination_not_in(range: IpNet) -> NftExpressions {
+    match_address(AddressField::Destination, Comparison::NotEqual, range)
 }
 
 /// Matches packets whose input interface name starts with `prefix`.
 pub(super) fn input_interface_prefix(prefix: &str) -> NftExpressions {
     match_meta(expr::META_IIFNAME, Comparison::Equal, prefix.as_bytes())
+}
+
+pub(super) fn not_input_interface_prefix(prefix: &str) -> NftExpressions {
+    match_meta(expr::META_IIFNAME, Comparison::NotEqual, prefix.as_bytes())
+}
+
+pub(super) fn not_output_interface_prefix(prefix: &str) -> NftExpressions {
+    match_meta(expr::META_OIFNAME, Comparison::NotEqual, prefix.as_bytes())
 }
 
 /// Matches packets that arrive on the interface called `name`.
@@ -133,21 +156,27 @@ fn padded_name(name: &str) -> Vec<u8> {
     name.bytes().chain(std::iter::repeat(0)).take(16).collect()
 }
 
-/// Matches packets whose connection was not DNATed.
-pub(super) fn not_dnated() -> NftExpressions {
-    const IPS_DST_NAT: u32 = 1 << 5;
+/// Matches packets addressed to this host.
+pub(super) fn destination_is_local() -> NftExpressions {
+    is_local(AddressField::Destination)
+}
+
+/// Matches packets from an address of this host.
+pub(super) fn source_is_local() -> NftExpressions {
+    is_local(AddressField::Source)
+}
+
+fn is_local(field: AddressField) -> NftExpressions {
+    const RTN_LOCAL: u32 = 2;
     encode(|out| {
-        expr::numeric(out, "ct", &[(1, DATA_REGISTER), (2, expr::CT_STATUS)]);
-        masked_equals(out, &IPS_DST_NAT.to_ne_bytes(), &[0; 4]);
+        expr::address_type(out, DATA_REGISTER, field);
+        expr::compare(out, DATA_REGISTER, Comparison::Equal, &RTN_LOCAL.to_ne_bytes());
     })
 }
 
-/// Matches packets addressed to this host (FIB type 2, `RTN_LOCAL`).
-pub(super) fn destination_is_local() -> NftExpressions {
-    encode(|out| {
-        expr::address_type(out, DATA_REGISTER, AddressField::Destination);
-        expr::compare(out, DATA_REGISTER, Comparison::Equal, &2_u32.to_ne_bytes());
-    })
+/// Matches ICMP or ICMPv6.
+pub(super) fn icmp(family: IpFamily) -> NftExpressions {
+    l4_protocol(if family == IpFamily::V4 { 1 } else { 58 })
 }
 
 /// Matches packets with the given L4 protocol.
@@ -158,6 +187,19 @@ pub(super) fn l4_protocol(number: u8) -> NftExpressions {
 /// Matches packets with the given L4 protocol and destination port.
 pub(super) fn to_port(l4_protocol: u8, port: u16) -> NftExpressions {
     match_port(Comparison::Equal, l4_protocol, port).concat()
+}
+
+/// Matches packets with the given L4 protocol and a destination port in `ports`.
+pub(super) fn to_port_range(protocol: u8, ports: &RangeInclusive<u16>) -> NftExpressions {
+    if ports.start() == ports.end() {
+        return to_port(protocol, *ports.start());
+    }
+    let in_range = encode(|out| {
+        expr::destination_port(out, DATA_REGISTER);
+        expr::compare(out, DATA_REGISTER, Comparison::AtLeast, &ports.start().to_be_bytes());
+        expr::compare(out, DATA_REGISTER, Comparison::AtMost, &ports.end().to_be_bytes());
+    });
+    [l4_protocol(protocol), in_range].concat()
 }
 
 /// Returns the matches for two consecutive rules that together select all other traffic than `l4_protocol` to
@@ -179,6 +221,14 @@ pub(super) fn drop_packet() -> NftExpressions {
 /// Masquerades the packet with the address of its output interface.
 pub(super) fn masquerade() -> NftExpressions {
     encode(|out| expr::numeric(out, "masq", &[]))
+}
+
+/// SNATs the packet to `address`.
+pub(super) fn snat(address: IpAddr) -> NftExpressions {
+    encode(|out| {
+        expr::immediate(out, DATA_REGISTER, &octets(address));
+        expr::snat(out, protocol_family(IpFamily::from_address(address)), DATA_REGISTER);
+    })
 }
 
 /// DNATs the packet to `address` and `port`.

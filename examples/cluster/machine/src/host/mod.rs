@@ -6,7 +6,6 @@ pub(crate) mod copied_mounts;
 mod defaults;
 pub(crate) mod dns_standby;
 pub(crate) mod executable;
-pub(crate) mod firewall;
 pub(crate) mod headroom;
 pub(crate) mod helper_hook;
 pub(crate) mod local_node;

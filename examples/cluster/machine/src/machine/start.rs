@@ -179,7 +179,7 @@ pub(super) async fn start_control_plane(
     let requests_virtual_ips = pending.requests_virtual_ips();
     let machine = pending.resolve_settings(store.as_ref().map(|store| &*store.wrapped)).await?;
 
-    host_setup::start(&machine.host, supervisor, progress).await?;
+    let firewall = host_setup::start(&machine.host, supervisor, progress).await?;
     if requests_virtual_ips {
         virtual_ips::check(&machine.virtual_ips).with_kind(ErrorKind::InvalidConfig)?;
         refuse_used_addresses(&machine.settings).await?;
@@ -227,6 +227,9 @@ pub(super) async fn start_control_plane(
         }
     };
 
+    if let Some(firewall) = firewall {
+        firewall.watch(&handle.assembly);
+    }
     start_cluster_services(&machine, &handle, health, forwarding, supervisor, progress).await?;
     Ok((machine, handle))
 }

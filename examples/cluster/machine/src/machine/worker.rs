@@ -64,7 +64,9 @@ pub(super) async fn start(
     let client =
         claim_node(gate, identity.client(), machine.node.local(), supervisor).wrap(identity.client());
     let assembly = ComponentAssembler::as_node(client.clone(), supervisor.clone());
-    host_setup::start(&machine.host, supervisor, progress).await?;
+    if let Some(firewall) = host_setup::start(&machine.host, supervisor, progress).await? {
+        firewall.watch(&assembly);
+    }
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));
 

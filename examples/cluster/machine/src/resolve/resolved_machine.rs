@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::settings::{SettingSources, SettingsSpec};
 use super::specs::{
     AddonsSpec, ControlPlaneSpec, EncryptionSpec, HealthSpec, HostSpec, IngressSpec, MaintenanceSpec,
-    NodeSpec, PromotionSpec, SimulatedNodesSpec, StaticPodsSpec, VersionSpec, VirtualIpSpec,
+    NodeKind, NodeSpec, PromotionSpec, SimulatedNodesSpec, StaticPodsSpec, VersionSpec, VirtualIpSpec,
 };
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
@@ -35,12 +35,17 @@ pub(crate) struct ResolvedMachine {
 }
 
 impl ResolvedMachine {
-    pub(super) fn new(config: &MachineConfig, node: &LocalNode, sources: SettingSources) -> Self {
+    pub(super) fn new(
+        config: &MachineConfig,
+        node: &LocalNode,
+        kind: NodeKind,
+        sources: SettingSources,
+    ) -> Self {
         let invalid = [config.invalid_settings(), sources.invalid.clone()].concat();
 
         Self {
             invalid_settings: invalid.iter().map(ToString::to_string).collect(),
-            host: HostSpec::new(config, node),
+            host: HostSpec::new(config, node, kind),
             node: NodeSpec::new(config, node),
             simulated_nodes: SimulatedNodesSpec::new(config),
             control_plane: ControlPlaneSpec::new(config, node),

@@ -8,6 +8,7 @@ use kube_store::Store;
 
 use super::resolved_machine::ResolvedMachine;
 use super::settings::{SettingSources, SettingsSpec};
+use super::specs::NodeKind;
 use super::specs::{DataDirSpec, EncryptionSpec};
 use super::stored::{as_member, with_join_record, with_membership};
 use super::{custom_runtime, ranges, rollout, settings};
@@ -127,7 +128,7 @@ impl AwaitingSettings {
         if let Some(stored) = stored.as_ref().or(sources.inherited.as_ref()) {
             merged.cluster = rollout::stage(&SettingsSpec::new(&merged, &node, sources.clone()), stored);
         }
-        Ok(pin_ip_and_resolve(&merged, sources))
+        Ok(pin_ip_and_resolve(&merged, NodeKind::ControlPlane, sources))
     }
 }
 
@@ -136,13 +137,17 @@ pub(crate) fn worker(requested: MachineConfig, joined: &JoinRecord) -> Arc<Resol
     let sources = SettingSources::new(&requested, Some(joined.settings.clone()));
     let mut config = joined.apply(requested);
     config.cluster = rollout::with_trial(config.cluster, &LocalRollout::read(&config.data_dir));
-    pin_ip_and_resolve(&config, sources)
+    pin_ip_and_resolve(&config, NodeKind::Worker, sources)
 }
 
 /// Pins the node IP last, because its IP family is that of the final Service CIDR.
-fn pin_ip_and_resolve(config: &MachineConfig, sources: SettingSources) -> Arc<ResolvedMachine> {
+fn pin_ip_and_resolve(
+    config: &MachineConfig,
+    kind: NodeKind,
+    sources: SettingSources,
+) -> Arc<ResolvedMachine> {
     addresses::pin_node_ip(&LocalNode::detect(config));
 
     let pinned = LocalNode::detect(config);
-    Arc::new(ResolvedMachine::new(config, &pinned, sources))
+    Arc::new(ResolvedMachine::new(config, &pinned, kind, sources))
 }

@@ -1,5 +1,6 @@
 //! Runs firewall CLIs such as `iptables` and `firewall-cmd`.
 
+use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -17,8 +18,8 @@ pub(super) fn find(name: &str) -> Option<PathBuf> {
     SEARCH_DIRS.iter().map(|dir| PathBuf::from(dir).join(name)).find(|file| file.is_file())
 }
 
-/// Runs a command and returns its stdout, or an error message.
-pub(super) async fn run(name: &str, arguments: &[&str], input: &str) -> Result<String, String> {
+/// Runs a command and returns its stdout. The error names the command, and has its stderr.
+pub(super) async fn run(name: &str, arguments: &[&str], input: &str) -> io::Result<String> {
     let mut command = Command::new(find(name).unwrap_or_else(|| name.into()));
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let ran = async {
@@ -29,10 +30,11 @@ pub(super) async fn run(name: &str, arguments: &[&str], input: &str) -> Result<S
         }
         child.wait_with_output().await
     };
-    let ran = tokio::time::timeout(COMMAND_TIMEOUT, ran).await.map_err(|_| format!("{name}: timed out"))?;
-    let output = ran.map_err(|error| format!("{name}: {error}"))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy_owned(output.stdout)),
-        false => Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim())),
+    let ran = tokio::time::timeout(COMMAND_TIMEOUT, ran).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
+    let output = ran.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
+
+    if !output.status.success() {
+        return Err(io::Error::other(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim())));
     }
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }

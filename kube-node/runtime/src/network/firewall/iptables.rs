@@ -3,18 +3,16 @@
 #[cfg(test)]
 mod tests;
 
-use ipnet::IpNet;
+use std::io;
 
-use super::{FirewallAction, FirewallState, command};
+use super::{FirewallAction, FirewallConfig, FirewallState, command};
 use crate::network::family::IpFamily;
 
 /// The comment that identifies the pod network's rules.
 const COMMENT: &str = "-m comment --comment kube-pods";
-/// The start of a rule, to be followed by a pod CIDR, that matches connections a Service has DNATed to a pod
-/// on any node.
-const DNAT_TO_PODS_RULE: &str = "FORWARD -m conntrack --ctstate DNAT --ctreplsrc";
-/// Each built-in chain, with the interface flags that can match pod traffic in it.
-const CHAINS: [(&str, &[&str]); 3] = [("INPUT", &["-i"]), ("FORWARD", &["-i", "-o"]), ("OUTPUT", &["-o"])];
+/// The start of a rule that earlier releases added, the only one without the pods' interfaces.
+const FORMER_DNAT_RULE: &str = "FORWARD -m conntrack --ctstate DNAT --ctreplsrc";
+const CHAINS: [&str; 3] = ["INPUT", "FORWARD", "OUTPUT"];
 
 /// Returns whether legacy iptables has a `filter` table in this network namespace.
 pub(super) fn has_legacy(family: IpFamily) -> bool {
@@ -24,66 +22,108 @@ pub(super) fn has_legacy(family: IpFamily) -> bool {
 }
 
 /// Returns the iptables binaries whose `filter` table exists. Running any other variant would create its table.
-pub(super) fn variants(family: IpFamily, has_nft: bool) -> impl Iterator<Item = &'static str> {
+pub(super) fn variants(family: IpFamily, has_nft: bool) -> Vec<&'static str> {
     let [plain, nft, legacy] = match family {
         IpFamily::V4 => ["iptables", "iptables-nft", "iptables-legacy"],
         IpFamily::V6 => ["ip6tables", "ip6tables-nft", "ip6tables-legacy"],
     };
     let used = [(has_nft, nft), (has_legacy(family), legacy)].into_iter();
-    used.filter(|(is_used, _)| *is_used).map(move |(_, name)| command::find(name).map_or(plain, |_| name))
+    used.filter(|(is_used, _)| *is_used)
+        .map(move |(_, name)| command::find(name).map_or(plain, |_| name))
+        .collect()
 }
 
-pub(super) async fn reconcile(
-    variant: &str,
-    prefix: &str,
-    pods: &[IpNet],
-    action: FirewallAction,
-) -> Option<FirewallState> {
-    let plain = variant.split('-').next().unwrap_or(variant);
-    let blocked = |firewall: &str, cause, rules: &[String]| {
-        let commands: Vec<_> = rules.iter().map(|rule| format!("{plain} -I {rule} -j ACCEPT")).collect();
+/// The `filter` table of one iptables variant.
+pub(super) struct Iptables {
+    variant: &'static str,
+    /// The output of `iptables -S`, or why there is none.
+    listing: io::Result<String>,
+}
+
+impl Iptables {
+    pub(super) async fn read(variant: &'static str) -> Self {
+        Self { variant, listing: command::run(variant, &["-w", "-S"], "").await }
+    }
+
+    /// Returns whether the table drops by default, or may do so.
+    pub(super) fn can_drop(&self) -> bool {
+        let Ok(listing) = &self.listing else { return true };
+        !IptablesFilterTable::parse(listing).dropping_chains().is_empty()
+    }
+
+    pub(super) async fn reconcile(
+        &self,
+        config: &FirewallConfig,
+        action: FirewallAction,
+    ) -> Option<FirewallState> {
+        let plain = self.plain_name();
+        let table = match &self.listing {
+            Ok(listing) => IptablesFilterTable::parse(listing),
+            // If the iptables binary cannot run, the pod network's rules cannot have been added, so there is
+            // nothing to remove.
+            Err(_) if action == FirewallAction::Close => return None,
+            Err(cause) => return Some(self.blocked(config, plain, cause.to_string(), &CHAINS)),
+        };
+
+        let name = if plain == "iptables" { table.owner() } else { plain };
+        let chains = table.dropping_chains();
+        let changes = table.changes(config, action);
+        if action != FirewallAction::Inspect && !changes.is_empty() {
+            let input = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));
+            let restore = format!("{}-restore", self.variant);
+            if let Err(cause) = command::run(&restore, &["-w", "--noflush"], &input).await {
+                return Some(self.blocked(config, name, cause.to_string(), &chains));
+            }
+        }
+
+        if chains.is_empty() || action == FirewallAction::Close {
+            return None;
+        }
+        if action == FirewallAction::Inspect && !chains.iter().all(|chain| table.is_open(config, chain)) {
+            return Some(self.blocked(config, name, String::new(), &chains));
+        }
+        let rules = format!("accepts the cluster's traffic in {}", chains.join(", "));
+        Some(FirewallState::Open { firewall: name.to_owned(), rules })
+    }
+
+    /// Returns `iptables` or `ip6tables`.
+    fn plain_name(&self) -> &'static str {
+        self.variant.split('-').next().unwrap_or(self.variant)
+    }
+
+    fn blocked(&self, config: &FirewallConfig, name: &str, cause: String, chains: &[&str]) -> FirewallState {
+        let mut commands = Vec::new();
+        for chain in chains {
+            commands.push(format!("{} -I {chain} {} -j ACCEPT", self.plain_name(), condition(config, chain)));
+        }
         FirewallState::Blocked {
-            firewall: firewall.to_owned(),
+            firewall: name.to_owned(),
             can_open: true,
             cause,
             remedy: commands.join("; "),
         }
-    };
-    let listing = match command::run(variant, &["-w", "-S"], "").await {
-        Ok(listing) => listing,
-        // If the iptables binary cannot run, the pod network's rules cannot have been added, so there is
-        // nothing to remove.
-        Err(_) if action == FirewallAction::Close => return None,
-        Err(cause) => return Some(blocked(plain, cause, &rules(prefix, |_| true))),
-    };
-    let table = IptablesFilterTable::parse(&listing);
-    let name = if plain == "iptables" { table.owner() } else { plain };
-    let needed = rules(prefix, |chain| table.can_drop(chain));
-    let changes = table.changes(prefix, pods, action);
-    if action != FirewallAction::Inspect && !changes.is_empty() {
-        let input = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));
-        if let Err(cause) = command::run(&format!("{variant}-restore"), &["-w", "--noflush"], &input).await {
-            return Some(blocked(name, cause, &needed));
-        }
-    }
-    match action {
-        _ if needed.is_empty() || action == FirewallAction::Close => None,
-        FirewallAction::Inspect if !needed.iter().all(|rule| table.accepts(rule)) => {
-            Some(blocked(name, String::new(), &needed))
-        }
-        _ => Some(FirewallState::Open {
-            firewall: name.to_owned(),
-            rules: format!("accepts {}", needed.join(", ")),
-        }),
     }
 }
 
-/// Returns the pod network's rules for the selected chains, in the form `INPUT -i kube+`.
-fn rules(prefix: &str, is_selected: impl Fn(&str) -> bool) -> Vec<String> {
-    let chains = CHAINS.into_iter().filter(|(chain, _)| is_selected(chain));
-    chains
-        .flat_map(|(chain, flags)| flags.iter().map(move |flag| format!("{chain} {flag} {prefix}+")))
-        .collect()
+/// Returns the match for the packets that a chain has to accept.
+fn condition(config: &FirewallConfig, chain: &str) -> String {
+    match chain {
+        "OUTPUT" => format!("-o {}+", config.interface_prefix),
+        _ => format!("-m mark --mark {0:#x}/{0:#x}", config.mark()),
+    }
+}
+
+/// Returns the pod network's rules for a chain that drops by default.
+///
+/// One rule would do, but the last release removes only rules that name the pods' interfaces, as it must after a
+/// rollback.
+fn own_rules(config: &FirewallConfig, chain: &str) -> Vec<String> {
+    let accept = format!("{} {COMMENT} -j ACCEPT", condition(config, chain));
+    let prefix = &config.interface_prefix;
+    match chain {
+        "OUTPUT" => vec![format!("{chain} {accept}")],
+        _ => vec![format!("{chain} -i {prefix}+ {accept}"), format!("{chain} ! -i {prefix}+ {accept}")],
+    }
 }
 
 /// The lines of `iptables -S` output.
@@ -115,31 +155,38 @@ impl<'a> IptablesFilterTable<'a> {
         self.0.contains(&format!("-P {chain} DROP").as_str()) || self.rules(chain).iter().any(ends)
     }
 
-    /// Returns whether an accept rule such as `INPUT -i kube+` exists in any chain for that direction, since
-    /// ufw keeps user rules in `ufw-user-input`.
-    fn accepts(&self, rule: &str) -> bool {
-        let (chain, condition) = rule.split_once(' ').unwrap_or_default();
+    fn dropping_chains(&self) -> Vec<&'static str> {
+        CHAINS.into_iter().filter(|chain| self.can_drop(chain)).collect()
+    }
+
+    /// Returns whether a chain accepts the cluster's traffic, or even all that passes the pods' interfaces.
+    fn is_open(&self, config: &FirewallConfig, chain: &str) -> bool {
+        let accepts_all = |flag| self.accepts(chain, &format!("{flag} {}+", config.interface_prefix));
+        self.accepts(chain, &condition(config, chain))
+            || (accepts_all("-i") && (chain == "INPUT" || accepts_all("-o")))
+    }
+
+    /// Returns whether an accept rule with this condition exists in any chain for that direction, since ufw keeps
+    /// user rules in `ufw-user-input`.
+    fn accepts(&self, chain: &str, condition: &str) -> bool {
         let is_match = |line: &&&str| line.contains(&format!(" {condition} ")) && line.ends_with("-j ACCEPT");
         self.0.iter().filter(is_match).any(|line| line.to_uppercase().contains(chain))
     }
 
     /// Returns the `iptables-restore` lines that insert, reposition or delete the pod network's rules.
-    fn changes(&self, prefix: &str, pods: &[IpNet], action: FirewallAction) -> Vec<String> {
+    fn changes(&self, config: &FirewallConfig, action: FirewallAction) -> Vec<String> {
+        let interfaces = format!(" {}+ ", config.interface_prefix);
+        let is_ours = |rule: &&str| {
+            rule.contains(COMMENT) && (rule.contains(&interfaces) || rule.starts_with(FORMER_DNAT_RULE))
+        };
+
         let mut changes = Vec::new();
-        for (chain, _) in CHAINS {
-            let is_ours = |rule: &&str| {
-                rule.contains(COMMENT)
-                    && (rule.contains(&format!(" {prefix}+ ")) || rule.starts_with(DNAT_TO_PODS_RULE))
-            };
+        for chain in CHAINS {
             let present = self.rules(chain);
             let (ours, mut desired): (Vec<&str>, Vec<&str>) = present.iter().copied().partition(is_ours);
-            let mut needed = rules(prefix, |name| {
-                name == chain && action != FirewallAction::Close && self.can_drop(chain)
-            });
-            if chain == "FORWARD" && !needed.is_empty() {
-                needed.extend(pods.iter().map(|cidr| format!("{DNAT_TO_PODS_RULE} {}", cidr.trunc())));
-            }
-            let needed: Vec<_> = needed.iter().map(|rule| format!("{rule} {COMMENT} -j ACCEPT")).collect();
+            let is_needed = action != FirewallAction::Close && self.can_drop(chain);
+            let needed = if is_needed { own_rules(config, chain) } else { Vec::new() };
+
             let position = desired.iter().position(|rule| ends_chain(rule)).unwrap_or(desired.len());
             desired.splice(position..position, needed.iter().map(String::as_str));
             if desired != present {

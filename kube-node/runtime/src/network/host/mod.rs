@@ -14,6 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 pub use fallbacks::LoopbackFallbacks;
+pub(super) use read::all_addresses;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `LoopbackFallbacks`")]

@@ -1,6 +1,6 @@
 //! Builds a [`HostNetwork`] from netlink dumps of addresses and routes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -50,6 +50,18 @@ impl HostNetwork {
     }
 }
 
+/// Returns the addresses of all interfaces, including those that a [`HostNetwork`] leaves out.
+pub(in crate::network) fn all_addresses() -> std::io::Result<BTreeSet<IpAddr>> {
+    let socket = NetnsSocket::open(None, NetlinkSubsystem::Routing)?;
+    let mut addresses = BTreeSet::new();
+    socket.query(NLM_F_DUMP, Message::GetAddress(AddressMessage::default()), |reply| {
+        if let Message::NewAddress(message) = reply {
+            addresses.extend(own_address(&message));
+        }
+    })?;
+    Ok(addresses)
+}
+
 struct HostNetworkReader<'a> {
     socket: &'a NetnsSocket,
     names: BTreeMap<u32, Option<String>>,
@@ -66,14 +78,7 @@ impl HostNetworkReader<'_> {
     }
 
     fn add_address(&mut self, message: &AddressMessage) -> Option<()> {
-        let find = |local: bool| {
-            message.attributes.iter().find_map(|attribute| match attribute {
-                AddressAttribute::Local(address) if local => Some(*address),
-                AddressAttribute::Address(address) if !local => Some(*address),
-                _ => None,
-            })
-        };
-        let address = find(true).or_else(|| find(false)).filter(|address| is_routable(*address))?;
+        let address = own_address(message).filter(|address| is_routable(*address))?;
         (message.header.scope == AddressScope::Universe && address != LoopbackFallbacks::ADDRESS)
             .then_some(())?;
         let address = IpNet::new(address, message.header.prefix_len).ok()?;
@@ -106,6 +111,19 @@ impl HostNetworkReader<'_> {
         self.host.networks.push(Network::Route(to, via));
         Some(())
     }
+}
+
+/// Returns the host's address. On a point-to-point link, the attribute `Address` is the peer's.
+fn own_address(message: &AddressMessage) -> Option<IpAddr> {
+    let mut own = None;
+    for attribute in &message.attributes {
+        match attribute {
+            AddressAttribute::Local(address) => return Some(*address),
+            AddressAttribute::Address(address) => own = Some(*address),
+            _ => {}
+        }
+    }
+    own
 }
 
 fn is_routable(address: IpAddr) -> bool {

@@ -114,6 +114,11 @@ impl MeshPeer {
     }
 }
 
+/// Returns the IPs of a node that runs real pods.
+pub(in crate::network) fn node_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
+    IpFamily::BOTH.into_iter().filter_map(|family| Some(MeshPeer::from_node(node, family)?.address))
+}
+
 fn external_ip(node: &Node, family: IpFamily) -> Option<IpAddr> {
     let listed = node.annotations().get(EXTERNAL_IPS_ANNOTATION)?.split(',');
     listed.filter_map(|ip| ip.parse().ok()).find(|ip| family.matches(*ip) && is_valid_node_ip(*ip))

@@ -94,6 +94,7 @@ mod wireguard;
 pub use config::{MeshConfig, Mode};
 pub use driver::Mesh;
 pub use machine::MeshNode;
+pub(super) use machine::node_ips;
 pub use router::{RouteSyncResult, Router};
 
 #[doc(hidden)]

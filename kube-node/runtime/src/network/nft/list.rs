@@ -63,20 +63,42 @@ pub(in crate::network) fn count_rules(
     Ok(count)
 }
 
-/// Returns whether any rule in the table compares against exactly `data`, as `iifname "kube*"` does with `kube`.
-pub(in crate::network) fn has_rule_comparing(
+/// Returns a table's handle, which differs each time that it is created, or `None` if it does not exist.
+pub(in crate::network) fn table_handle(
     socket: &NetnsSocket,
-    family: u8,
+    family: IpFamily,
     table: &str,
-    data: &[u8],
-) -> io::Result<bool> {
-    let length = u16::try_from(data.len() + 4).unwrap_or(u16::MAX);
-    let value = [&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), data].concat();
-    let mut found = false;
-    for_each_rule(socket, family, table, |rule| {
-        found |= rule.windows(value.len()).any(|window| window == value)
-    })?;
-    Ok(found)
+) -> io::Result<Option<u64>> {
+    let header = NftMessageType::GetTable.header(protocol_family(family) as u8, 0);
+    let mut handle = None;
+    let found = socket.request(request(header, |out| out.string(1, table)), |message| {
+        let bytes = find_attribute(message.attributes(), 4).and_then(|(_, bytes)| bytes.first_chunk());
+        handle = bytes.copied().map(u64::from_be_bytes);
+    });
+    match found {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(handle),
+    }
+}
+
+/// The encoded rules of a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::network) struct TableRules(Vec<u8>);
+
+impl TableRules {
+    /// Reads the table that has `chain`.
+    pub(in crate::network) fn read(socket: &NetnsSocket, chain: &BaseChain) -> io::Result<Self> {
+        let mut encoded = Vec::new();
+        for_each_rule(socket, chain.family, &chain.table, |rule| encoded.extend_from_slice(rule))?;
+        Ok(Self(encoded))
+    }
+
+    /// Returns whether any rule compares against exactly `data`, as `iifname "kube*"` does with `kube`.
+    pub(in crate::network) fn compares(&self, data: &[u8]) -> bool {
+        let length = u16::try_from(data.len() + 4).unwrap_or(u16::MAX);
+        let value = [&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), data].concat();
+        self.0.windows(value.len()).any(|window| window == value)
+    }
 }
 
 fn for_each_rule(

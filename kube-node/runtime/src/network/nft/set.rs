@@ -1,4 +1,4 @@
-//! nftables address sets, whose lookup cost does not grow with their size.
+//! nftables sets of addresses or ports, whose lookup cost does not grow with their size.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,7 @@ use kube_netproxy_netlink::expr::{self, AddressField, LookupMode};
 use kube_netproxy_netlink::message::flags;
 use kube_netproxy_netlink::table::{NftMessageType, TableMessages};
 
-use super::{DATA_REGISTER, NftExpressions, encode, protocol_family};
+use super::{DATA_REGISTER, NftExpressions, encode, l4_protocol, protocol_family};
 use crate::network::family::{IpFamily, octets};
 
 /// A named set of IP addresses, scoped to one nftables table.
@@ -23,27 +23,72 @@ const MAX_ELEMENTS_PER_MESSAGE: usize = 2048;
 impl AddressSet {
     /// Writes the messages that create and fill the set. `id` identifies the set within the transaction.
     pub(in crate::network) fn write(&self, family: IpFamily, id: u32, table: &mut TableMessages<'_>) {
-        // The `nft` type IDs of `ipv4_addr` and `ipv6_addr`, with their lengths.
-        let (kind, length) = if family == IpFamily::V4 { (7, 4) } else { (8, 16) };
-        table.message(NftMessageType::NewSet, flags::CREATE, |out| {
-            out.string(2, self.name);
-            expr::encode_u32s(out, &[(4, kind), (5, length), (10, id)]);
-        });
-        for chunk in self.addresses.chunks(MAX_ELEMENTS_PER_MESSAGE) {
-            let elements = encode(|out| {
-                for address in chunk {
-                    out.nested(1, |element| expr::encode_data(element, 1, &octets(*address)));
-                }
-            });
-            table.elements(NftMessageType::NewElements, self.name, &elements);
-        }
+        write_set(table, self.name, KeyType::Address(family), id);
+        let keys: Vec<_> = self.addresses.iter().copied().map(octets).collect();
+        write_elements(table, NftMessageType::NewElements, self.name, &keys);
     }
+}
+
+/// The type of a set's elements.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::network) enum KeyType {
+    Address(IpFamily),
+    Port,
+}
+
+/// Writes the message that creates a set, unless it exists. `id` identifies the set within the transaction.
+pub(in crate::network) fn write_set(table: &mut TableMessages<'_>, name: &str, key: KeyType, id: u32) {
+    // The `nft` type IDs of `ipv4_addr`, `ipv6_addr` and `inet_service`, with their lengths.
+    let (kind, length) = match key {
+        KeyType::Address(IpFamily::V4) => (7, 4),
+        KeyType::Address(IpFamily::V6) => (8, 16),
+        KeyType::Port => (13, 2),
+    };
+    table.message(NftMessageType::NewSet, flags::CREATE, |out| {
+        out.string(2, name);
+        expr::encode_u32s(out, &[(4, kind), (5, length), (10, id)]);
+    });
+}
+
+/// Writes the messages that add or delete elements.
+pub(in crate::network) fn write_elements(
+    table: &mut TableMessages<'_>,
+    operation: NftMessageType,
+    set: &str,
+    keys: &[Vec<u8>],
+) {
+    for chunk in keys.chunks(MAX_ELEMENTS_PER_MESSAGE) {
+        let elements = encode(|out| {
+            for key in chunk {
+                out.nested(1, |element| expr::encode_data(element, 1, key));
+            }
+        });
+        table.elements(operation, set, &elements);
+    }
+}
+
+/// Matches packets whose source address is in the set.
+pub(in crate::network) fn source_in_set(family: IpFamily, set: &str) -> NftExpressions {
+    look_up_source(family, set, LookupMode::Present)
 }
 
 /// Matches packets whose source address is not in the set.
 pub(in crate::network) fn source_not_in_set(family: IpFamily, set: &str) -> NftExpressions {
+    look_up_source(family, set, LookupMode::Absent)
+}
+
+/// Matches packets with the given L4 protocol and a destination port in the set.
+pub(in crate::network) fn to_port_in_set(protocol: u8, set: &str) -> NftExpressions {
+    let in_set = encode(|out| {
+        expr::destination_port(out, DATA_REGISTER);
+        expr::lookup(out, DATA_REGISTER, set, LookupMode::Present);
+    });
+    [l4_protocol(protocol), in_set].concat()
+}
+
+fn look_up_source(family: IpFamily, set: &str, mode: LookupMode) -> NftExpressions {
     encode(|out| {
         expr::address(out, DATA_REGISTER, protocol_family(family), AddressField::Source);
-        expr::lookup(out, DATA_REGISTER, set, LookupMode::Absent);
+        expr::lookup(out, DATA_REGISTER, set, mode);
     })
 }

@@ -11,11 +11,9 @@ use tokio::sync::watch;
 use super::{ControlPlaneHandle, with_cluster_controllers, with_local_provisioners};
 use crate::components::health_endpoint;
 use crate::components::readiness::is_ready_in_time;
-use crate::resolve::specs::{ControlPlaneSpec, MetricsSpec};
+use crate::resolve::specs::{CONTROLLER_MANAGER_PORT, ControlPlaneSpec, MetricsSpec};
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::pki;
-
-const CONTROLLER_MANAGER_PORT: u16 = 10257;
 
 #[derive(Clone)]
 pub(super) struct InProcessControllers {

@@ -2,6 +2,7 @@
 //! the directories that add-ons expect.
 
 mod address;
+pub(crate) mod firewall;
 mod rootless_node;
 mod rootless_ports;
 
@@ -22,17 +23,18 @@ use super::{disabled, storage};
 use crate::config::RuntimeKind;
 use crate::host::local_node::LocalNode;
 use crate::host::preflight::{disk, kernel, runtime};
-use crate::host::{firewall, standard_paths};
+use crate::host::standard_paths;
 use crate::resolve::specs::{HostSpec, KubeletSpec};
+use firewall::HostFirewall;
 
 pub(crate) use address::{wait_for_address_change, watch_overlapping_networks};
 
-/// Prepares the host for pods, and keeps it prepared.
+/// Prepares the host for pods, and keeps it prepared. Returns the firewall of a node that shares the host's network.
 pub(crate) async fn start(
     spec: &HostSpec,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<(), Failure> {
+) -> Result<Option<HostFirewall>, Failure> {
     let node = &spec.network.node;
     if node.runs_pods() && node.runtime == RuntimeKind::Embedded {
         runtime::check_host(&node.data_dir)?;
@@ -44,12 +46,13 @@ pub(crate) async fn start(
         disabled::clean_up_host(&spec.disabled).await?;
     }
 
+    let mut firewall = None;
     if node.runs_pods() {
         pod_network::select_network(&spec.network, progress).await?;
         if host_network::is_separate() {
             rootless_node::start(node, &spec.ports, supervisor, progress).await?;
         } else {
-            firewall::start(&spec.network, supervisor, progress).await;
+            firewall = Some(firewall::start(&spec.firewall, supervisor, progress).await);
             standard_paths::mount(&node.data_dir, progress);
         }
 
@@ -58,7 +61,7 @@ pub(crate) async fn start(
             .into_iter()
             .for_each(|warning| progress.say(&format!("  {warning}")));
     }
-    Ok(())
+    Ok(firewall)
 }
 
 /// Applies this machine's settings, other than the node name and primary IP, to the kubelet config.
@@ -101,6 +104,6 @@ pub(super) fn with_graceful_shutdown(agent: Kubelet, node: &LocalNode) -> Kubele
 pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
     kube_node::network::host::LoopbackFallbacks::default().apply()?;
     Logind::default().remove_settings()?;
-    firewall::built_in().cleanup().await?;
+    firewall::clean().await?;
     pod_network::clean(data_dir).await
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use kube_node::network::mesh::Mode;
 
 use super::cluster::DisabledSpec;
+use super::{FirewallSpec, NodeKind};
 use crate::config::{BuiltinComponent, ClusterSettings, MachineConfig, Store};
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
@@ -15,6 +16,7 @@ use crate::state::membership::ControlPlaneMembership;
 pub(crate) struct HostSpec {
     pub(crate) address: AddressSpec,
     pub(crate) network: PodNetworkSpec,
+    pub(crate) firewall: FirewallSpec,
     pub(crate) disabled: DisabledSpec,
     pub(crate) ports: HostPorts,
     /// The source of the kubelet's eviction thresholds.
@@ -22,10 +24,11 @@ pub(crate) struct HostSpec {
 }
 
 impl HostSpec {
-    pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+    pub(crate) fn new(config: &MachineConfig, node: &LocalNode, kind: NodeKind) -> Self {
         Self {
             address: AddressSpec::new(config, node),
             network: PodNetworkSpec::new(config, node),
+            firewall: FirewallSpec::new(config, node, kind),
             disabled: DisabledSpec::new(config),
             ports: HostPorts::new(config),
             cluster: config.cluster.clone(),

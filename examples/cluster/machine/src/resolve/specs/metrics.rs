@@ -6,6 +6,7 @@ use kube_cluster_programs::role_arguments as role;
 
 use crate::config::ComponentOptions;
 
+pub(crate) const CONTROLLER_MANAGER_PORT: u16 = 10257;
 const PROXY_PORT: u16 = 10249;
 const DNS_PORT: u16 = 9153;
 const ETCD_PORT: u16 = 2381;

@@ -5,6 +5,7 @@
 mod api_server;
 mod cluster;
 mod control_plane;
+mod firewall;
 mod host;
 mod maintenance;
 mod metrics;
@@ -17,7 +18,8 @@ pub(crate) use cluster::{
 pub(crate) use control_plane::{
     ControlPlaneArguments, ControlPlaneSpec, ControllersSpec, PromotionSpec, StaticPodsSpec, VersionSpec,
 };
+pub(crate) use firewall::{FirewallSpec, NodeKind};
 pub(crate) use host::{AddressSpec, HostPorts, HostSpec};
 pub(crate) use maintenance::{DataDirSpec, HealthSpec, MaintenanceSpec};
-pub(crate) use metrics::MetricsSpec;
+pub(crate) use metrics::{CONTROLLER_MANAGER_PORT, MetricsSpec};
 pub(crate) use node::{DnsSpec, KubeletSpec, NodeSpec, ProxySpec, RuntimeSpec, SimulatedNodesSpec};

@@ -10,16 +10,17 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
 use kube_cluster_programs::host;
-use kube_node::network::firewall::FirewallState as Firewall;
+use kube_node::network::firewall::{Firewall, FirewallState};
 use kube_node::network::host::HostNetwork;
 
 use super::{DoctorOptions, PreflightCheckContext};
-use crate::components::dns;
+use crate::components::{dns, host_setup};
 use crate::config::BuiltinComponent;
-use crate::host::pod_network::PodNetworkSpec;
+use crate::host::local_node::LocalNode;
 use crate::host::preflight::PreflightCheckResult;
-use crate::host::{addresses, firewall, rootless};
+use crate::host::{addresses, rootless};
 use crate::resolve::ranges;
+use crate::resolve::specs::{FirewallSpec, NodeKind};
 use sources::Sources;
 
 pub(super) async fn firewall(
@@ -31,8 +32,9 @@ pub(super) async fn firewall(
         return vec![PreflightCheckResult::warning("only root can read it", "run as root")];
     }
 
-    let network = PodNetworkSpec::detect(machine);
-    let found = match firewall::for_network(&network).inspect().await {
+    let kind = if target.is_worker { NodeKind::Worker } else { NodeKind::ControlPlane };
+    let spec = FirewallSpec::new(machine, &LocalNode::detect(machine), kind);
+    let found = match Firewall::with_config(host_setup::firewall::config(&spec)).inspect().await {
         Ok(found) => found,
         Err(error) => {
             return vec![PreflightCheckResult::failure(error.to_string(), "load the module nf_tables")];
@@ -40,10 +42,12 @@ pub(super) async fn firewall(
     };
 
     let findings = found.iter().map(|finding| match finding {
-        Firewall::Blocked { firewall, can_open: true, .. } if network.manages_firewall() && !runs => {
-            PreflightCheckResult::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
+        FirewallState::Blocked { firewall, can_open: true, .. }
+            if spec.network.manages_firewall() && !runs =>
+        {
+            PreflightCheckResult::ok(format!("{firewall} gets rules for the cluster's traffic at the start"))
         }
-        Firewall::Blocked { firewall, remedy, .. } => {
+        FirewallState::Blocked { firewall, remedy, .. } => {
             PreflightCheckResult::failure(format!("{firewall} may drop the traffic of pods"), remedy)
         }
         open => PreflightCheckResult::ok(open.to_string()),
@@ -55,24 +59,31 @@ pub(super) async fn firewall(
 
 /// Suggests the commands that open the cluster's ports. Opening them is left to the administrator.
 fn open_ports_hints(
-    found: &[Firewall],
+    found: &[FirewallState],
     target: &PreflightCheckContext,
     options: &DoctorOptions,
 ) -> Vec<PreflightCheckResult> {
     let firewalls = BTreeSet::from_iter(found.iter().filter_map(|finding| match finding {
-        Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. } => Some(firewall),
+        FirewallState::Open { firewall, .. } | FirewallState::Blocked { firewall, .. } => Some(firewall),
         _ => None,
     }));
     let sources = Sources::new(options, &target.machine.node_ips(), &HostNetwork::read().unwrap_or_default());
 
-    let commands =
-        firewalls.into_iter().filter_map(|firewall| open_ports::commands(firewall, target, &sources));
+    let commands = firewalls.iter().filter_map(|firewall| open_ports::commands(firewall, target, &sources));
     let mut hints = Vec::from_iter(
         commands.map(|commands| PreflightCheckResult::ok(format!("for other machines: {commands}"))),
     );
 
     if !hints.is_empty() {
         hints.extend(source_warnings(target, &sources));
+    }
+
+    let has_firewalld = firewalls.iter().any(|firewall| *firewall == "firewalld");
+    if has_firewalld && !open_ports::has_tunnel(&target.machine) && !sources.assumed.is_empty() {
+        hints.push(PreflightCheckResult::warning(
+            "these commands admit no other node to this one's pods",
+            "if there are any, name them with --allow-nodes",
+        ));
     }
     hints
 }

@@ -128,8 +128,13 @@ fn nodes_and_pods(machine: &MachineConfig, sources: &Sources) -> Vec<IpNet> {
     [sources.nodes.clone(), machine.cluster_cidrs()].concat()
 }
 
+/// Returns whether the pod network can use a tunnel, as it does beside firewalld.
+pub(super) fn has_tunnel(machine: &MachineConfig) -> bool {
+    !matches!(machine.cluster.pod_network, Mode::Direct | Mode::None)
+}
+
 fn firewalld_pod_changes(machine: &MachineConfig, sources: &Sources) -> Vec<String> {
-    if !matches!(machine.cluster.pod_network, Mode::Direct | Mode::None) {
+    if has_tunnel(machine) {
         // The built-in network trusts its tunnel by itself, but other networks get no rules.
         return vec!["--zone=trusted --add-interface=kube+".to_owned()];
     }
@@ -137,7 +142,9 @@ fn firewalld_pod_changes(machine: &MachineConfig, sources: &Sources) -> Vec<Stri
     // Without a tunnel, packets for pods arrive in the zone of the node network. Trusting the pod CIDR as a
     // source is not enough: webhook calls and masqueraded node ports come from node IPs.
     let mut settings = vec!["--add-ingress-zone=ANY".to_owned(), "--add-egress-zone=ANY".to_owned()];
-    for source in nodes_and_pods(machine, sources) {
+    // A subnet that only stands in for the nodes would let every neighbour reach the pods.
+    let named_nodes = if sources.assumed.is_empty() { &sources.nodes } else { &sources.control_plane };
+    for source in [named_nodes.clone(), machine.cluster_cidrs()].concat() {
         let pods = machine.cluster_cidrs().into_iter().filter(|pods| family(*pods) == family(source));
         settings.extend(pods.map(|pods| rich_rule(source, &format!("destination address={pods}"))));
     }

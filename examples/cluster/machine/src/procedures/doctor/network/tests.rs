@@ -119,3 +119,14 @@ fn firewall_commands_open_only_the_ports_that_the_settings_use() {
         target.machine.cluster.load_balancer_on_nodes = false
     });
 }
+
+#[test]
+fn firewall_commands_open_pods_only_to_named_nodes() {
+    let mut fixture = Fixture::new("192.168.1.5/24");
+    fixture.target.machine.cluster.pod_network = Mode::Direct;
+    assert_eq!(fixture.commands("firewalld", "address=10.244.0.0/16 destination").len(), 1);
+    assert!(fixture.commands("firewalld", "address=192.168.1.0/24 destination").is_empty());
+
+    fixture.options.allow_nodes = vec!["192.168.1.0/24".parse().unwrap()];
+    assert_eq!(fixture.commands("firewalld", "address=192.168.1.0/24 destination").len(), 1);
+}

@@ -1,0 +1,105 @@
+//! Detects third-party nftables chains that can drop pod traffic.
+
+use kube_node_seam::{Error, Result};
+
+use super::{FirewallConfig, FirewallState};
+use crate::network::family::IpFamily;
+use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
+use crate::network::nft::{self, BaseChain, NetfilterHook, TableRules};
+
+/// The host firewalls detected in nftables.
+#[derive(Debug, Default)]
+pub(super) struct DetectedFirewalls {
+    /// The IP families in which iptables-nft has a `filter` table.
+    pub(super) iptables: Vec<IpFamily>,
+    /// The rules of firewalld, if it is running.
+    pub(super) firewalld: Option<TableRules>,
+    /// The other chains with a drop policy.
+    pub(super) drop_chains: Vec<DropPolicyChain>,
+}
+
+/// An nftables base chain with `policy drop`.
+#[derive(Debug)]
+pub(super) struct DropPolicyChain {
+    chain: BaseChain,
+    table_rules: TableRules,
+}
+
+fn socket() -> Result<NetnsSocket> {
+    NetnsSocket::open(None, NetlinkSubsystem::Netfilter).map_err(Error::io("open a netfilter socket"))
+}
+
+/// Returns the nftables generation ID, which changes with every ruleset update.
+pub(super) fn generation() -> Result<u32> {
+    nft::generation(&socket()?).map_err(Error::io("read the generation of nftables"))
+}
+
+/// Returns whether firewalld filters forwarded packets in the network namespace of `socket`.
+pub(in crate::network) fn has_firewalld(socket: &NetnsSocket) -> bool {
+    nft::chains(socket).is_ok_and(|chains| {
+        chains.iter().any(|chain| chain.table == "firewalld" && chain.hook == NetfilterHook::Forward)
+    })
+}
+
+impl DetectedFirewalls {
+    pub(super) fn read(config: &FirewallConfig) -> Result<Self> {
+        let socket = socket()?;
+        let read = || {
+            let mut found = Self::default();
+            for chain in nft::chains(&socket)? {
+                match (chain.table.as_str(), chain.name.as_str()) {
+                    ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV4 => {
+                        found.iptables.push(IpFamily::V4)
+                    }
+                    ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV6 => {
+                        found.iptables.push(IpFamily::V6)
+                    }
+                    ("firewalld", "filter_INPUT") => {
+                        found.firewalld = Some(TableRules::read(&socket, &chain)?)
+                    }
+                    _ if chain.has_drop_policy && (config.ipv6 || chain.family != nft::IPV6) => {
+                        let table_rules = TableRules::read(&socket, &chain)?;
+                        found.drop_chains.push(DropPolicyChain { chain, table_rules });
+                    }
+                    _ => {}
+                }
+            }
+            Ok(found)
+        };
+        read().map_err(Error::io("list the chains of nftables"))
+    }
+}
+
+impl DropPolicyChain {
+    pub(super) fn state(&self, config: &FirewallConfig) -> FirewallState {
+        let BaseChain { family, table, name, hook, .. } = &self.chain;
+        let family = match *family {
+            nft::IPV4 => "ip",
+            nft::IPV6 => "ip6",
+            _ => "inet",
+        };
+        let chain = format!("{family} {table} {name}");
+        let firewall = format!("the nftables chain {chain}");
+
+        let prefix = &config.interface_prefix;
+        let mark = config.mark();
+        let is_output = *hook == NetfilterHook::Output;
+        if !is_output && self.table_rules.compares(&mark.to_ne_bytes()) {
+            return FirewallState::Open {
+                firewall,
+                rules: format!("its table has a rule for the mark {mark:#x}"),
+            };
+        }
+        if self.table_rules.compares(prefix.as_bytes()) {
+            return FirewallState::Open { firewall, rules: format!("its table has a rule for {prefix}*") };
+        }
+
+        let condition = if is_output {
+            format!("oifname \"{prefix}*\"")
+        } else {
+            format!("meta mark & {mark:#x} == {mark:#x}")
+        };
+        let remedy = format!("nft 'insert rule {chain} {condition} accept'");
+        FirewallState::Blocked { firewall, can_open: false, cause: String::new(), remedy }
+    }
+}
