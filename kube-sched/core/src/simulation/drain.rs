@@ -17,7 +17,7 @@ use crate::{Error, NodeInfo, PodInfo};
 /// The losses that a drain may cause, named as the flags of `kubectl drain`. Default: none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DrainOptions {
-    /// Allows evicting pods that have no controller, and so are not replaced.
+    /// Allows evicting pods that have no controller, or whose DaemonSet is gone, and so are not replaced.
     pub force: bool,
     /// Allows evicting pods that have an `emptyDir` volume.
     pub delete_emptydir_data: bool,
@@ -100,7 +100,8 @@ impl Simulation {
     /// [`Error::UnknownNode`] if a node does not exist; nothing is changed then.
     pub fn drain(&mut self, nodes: &[&str]) -> Result<Drain, Error> {
         let pods = nodes.iter().filter_map(|name| self.snapshot().node(name)).flat_map(|node| node.pods());
-        let static_pods = keys_where(pods, is_static);
+        let static_pods = keys_where(pods.clone(), is_static);
+        let orphans = Vec::from_iter(pods.filter(|pod| self.is_orphaned(pod)).cloned());
 
         let nodes = nodes.iter().map(|name| self.node_info(name)).collect::<Result<Vec<_>, _>>()?;
         let evicted: Vec<_> = nodes.into_iter().flat_map(|node| self.cordon(node)).collect();
@@ -126,14 +127,16 @@ impl Simulation {
         let mut drain = Drain { placements, blocking_budgets, static_pods, ..self.losses(&moves) };
 
         // As in kubectl, terminating pods count too, and the victims of preemption do not.
-        let without_controller = keys_where(&evicted, |pod| required_options(pod).force);
+        let affected = evicted.iter().chain(&orphans);
+        let without_controller =
+            keys_where(affected.clone(), |pod| required_options(pod).force || self.is_orphaned(pod));
         if self.drain_options.force {
             drain.forced = without_controller;
         } else {
             drain.needs_force = without_controller;
         }
         if !self.drain_options.delete_emptydir_data {
-            drain.needs_delete_emptydir_data = keys_where(&evicted, has_empty_dir);
+            drain.needs_delete_emptydir_data = keys_where(affected, has_empty_dir);
         }
         Ok(drain)
     }
@@ -228,6 +231,10 @@ impl Simulation {
 
         // In reverse, so that an undo restores their order, which breaks ties between preemption victims.
         pods.into_iter().rev().filter(|pod| !is_tied_to_node(pod)).collect()
+    }
+
+    fn is_orphaned(&self, pod: &PodInfo) -> bool {
+        self.catalog.orphaned_daemon_pods.contains(&pod.key)
     }
 
     fn has_left_node(&self, pod: &PodInfo) -> bool {

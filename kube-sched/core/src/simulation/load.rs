@@ -58,10 +58,27 @@ impl Simulation {
         }
 
         let Loader { mut simulation, workloads, budgets, new_nodes, .. } = loader;
+        simulation.find_orphaned_daemon_pods(objects);
         simulation.expand(&workloads)?;
         simulation.add_daemon_pods(&new_nodes);
         budgets.iter().try_for_each(|budget| simulation.load_budget(budget))?;
         Ok(simulation)
+    }
+
+    fn find_orphaned_daemon_pods(&mut self, objects: &Objects) {
+        // A dump with neither kind was made for the scheduler alone, and does not show that a DaemonSet is gone.
+        if !objects.has_stored("DaemonSet") && !objects.has_stored("ServiceAccount") {
+            return;
+        }
+
+        let is_orphaned = |pod: &PodInfo| {
+            controller(pod).is_some_and(|owner| {
+                owner.kind == "DaemonSet" && !objects.contains("DaemonSet", pod.namespace(), &owner.name)
+            })
+        };
+        let orphans =
+            self.all_pods().filter(|pod| is_orphaned(pod)).map(|pod| Arc::clone(&pod.key)).collect();
+        Arc::make_mut(&mut self.catalog).orphaned_daemon_pods = orphans;
     }
 
     /// [Loads](Self::load) the objects of YAML or JSON documents.

@@ -1,6 +1,6 @@
 //! The state of a simulation, with fork and undo.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -66,6 +66,8 @@ pub(super) struct Catalog {
     pub(super) claim_templates: BTreeMap<String, ResourceClaim>,
     /// Each DaemonSet, and a pod of it that has its name.
     pub(super) daemons: Vec<(WorkloadTemplate, PodInfo)>,
+    /// The pods whose DaemonSet is gone, by `namespace/name`.
+    pub(super) orphaned_daemon_pods: BTreeSet<Arc<str>>,
     /// The PodDisruptionBudgets, by namespace.
     pub(super) budgets: BTreeMap<String, Vec<Arc<Budget>>>,
     /// The name of a claimed PV that only one host can reach, by that host's name.

@@ -14,6 +14,7 @@ use super::{
     removal,
 };
 use crate::admin::VolumeInfo;
+use crate::procedures::drain::check_pods;
 use crate::{Error, has_joined};
 
 impl NamedCluster {
@@ -82,6 +83,10 @@ impl NamedCluster {
                 node.name
             )));
         }
+
+        // The node checks its pods too, but a worker cannot see whether their DaemonSets exist.
+        let checked = check_pods(&self.client().await?, &node.name).await;
+        checked.map_err(|cause| needs_force(&cause.to_string()))?;
 
         if has_joined(&node.data_dir()) {
             let left = run_in(&node, AdminRequest::Leave { force: false }).await;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, EvictParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
@@ -61,11 +62,13 @@ pub(super) async fn drain(
 }
 
 /// Fails if the node has a pod that `kubectl drain --ignore-daemonsets` would refuse to evict.
-pub(super) async fn check_pods(client: &Client, node: &str) -> Result<(), Failure> {
+pub(crate) async fn check_pods(client: &Client, node: &str) -> Result<(), Failure> {
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
     let mut losses = Vec::new();
     for pod in Api::<Pod>::all(client.clone()).list(&on_node).await? {
-        if let Some(loss) = eviction_loss(&pod) {
+        if has_lost_daemon_set(client, &pod).await? {
+            losses.push(format!("{} (its DaemonSet is gone)", name(&pod)));
+        } else if let Some(loss) = eviction_loss(&pod) {
             losses.push(format!("{} ({loss})", name(&pod)));
         }
     }
@@ -78,6 +81,23 @@ pub(super) async fn check_pods(client: &Client, node: &str) -> Result<(), Failur
         "these pods or their data would be lost: {losses}; delete them, or run `kubectl drain` first"
     )
     .into())
+}
+
+/// Returns whether the pod runs for a DaemonSet that no longer exists.
+async fn has_lost_daemon_set(client: &Client, pod: &Pod) -> Result<bool, Failure> {
+    let Some(name) = daemon_set_of(pod) else { return Ok(false) };
+    if is_finished(pod) {
+        return Ok(false);
+    }
+
+    match objects::namespaced::<DaemonSet>(client, &pod.namespace().unwrap_or_default()).get(name).await {
+        Ok(_) => Ok(false),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(true),
+        // A worker's credentials cannot read DaemonSets. Refusing would keep every node that has one, and the
+        // garbage collector deletes the pods of a deleted one anyway.
+        Err(kube::Error::Api(status)) if status.code == 403 => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Returns why evicting the pod would lose something for good.
@@ -100,11 +120,17 @@ fn name(pod: &Pod) -> String {
 }
 
 fn needs_eviction(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    let controller = pod.owner_references().iter().find(|owner| owner.controller == Some(true));
-    let is_daemon = controller.is_some_and(|owner| owner.kind == "DaemonSet");
     let is_mirror = pod.annotations().contains_key("kubernetes.io/config.mirror");
-    !is_daemon && !is_mirror && !matches!(phase, Some("Succeeded" | "Failed"))
+    daemon_set_of(pod).is_none() && !is_mirror && !is_finished(pod)
+}
+
+fn daemon_set_of(pod: &Pod) -> Option<&str> {
+    let controller = pod.owner_references().iter().find(|owner| owner.controller == Some(true))?;
+    (controller.kind == "DaemonSet").then_some(&controller.name)
+}
+
+fn is_finished(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
 
 async fn evict(client: &Client, pod: &Pod) -> Result<(), Failure> {
@@ -150,6 +176,31 @@ mod tests {
         let draining = drain(&client, "two", Duration::from_secs(5), &progress);
         let error = tokio::time::timeout(Duration::from_secs(10), draining).await.unwrap().unwrap_err();
         assert!(error.to_string().starts_with("failed to evict pods: default/blocked. "), "{error}");
+    }
+
+    /// Checks a node with one pod of a DaemonSet, for which the API server answers with `code`.
+    async fn check_daemon_pod(code: u16) -> Result<(), Failure> {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "d", "uid": "u", "controller": true});
+        let pod = json!({"metadata": {"name": "p", "namespace": "default", "ownerReferences": [owner]}});
+        let serve = move |request: Request<Body>| {
+            let (code, body) = match request.uri().path() {
+                "/api/v1/pods" => (200, json!({"metadata": {}, "items": [pod]})),
+                _ => (code, json!({"metadata": {}, "code": code})),
+            };
+            std::future::ready(
+                Response::builder().status(code).body(Body::from(body.to_string().into_bytes())),
+            )
+        };
+        check_pods(&Client::new(tower::service_fn(serve), "default"), "two").await
+    }
+
+    #[tokio::test]
+    async fn drain_refuses_pod_whose_daemon_set_is_gone() {
+        check_daemon_pod(200).await.unwrap();
+        check_daemon_pod(403).await.unwrap();
+
+        let error = check_daemon_pod(404).await.unwrap_err();
+        assert!(error.to_string().contains("default/p (its DaemonSet is gone)"), "{error}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 pub mod admin;
 pub(crate) mod clean;
 pub(crate) mod doctor;
-mod drain;
+pub(crate) mod drain;
 pub(crate) mod error;
 pub(crate) mod helper_process;
 pub(crate) mod join;

@@ -38,3 +38,12 @@ fn plan_refuses_to_lose_pod_without_controller_unless_forced() {
 
     assert_needs_flag(vec![pod], "--force", "--delete-emptydir-data", "needsForce");
 }
+
+#[test]
+fn plan_refuses_pod_whose_daemon_set_is_gone_unless_forced() {
+    let mut objects = with_pods(workload("DaemonSet", json!({})), &["a"]);
+    assert_eq!(ask("drain a", &objects, &[])["complete"], json!(true));
+
+    objects.pop();
+    assert_needs_flag(objects, "--force", "--delete-emptydir-data", "needsForce");
+}
