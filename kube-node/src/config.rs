@@ -10,7 +10,8 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 use k8s_openapi::api::core::v1::{Pod, Taint};
 
 use crate::{
-    Error, EvictionHard, EvictionSoft, ResourcePolicies, Result, ShutdownGrace, pod::sysctl::check_pattern,
+    Error, EvictionHard, EvictionSoft, ResourcePolicies, Result, ShutdownGrace, ShutdownPolicy,
+    pod::sysctl::check_pattern,
 };
 
 /// The configuration of the kubelet, an [`Kubelet`](crate::Kubelet).
@@ -141,6 +142,8 @@ pub struct Config {
     /// [`Kubelet::with_shutdown_source`](crate::Kubelet::with_shutdown_source). Default: none, so pods are not
     /// terminated gracefully.
     pub shutdown_grace: ShutdownGrace,
+    /// Whether the pods that get a [`shutdown_grace`](Self::shutdown_grace) run again. Default: they fail, as upstream.
+    pub shutdown_policy: ShutdownPolicy,
     /// The port of the [`KubeletServer`](crate::KubeletServer) that is reported in the Node status, or 0 for
     /// none. Default: 10250.
     pub kubelet_port: u16,
@@ -271,6 +274,7 @@ impl Default for Config {
             eviction_max_pod_grace: Duration::ZERO,
             eviction_pressure_transition: Duration::from_secs(300),
             shutdown_grace: ShutdownGrace::default(),
+            shutdown_policy: ShutdownPolicy::default(),
             kubelet_port: 10250,
             webhook_auth: false,
             version: "v1.35.0".to_owned(),

@@ -105,7 +105,7 @@ mod worker;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `PodFilesMode`")]
 pub use self::PodFilesMode as Files;
-pub use agent::{Kubelet, ShutdownSwitch};
+pub use agent::{Kubelet, ShutdownSwitch, stop_pods};
 #[doc(hidden)]
 pub use api::podsapi::ProtobufEncoder;
 pub use api::server;
@@ -116,7 +116,7 @@ pub use config::resource_policies::{
     TopologyManagerPolicy, TopologyManagerScope,
 };
 pub use config::settings::Settings;
-pub use config::shutdown_grace::ShutdownGrace;
+pub use config::shutdown_grace::{ShutdownGrace, ShutdownPolicy};
 pub use config::{Capacity, Config, PodFilesMode, PodValidator};
 pub use container::image;
 pub use container::log;

@@ -56,6 +56,14 @@ pub trait ShutdownSource: Send + Sync {
 pub enum ShutdownEvent {
     /// The node is shutting down. The shutdown proceeds as soon as this inhibitor lock is dropped.
     Begins(ShutdownHold),
+    /// The node is being stopped by somebody who waits for its pods, as in `cluster stop`. Static pods keep
+    /// running, because the pods of other nodes may need the control plane to terminate.
+    Stops {
+        /// Dropped when the pods have terminated.
+        hold: ShutdownHold,
+        /// The limit of a pod's grace period, in place of the kubelet's configured periods.
+        max_grace_period: Duration,
+    },
     /// The shutdown was cancelled.
     CalledOff,
 }

@@ -10,6 +10,7 @@ use std::{
     sync::Arc,
 };
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{
     sync::{Notify, watch},
@@ -18,14 +19,17 @@ use tokio::{
 
 use super::{
     allocations::PodResourceAllocations,
+    graceful_shutdown::ShutdownRequest,
     manifest::StaticPods,
     mirrors::{MirrorPodManager, name_of},
 };
 use crate::{
+    ShutdownPolicy,
     container::ownership::PodUidSet,
     pod::{
         mirror::{is_mirror, is_static, static_uid, with_mirror_status, without_source},
         phase::is_pod_terminal,
+        plan::{grace_duration, termination_grace_seconds},
         stored::CompressiblePod,
         termination::PodTermination,
     },
@@ -45,6 +49,10 @@ impl PodWorkerHandle {
     /// Sends the pod's latest state to its worker. A worker that has exited ignores it.
     fn send_update(&self, latest: ApiPodState) {
         self.updates.send_modify(|update| update.state = latest);
+    }
+
+    fn set_suspension(&self, deadline: Option<Timestamp>) {
+        self.updates.send_modify(|update| update.suspension_deadline = deadline);
     }
 }
 
@@ -200,11 +208,38 @@ impl PodDispatcher {
         }
     }
 
+    pub(super) fn handle_shutdown_request(&self, request: ShutdownRequest) {
+        match request {
+            ShutdownRequest::Terminate { uid, termination } => self.terminate_pod(&uid, termination),
+            ShutdownRequest::Suspend { uid, grace } => {
+                if let Some(handle) = self.workers.get(&uid) {
+                    handle.set_suspension(Some(self.context.clock.now() + grace_duration(grace)));
+                }
+            }
+            ShutdownRequest::ResumeAll => {
+                for handle in self.workers.values() {
+                    handle.set_suspension(None);
+                }
+            }
+        }
+    }
+
+    /// Returns the suspension deadline of a pod that arrives during a node shutdown, and so must not start.
+    fn initial_suspension(&self, pod: &Pod) -> Option<Timestamp> {
+        let PodWorkerContext { config, shutting_down, clock, .. } = &*self.context;
+        if config.shutdown_policy != ShutdownPolicy::Suspend || !*shutting_down.borrow() {
+            return None;
+        }
+        Some(clock.now() + grace_duration(termination_grace_seconds(pod)))
+    }
+
     fn spawn(&mut self, uid: &str, pod: &Arc<Pod>, first: ApiPodState) {
         let admission = admission::admit(&self.context, pod, || self.other_active_pods(pod));
-        let refusal = self.pending_resize_reason(pod);
-        let (updates, mut receiver) =
-            watch::channel(PodUpdate { resize_refusal: refusal, ..PodUpdate::from(first) });
+        let (updates, mut receiver) = watch::channel(PodUpdate {
+            resize_refusal: self.pending_resize_reason(pod),
+            suspension_deadline: self.initial_suspension(pod),
+            ..PodUpdate::from(first)
+        });
         if matches!(&receiver.borrow().state, ApiPodState::Deleted(_)) {
             receiver.mark_changed();
         }

@@ -95,7 +95,8 @@ use crate::{
 /// A node shutdown kills the pods, unless [`Config::shutdown_grace`] gives them a grace period and the
 /// kubelet has a shutdown source ([`Kubelet::with_shutdown_source`]): either the application's own trigger
 /// ([`ShutdownSwitch`](crate::ShutdownSwitch)) or systemd-logind. The shutdown is then delayed until the API
-/// server has the pods' final status. Static pods run again after the reboot.
+/// server has the pods' final status. Static pods run again after the reboot, and
+/// [`Config::shutdown_policy`] says whether the others do. [`stop_pods`](crate::stop_pods) needs no kubelet.
 #[doc(alias = "kubelet")]
 pub struct Kubelet {
     client: Client,
@@ -187,7 +188,7 @@ impl Kubelet {
     }
 
     /// Enables graceful node shutdown with notifications from `source`. During a shutdown the node reports
-    /// NotReady, rejects new pods, and terminates its pods in priority order within
+    /// NotReady, starts no new pods, and terminates its pods in priority order within
     /// [`Config::shutdown_grace`]. `source` is not used if no grace period is configured.
     #[must_use]
     pub fn with_shutdown_source(self, source: Arc<dyn ShutdownSource>) -> Self {

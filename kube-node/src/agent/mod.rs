@@ -9,9 +9,11 @@ mod kubelet;
 mod logs;
 mod manifest;
 mod mirrors;
+mod offline_stop;
 mod sockets;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use graceful_shutdown::ShutdownSwitch;
 pub use kubelet::Kubelet;
+pub use offline_stop::stop_pods;

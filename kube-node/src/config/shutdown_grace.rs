@@ -2,10 +2,20 @@
 
 use std::time::Duration;
 
-use crate::{Error, Result};
+use crate::{Error, Result, pod::spec::SYSTEM_CRITICAL_PRIORITY};
 
-/// The lowest priority of critical pods, which are terminated last.
-const SYSTEM_CRITICAL_PRIORITY: i32 = 2_000_000_000;
+/// The fate of the pods that a graceful node shutdown has stopped.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ShutdownPolicy {
+    /// They fail, and their `emptyDir` data is deleted, as upstream's `shutdownGracePeriod` says. Controllers
+    /// replace them at once, which suits a node that does not come back.
+    #[default]
+    Fail,
+    /// They become unready and keep their `emptyDir` data. After the reboot, or if the shutdown is cancelled, their
+    /// containers follow their restart policy. A container that exits with 0 when it is stopped has not
+    /// completed: where that matters, its exit code is reported as 143.
+    Suspend,
+}
 
 /// The grace periods that pods get during a node shutdown, by pod priority. The default is empty, which
 /// disables graceful node shutdown.
@@ -65,6 +75,11 @@ impl ShutdownGrace {
         let mut periods: Vec<(i32, Duration)> = periods.into_iter().collect();
         periods.sort_by_key(|(priority, _)| *priority);
         Self { periods }
+    }
+
+    /// Gives ordinary pods `period`, and then critical pods the same.
+    pub(crate) fn each(period: Duration) -> Self {
+        Self::by_priority([(0, period), (SYSTEM_CRITICAL_PRIORITY, period)])
     }
 
     /// Returns the sum of all grace periods.

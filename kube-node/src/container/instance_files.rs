@@ -1,5 +1,5 @@
-//! Removes the files that each container instance leaves outside the runtime: its log, rotated logs and
-//! termination message.
+//! Removes the files that each container instance leaves outside the runtime: its log, rotated logs,
+//! termination message and interruption marker.
 
 use std::{
     fs, io,
@@ -8,6 +8,7 @@ use std::{
 
 use kube_node_host::{files::holds_only, safe_dir::SafeDir};
 
+use super::interruption::MARKER_EXTENSION;
 use crate::{
     Error,
     config::{Config, PodFilesMode},
@@ -62,11 +63,12 @@ fn instance_files(dir: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
     entries.filter_map(|entry| Some((parse_attempt(entry.file_name().to_str()?)?, entry.path())))
 }
 
-/// Parses the attempt number from the name of a termination message (`3`), a log (`3.log`) or a rotated log
-/// (`3.log.20260101-000000.gz`).
+/// Parses the attempt number from the name of a termination message (`3`), a log (`3.log`), a rotated log
+/// (`3.log.20260101-000000.gz`) or an interruption marker (`3.interrupted.ID`).
 fn parse_attempt(file: &str) -> Option<u32> {
     let mut parts = file.split('.');
-    parts.next()?.parse().ok().filter(|_| parts.next().is_none_or(|extension| extension == "log"))
+    let attempt = parts.next()?.parse().ok()?;
+    matches!(parts.next(), None | Some("log" | MARKER_EXTENSION)).then_some(attempt)
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

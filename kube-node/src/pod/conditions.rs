@@ -8,6 +8,7 @@ use super::{
     restart_all,
     spec::{ContainerKind, PodContainer},
     status::api_time,
+    termination::NODE_SHUTDOWN_MESSAGE,
 };
 
 /// The conditions that a pod has only during an in-place resize.
@@ -66,9 +67,8 @@ fn transient_conditions(
 ) -> impl Iterator<Item = ComputedPodCondition> {
     let active = |kind, reason, message| ComputedPodCondition { kind, status: true, reason, message };
     let state = input.state;
-    let ending = state.termination.as_ref().filter(|ending| ending.is_disruption && is_terminal_phase(phase));
-    let disruption =
-        ending.map(|e| active("DisruptionTarget", Some("TerminationByKubelet"), Some(e.message.clone())));
+    let disruption = disruption_message(input, phase)
+        .map(|message| active("DisruptionTarget", Some("TerminationByKubelet"), Some(message.to_owned())));
     let refusal = state.resize.pending.as_ref().filter(|_| !is_terminal_phase(phase));
     let pending =
         refusal.map(|r| active(RESIZE_CONDITIONS[0], Some(r.reason.as_str()), Some(r.message.clone())));
@@ -77,6 +77,24 @@ fn transient_conditions(
         active(RESIZE_CONDITIONS[1], error.as_ref().map(|_| "Error"), error)
     });
     disruption.into_iter().chain(pending).chain(in_progress)
+}
+
+/// Returns why the pod has ended through no fault of its own. A Job's `podFailurePolicy` can ignore such a failure.
+fn disruption_message<'a>(input: &PodSyncInput<'a>, phase: PodPhase) -> Option<&'a str> {
+    if !is_terminal_phase(phase) {
+        return None;
+    }
+    if let Some(termination) = &input.state.termination {
+        return termination.is_disruption.then_some(&termination.message);
+    }
+
+    let was_interrupted = |container: &PodContainer| {
+        let latest = input.observed.latest(container.name());
+        matches!(container.kind, ContainerKind::Init | ContainerKind::App)
+            && latest.is_some_and(|latest| input.state.containers.interrupted.contains(&latest.id))
+    };
+    let is_disrupted = phase == PodPhase::Failed && input.containers.iter().any(was_interrupted);
+    is_disrupted.then_some(NODE_SHUTDOWN_MESSAGE)
 }
 
 /// Returns whether a new pod still waits for its volumes. Its sandbox is created meanwhile to save time, but is
@@ -162,6 +180,7 @@ fn containers_ready(
     match phase {
         PodPhase::Succeeded => return done("PodCompleted"),
         PodPhase::Failed => return done("PodFailed"),
+        _ if input.state.suspension.is_some() => return done("NodeShutdown"),
         _ => {}
     }
     let is_ready = |c: &PodContainer| init.iter().chain(apps).any(|s| s.name == c.spec.name && s.ready);

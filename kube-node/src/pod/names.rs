@@ -18,6 +18,8 @@ pub(crate) const KUBELET_ROOT_DIR: &str = "cluster.local/kubelet-root-dir";
 /// The container annotation with the number of `RestartAllContainers` restarts that the pod had been through
 /// when the container was created. Absent for zero.
 pub(crate) const RESTART_ALL_ROUND: &str = "cluster.local/restart-all-containers-round";
+/// The container annotation with a [`StopRecord`](super::stop_record::StopRecord) as JSON. Absent for the default.
+pub(crate) const STOP_RECORD: &str = "cluster.local/stop-record";
 /// The annotation of a container that is expected to exit, which tells a simulated runtime to end it. Absent
 /// for other containers.
 pub(crate) const CONTAINER_ROLE: &str = "cluster.local/container-role";

@@ -12,7 +12,7 @@ use super::{
     resize, restart_all,
     security::has_user_namespace,
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
-    stop::{ContainerStopRequest, remove_deleted_pod, remove_evicted, stop_container, stop_pod},
+    stop::{ContainerStopRequest, remove_deleted_pod, remove_evicted, stop_container, stop_pod, suspend_pod},
     termination::TerminationReason,
     worker_state::{PodOperationKey, PodWorkerState},
 };
@@ -22,8 +22,10 @@ use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, Sandb
 const MIN_GRACE_SECONDS: i64 = 1;
 /// The maximum grace period in seconds (ten years), because the API accepts values that would overflow a timestamp.
 const MAX_GRACE_SECONDS: i64 = 315_360_000;
+/// The default `terminationGracePeriodSeconds`.
+pub(crate) const DEFAULT_GRACE_SECONDS: i64 = 30;
 
-fn grace_duration(grace: i64) -> SignedDuration {
+pub(crate) fn grace_duration(grace: i64) -> SignedDuration {
     SignedDuration::from_secs(grace.clamp(MIN_GRACE_SECONDS, MAX_GRACE_SECONDS))
 }
 
@@ -94,6 +96,8 @@ pub(crate) enum PodAction {
     StopSandbox(SandboxId),
     RemoveSandbox(SandboxId),
     Unmount,
+    /// Unmount only the persistent volumes.
+    ReleaseVolumes,
     /// Delete the pod from the API server with a grace period of 0.
     DeletePod,
     /// The pod is fully cleaned up, so its pod worker exits.
@@ -140,6 +144,13 @@ impl PodSyncInput<'_> {
         !self.observed.containers().iter().any(is_alive) && !self.state.operations.has_container_operation()
     }
 
+    /// Returns whether the pod's containers and sandboxes have stopped.
+    pub(crate) fn is_shut_down(&self) -> bool {
+        let has_sandbox =
+            self.observed.sandboxes().iter().any(|sandbox| sandbox.state == SandboxState::Ready);
+        self.is_stopped() && !has_sandbox && !self.state.operations.is_sandbox_busy()
+    }
+
     /// Returns whether the pod has reached the phase `Succeeded` or `Failed`, or is about to.
     pub(crate) fn is_terminal(&self) -> bool {
         is_terminal_phase(target_phase(self))
@@ -154,9 +165,9 @@ impl PodSyncInput<'_> {
     }
 }
 
-/// Returns the pod's `terminationGracePeriodSeconds`, which defaults to 30.
+/// Returns the pod's `terminationGracePeriodSeconds`.
 pub(crate) fn termination_grace_seconds(pod: &Pod) -> i64 {
-    pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30)
+    pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(DEFAULT_GRACE_SECONDS)
 }
 
 /// Returns a pod's desired state. `deleted_at` is when the pod disappeared from the API server.
@@ -195,6 +206,9 @@ pub(crate) fn plan(input: &PodSyncInput<'_>, desired: DesiredPodState) -> PodSyn
             stop_pod(input, &mut plan, input.now + grace_duration(termination_grace_seconds(input.pod)));
             remove_evicted(input, &mut plan);
         }
+        DesiredPodState::Run if let Some(suspension) = input.state.suspension => {
+            suspend_pod(input, &mut plan, suspension.deadline);
+        }
         DesiredPodState::Run => plan_running(input, &mut plan),
         DesiredPodState::Stop { deadline } => {
             if stop_pod(input, &mut plan, deadline) && input.pod.metadata.deletion_timestamp.is_some() {
@@ -225,7 +239,9 @@ fn push_unless_busy(
 /// Plans the actions for a pod that should be running.
 fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     remove_old_instances(input, plan);
-    mount_volumes(input, plan);
+    if !input.state.volumes.is_mounted() {
+        change_volumes(input, plan, PodAction::Mount);
+    }
     if !restart_all::kill_superseded(input, plan) {
         return;
     }
@@ -276,14 +292,15 @@ fn remove_old_instances(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     plan.actions.extend(outdated.map(|s| PodAction::RemoveSandbox(s.id.clone())));
 }
 
-fn mount_volumes(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
+/// Plans an action on the pod's volumes, unless one is running or has just failed.
+pub(super) fn change_volumes(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, action: PodAction) {
     let state = input.state;
-    if state.volumes.is_mounted() || state.operations.is_running(&PodOperationKey::Volumes) {
+    if state.operations.is_running(&PodOperationKey::Volumes) {
         return;
     }
     match state.volumes.retry_at.filter(|at| *at > input.now) {
         Some(at) => plan.wake_at(at),
-        None => plan.actions.push(PodAction::Mount),
+        None => plan.actions.push(action),
     }
 }
 

@@ -8,6 +8,8 @@ use sha2::{Digest, Sha256};
 use crate::seam::PodRef;
 
 const RESTART_ALL: &str = "RestartAllContainers";
+/// The lowest priority of critical pods, which are terminated last.
+pub(crate) const SYSTEM_CRITICAL_PRIORITY: i32 = 2_000_000_000;
 
 /// The role of a container in its pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,6 +186,17 @@ pub(crate) fn pod_ref(pod: &Pod) -> PodRef {
 /// Formats a pod as in kubelet messages: `name_namespace(uid)`.
 pub(crate) fn full_name(pod: &PodRef) -> String {
     format!("{}_{}({})", pod.name, pod.namespace, pod.uid)
+}
+
+/// Returns a pod's priority. A static pod may have only a `priorityClassName`, because no admission plugin
+/// has resolved it.
+pub(crate) fn priority(pod: &Pod) -> i32 {
+    let Some(spec) = &pod.spec else { return 0 };
+    spec.priority.unwrap_or(match spec.priority_class_name.as_deref() {
+        Some("system-node-critical") => 2_000_001_000,
+        Some("system-cluster-critical") => SYSTEM_CRITICAL_PRIORITY,
+        _ => 0,
+    })
 }
 
 /// Returns whether the pod has `spec.hostNetwork` set.

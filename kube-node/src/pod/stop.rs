@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{
     observed::is_alive,
-    plan::{PodAction, PodSyncInput, PodSyncPlan},
+    plan::{PodAction, PodSyncInput, PodSyncPlan, change_volumes},
     spec::{ContainerKind, PodContainer},
     worker_state::PodOperationKey,
 };
@@ -33,35 +33,45 @@ impl ContainerStopRequest {
 
 /// Stops the pod's containers and sandbox, then unmounts its volumes. Returns whether all of that is done.
 pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
-    let observed = input.observed;
     let state = input.state;
-    if stop_containers(input, plan, deadline)
-        || state.operations.has_container_operation()
-        || state.operations.is_sandbox_busy()
-    {
-        return false;
-    }
-    let ready = observed.sandboxes().iter().find(|s| s.state == SandboxState::Ready);
-    if let Some(sandbox) = ready {
-        plan.actions.push(PodAction::StopSandbox(sandbox.id.clone()));
-        return false;
-    }
-    if state.operations.is_running(&PodOperationKey::Volumes) {
+    // The node's shutdown does not wait longer for a pod that was terminating anyway.
+    let deadline = state.suspension.map_or(deadline, |suspension| suspension.deadline.min(deadline));
+    if !stop_sandbox(input, plan, deadline) || state.operations.is_running(&PodOperationKey::Volumes) {
         return false;
     }
     if !state.volumes.is_unmounted() {
-        match state.volumes.retry_at.filter(|at| *at > input.now) {
-            Some(at) => plan.wake_at(at),
-            None => plan.actions.push(PodAction::Unmount),
-        }
+        change_volumes(input, plan, PodAction::Unmount);
         return false;
     }
     true
 }
 
+/// Like [`stop_pod`], but keeps the volumes whose data would be lost, such as an `emptyDir`.
+pub(super) fn suspend_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) {
+    if stop_sandbox(input, plan, deadline) && !input.state.volumes.is_released() {
+        change_volumes(input, plan, PodAction::ReleaseVolumes);
+    }
+}
+
+/// Stops the pod's containers, then its sandbox. Returns whether that is done.
+fn stop_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
+    let operations = &input.state.operations;
+    if stop_containers(input, plan, deadline)
+        || operations.has_container_operation()
+        || operations.is_sandbox_busy()
+    {
+        return false;
+    }
+
+    let ready = input.observed.sandboxes().iter().find(|s| s.state == SandboxState::Ready);
+    let Some(sandbox) = ready else { return true };
+    plan.actions.push(PodAction::StopSandbox(sandbox.id.clone()));
+    false
+}
+
 /// Stops the pod's containers, and returns whether any are still running. Sidecars stop last, in reverse
 /// order, but their preStop hooks run at the same time as all others.
-fn stop_containers(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
+pub(crate) fn stop_containers(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
     let observed = input.observed;
     let mut alive = false;
     let mut needed = input.state.operations.is_starting_any();

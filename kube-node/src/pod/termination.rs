@@ -1,5 +1,8 @@
 //! Why the kubelet rejects or terminates a pod.
 
+/// Upstream's message for a pod that a node shutdown has ended.
+pub(crate) const NODE_SHUTDOWN_MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
+
 /// The `status.reason` of a pod that the kubelet has rejected or terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TerminationReason {

@@ -9,10 +9,22 @@ use tokio::sync::watch;
 pub(crate) enum PodTerminationStage {
     /// Some part of the pod is running or may still start.
     Running,
+    /// The pod has stopped for a node shutdown. It keeps its resources, and starts again.
+    Suspended {
+        /// Whether the API server has its status.
+        is_reported: bool,
+    },
     /// Nothing of the pod is running, and nothing will start again.
     Terminated,
     /// The pod is terminated, its volumes are unmounted, and its final status is reported.
     Settled,
+}
+
+impl PodTerminationStage {
+    /// Returns whether any part of the pod is running or may still start.
+    pub(crate) fn may_run(&self) -> bool {
+        matches!(self, Self::Running | Self::Suspended { .. })
+    }
 }
 
 /// The termination stages of all pods that have a worker, by UID. Clones share their state.
@@ -22,7 +34,7 @@ pub(crate) struct PodTerminationTracker(Arc<watch::Sender<BTreeMap<String, PodTe
 impl PodTerminationTracker {
     /// Returns whether any part of the pod is running or may still start.
     pub(crate) fn is_running(&self, uid: &str) -> bool {
-        self.0.borrow().get(uid) == Some(&PodTerminationStage::Running)
+        self.0.borrow().get(uid).is_some_and(PodTerminationStage::may_run)
     }
 
     pub(crate) fn is_settled(&self, uid: &str) -> bool {

@@ -11,6 +11,7 @@ use kube_node_host::kernel::{self, KernelVersion};
 
 use super::PodWorkerContext;
 use crate::{
+    ShutdownPolicy,
     config::PodFilesMode,
     pod::{
         apparmor, isolation,
@@ -51,7 +52,8 @@ pub(crate) fn admit(
     }
 
     let has_started = pod.status.as_ref().is_some_and(|s| s.start_time.is_some());
-    if *context.shutting_down.borrow() && !has_started {
+    let fails_pods = context.config.shutdown_policy == ShutdownPolicy::Fail;
+    if *context.shutting_down.borrow() && fails_pods && !has_started {
         let message = "Pod was rejected as the node is shutting down.";
         return PodAdmissionState::Rejected(PodRejection::new("NodeShutdown", message));
     }

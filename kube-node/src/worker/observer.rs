@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::{PodWorkerContext, tracked_pod::TrackedPod};
 use crate::{
     Result,
-    container::{instance_files, log},
+    container::{instance_files, interruption, log},
     host::blocking::blocking,
     pod::{
         names,
@@ -79,7 +79,9 @@ impl RuntimeObserver {
         let labels = BTreeMap::from([(names::POD_UID.to_owned(), uid.clone())]);
         let mut containers =
             runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await?;
+        self.read_interruptions(&containers, &mut state.containers).await;
         self.add_termination_messages(&PodDirs::new(&context.config.root_dir, &uid), &mut containers).await;
+        fail_interrupted(pod, &state.containers, &mut containers);
 
         state.retain_containers(|id| containers.iter().any(|c| c.id == *id));
         adopt_container_resources(runtime, pod.current(), &containers, state).await;
@@ -93,6 +95,16 @@ impl RuntimeObserver {
             state.sandbox.ips.clone_from(&ready.ips);
         }
         Ok(observed)
+    }
+
+    /// Finds out which of the newly exited containers a node shutdown has stopped.
+    async fn read_interruptions(&self, containers: &[ContainerStatus], history: &mut ContainerHistory) {
+        for status in containers.iter().filter(|c| c.state == ContainerState::Exited) {
+            let is_new = !self.termination_messages.contains_key(&status.id);
+            if is_new && interruption::is_recorded(status).await {
+                history.interrupted.insert(status.id.clone());
+            }
+        }
     }
 
     /// Adds their termination messages to the exited containers. Each is read only once.
@@ -139,6 +151,17 @@ impl RuntimeObserver {
                 let pod = pod_ref(pod.current());
                 instance_files::remove_instance_files(&context.config, &pod, name, is_obsolete).await;
             }
+        }
+    }
+}
+
+/// Keeps containers that a node shutdown has stopped from counting as completed.
+fn fail_interrupted(pod: &TrackedPod, history: &ContainerHistory, containers: &mut [ContainerStatus]) {
+    for status in containers.iter_mut().filter(|c| history.interrupted.contains(&c.id)) {
+        let has_succeeded = status.state == ContainerState::Exited && status.exit_code == 0;
+        let spec = pod.containers().iter().find(|container| container.name() == status.name);
+        if has_succeeded && spec.is_some_and(|spec| !spec.restarts_after(0)) {
+            interruption::mark_failed(status);
         }
     }
 }

@@ -54,7 +54,8 @@ impl ProbeManager {
             }
             let Some(container) = snapshot.container(&status.name) else { continue };
             let health = state.probes.track(&snapshot.pod, container, &status.id);
-            self.sync_container(snapshot, container, status, health, state.is_stopping);
+            let is_stopping = state.is_stopping || state.suspension.is_some();
+            self.sync_container(snapshot, container, status, health, is_stopping);
         }
     }
 
@@ -87,7 +88,7 @@ impl ProbeManager {
         let prober = Prober {
             container_age: Duration::from_secs(age.try_into().unwrap_or_default()),
             metrics: snapshot.context.metrics.clone(),
-            target: probe_target(snapshot, &status.id, container),
+            target: probe_target(snapshot, &status.id, container.spec.clone()),
             object_ref: reference(&snapshot.pod, Some(container.name())),
             events: snapshot.context.events.clone(),
             quiet_period: quiet_period(&snapshot.pod),

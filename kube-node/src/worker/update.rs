@@ -22,10 +22,12 @@ pub(crate) struct PodUpdate {
     pub(crate) resize_refusal: Option<PendingResize>,
     /// Why the kubelet terminates the pod, if it does.
     pub(crate) termination: Option<PodTermination>,
+    /// The end of the pod's grace period, while it is suspended for a node shutdown.
+    pub(crate) suspension_deadline: Option<Timestamp>,
 }
 
 impl From<ApiPodState> for PodUpdate {
     fn from(latest: ApiPodState) -> Self {
-        Self { state: latest, resize_refusal: None, termination: None }
+        Self { state: latest, resize_refusal: None, termination: None, suspension_deadline: None }
     }
 }

@@ -3,6 +3,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+
 use super::host::output;
 use super::maintenance::on_node;
 use super::{Cluster, HOST_IP, Host, User, eventually, outside};
@@ -107,9 +109,7 @@ async fn life_cycle(user: User) {
     check_files(&cluster);
     assert_eq!(network_and_mounts(&host), before);
 
-    cluster.command("stop worker").unwrap();
-    assert_fails(cluster.command("enter worker -- true"), "is stopped");
-    cluster.command("start worker").unwrap();
+    check_graceful_stop(&cluster).await;
     check_inbound(&cluster).await;
 
     kill_supervisor(&cluster).await;
@@ -164,6 +164,31 @@ fn check_files(cluster: &Cluster<'_>) {
     // The command fails on any fault, such as a nearly full disk.
     let (Ok(status) | Err(status)) = cluster.command("status");
     assert!(status.contains("dev-worker"), "{status}");
+}
+
+/// Stops and starts the worker under a pod that exits with 0 on SIGTERM, and whose hook needs DNS and another node.
+async fn check_graceful_stop(cluster: &Cluster<'_>) {
+    cluster.kubectl("expose pod client --port=80 --target-port=8080").unwrap();
+    let overrides = json!({"spec": {
+        "nodeName": "dev-worker",
+        "volumes": [{"name": "scratch", "emptyDir": {}}],
+        "containers": [{
+            "name": "task", "image": "localhost/demo", "imagePullPolicy": "Never",
+            "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}],
+            "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "get client > /scratch/hook"]}}},
+        }],
+    }});
+    let run = format!("run task --image=localhost/demo --restart=OnFailure --overrides='{overrides}'");
+    cluster.kubectl(&run).unwrap();
+    eventually("client", || cluster.kubectl("exec task -- get client")).await;
+
+    cluster.command("stop worker").unwrap();
+    assert_fails(cluster.command("enter worker -- true"), "is stopped");
+    let state = "get pod task -o 'jsonpath={.status.phase} {.status.containerStatuses[0].ready}'";
+    assert_eq!(cluster.kubectl(state).unwrap(), "Running false");
+
+    cluster.command("start worker").unwrap();
+    eventually("client", || cluster.kubectl("exec task -- cat /scratch/hook")).await;
 }
 
 /// Returns the supervisor's PID once the nodes have ended with it.

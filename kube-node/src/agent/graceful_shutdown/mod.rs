@@ -12,14 +12,17 @@ use futures::{
     future::{BoxFuture, OptionFuture},
     stream::BoxStream,
 };
+use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{mpsc, watch};
 
-use self::plan::{STATUS_FLUSH_TIMEOUT, ShutdownSchedule, ShutdownStep};
-use super::eviction::EvictionRequest;
+use self::plan::{PodProgress, STATUS_FLUSH_TIMEOUT, ShutdownSchedule, ShutdownStep};
 use crate::{
-    Clock,
+    Clock, ShutdownGrace, ShutdownPolicy,
     config::Config,
-    pod::termination::{PodTermination, TerminationReason},
+    pod::{
+        mirror::is_static,
+        termination::{NODE_SHUTDOWN_MESSAGE, PodTermination, TerminationReason},
+    },
     seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
     state::{
         events::{KubeletEventRecorder, Level},
@@ -33,6 +36,17 @@ pub use switch::ShutdownSwitch;
 /// The delay before resubscribing to node shutdown notifications after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// A message to the pod dispatcher.
+#[derive(Debug)]
+pub(super) enum ShutdownRequest {
+    /// Ends a pod for good.
+    Terminate { uid: String, termination: PodTermination },
+    /// Stops a pod within `grace` seconds, and keeps it stopped.
+    Suspend { uid: String, grace: i64 },
+    /// Lets the suspended pods run again.
+    ResumeAll,
+}
+
 /// Waits for a node shutdown and terminates pods gracefully, like upstream's node shutdown manager.
 pub(super) struct ShutdownManager {
     pub(super) source: Option<Arc<dyn ShutdownSource>>,
@@ -41,7 +55,7 @@ pub(super) struct ShutdownManager {
     pub(super) events: KubeletEventRecorder,
     pub(super) table: PodTable,
     pub(super) stages: PodTerminationTracker,
-    pub(super) requests: mpsc::Sender<EvictionRequest>,
+    pub(super) requests: mpsc::Sender<ShutdownRequest>,
     /// Whether the node is shutting down.
     pub(super) shutting_down: watch::Sender<bool>,
 }
@@ -76,12 +90,16 @@ impl ShutdownManager {
             tokio::select! {
                 next = notifications.next() => match next {
                     Some(ShutdownEvent::Begins(hold)) => {
-                        self.set_shutting_down(true, "Shutdown manager detected shutdown event");
-                        termination = Some(Box::pin(self.terminate_pods(hold)) as BoxFuture<'_, ()>).into();
+                        termination = Some(self.begin(&self.config.shutdown_grace, |_| true, hold)).into();
+                    }
+                    Some(ShutdownEvent::Stops { hold, max_grace_period }) => {
+                        let grace = ShutdownGrace::each(max_grace_period);
+                        termination = Some(self.begin(&grace, |pod| !is_static(pod), hold)).into();
                     }
                     Some(ShutdownEvent::CalledOff) => {
                         self.set_shutting_down(false, "Shutdown manager detected shutdown cancellation");
                         termination = None.into();
+                        self.send(ShutdownRequest::ResumeAll).await;
                     }
                     Some(_) => {}
                     None => break,
@@ -93,26 +111,35 @@ impl ShutdownManager {
         termination.await;
     }
 
+    /// Starts a shutdown, and returns the termination of the pods that it `includes`.
+    fn begin(
+        &self,
+        grace: &ShutdownGrace,
+        includes: fn(&Pod) -> bool,
+        hold: ShutdownHold,
+    ) -> BoxFuture<'_, ()> {
+        self.set_shutting_down(true, "Shutdown manager detected shutdown event");
+
+        let mut pods: Vec<_> = self.table.all();
+        pods.retain(|pod| includes(pod));
+        Box::pin(self.terminate_pods(ShutdownSchedule::new(grace, &pods), hold))
+    }
+
     fn set_shutting_down(&self, closing: bool, message: &str) {
         tracing::info!(closing, "{message}");
         self.events.node(&self.config.node_name, Level::Normal, "Shutdown", message.to_owned());
         self.shutting_down.send_replace(closing);
     }
 
-    /// Terminates all pods, then releases `hold` so that the shutdown can proceed.
-    async fn terminate_pods(&self, hold: ShutdownHold) {
+    /// Terminates the pods of `schedule`, then releases `hold` so that the shutdown can proceed.
+    async fn terminate_pods(&self, mut schedule: ShutdownSchedule, hold: ShutdownHold) {
         let mut stages = self.stages.subscribe();
-        let pods: Vec<_> = self.table.all();
-        let mut schedule = ShutdownSchedule::new(&self.config.shutdown_grace, &pods);
         loop {
-            let is_terminating = {
-                let stages = stages.borrow_and_update().clone();
-                move |uid: &str| stages.get(uid).is_some_and(|stage| *stage != PodTerminationStage::Settled)
-            };
-            match schedule.next_step(self.clock.now(), is_terminating) {
+            let current = stages.borrow_and_update().clone();
+            match schedule.next_step(self.clock.now(), |uid| self.progress(current.get(uid).copied())) {
                 ShutdownStep::Terminate(group) => {
                     for (uid, grace) in group {
-                        self.terminate_pod(uid, grace).await;
+                        self.send(self.request_for(uid, grace)).await;
                     }
                 }
                 ShutdownStep::Wait(until) => tokio::select! {
@@ -126,15 +153,36 @@ impl ShutdownManager {
         drop(hold);
     }
 
-    async fn terminate_pod(&self, uid: String, grace: i64) {
-        let message = "Pod was terminated in response to imminent node shutdown.".to_owned();
-        let ending = PodTermination {
+    fn progress(&self, stage: Option<PodTerminationStage>) -> PodProgress {
+        use PodTerminationStage::{Running, Settled, Suspended, Terminated};
+
+        match stage {
+            Some(Running) => PodProgress::Terminating,
+            // A CSI driver of a higher priority has yet to unmount the pod's volumes.
+            Some(Terminated) if self.config.shutdown_policy == ShutdownPolicy::Fail => {
+                PodProgress::Terminating
+            }
+            Some(Terminated | Suspended { is_reported: false }) => PodProgress::Reporting,
+            Some(Settled | Suspended { is_reported: true }) | None => PodProgress::Done,
+        }
+    }
+
+    fn request_for(&self, uid: String, grace: i64) -> ShutdownRequest {
+        if self.config.shutdown_policy == ShutdownPolicy::Suspend {
+            return ShutdownRequest::Suspend { uid, grace };
+        }
+
+        let termination = PodTermination {
             reason: TerminationReason::NodeShutdown,
-            message,
+            message: NODE_SHUTDOWN_MESSAGE.to_owned(),
             grace: Some(grace),
             is_disruption: true,
         };
-        // Ignore a failure to send the termination request: the receiver is closed when the kubelet shuts down.
-        let _closed = self.requests.send((uid, ending)).await;
+        ShutdownRequest::Terminate { uid, termination }
+    }
+
+    async fn send(&self, request: ShutdownRequest) {
+        // The receiver is closed when the kubelet shuts down.
+        let _closed = self.requests.send(request).await;
     }
 }

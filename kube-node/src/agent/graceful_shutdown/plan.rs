@@ -5,7 +5,10 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::{config::shutdown_grace::ShutdownGrace, pod::spec::pod_ref};
+use crate::{
+    config::shutdown_grace::ShutdownGrace,
+    pod::spec::{pod_ref, priority},
+};
 
 /// Extra time after the pods' grace periods for reporting their final statuses to the API server.
 pub(super) const STATUS_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,6 +24,16 @@ pub(super) enum ShutdownStep {
     /// Wait until a pod finishes terminating, or until this deadline.
     Wait(Timestamp),
     /// The node shutdown may proceed.
+    Done,
+}
+
+/// How far one pod has got in a node shutdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PodProgress {
+    /// The pods of higher priority have to wait for it.
+    Terminating,
+    /// Only its status has yet to reach the API server.
+    Reporting,
     Done,
 }
 
@@ -60,14 +73,14 @@ impl ShutdownSchedule {
         }
     }
 
-    /// Returns the next action at time `now`. `is_terminating` reports whether a pod has yet to finish.
+    /// Returns the next action at time `now`. `progress` takes a pod's UID.
     pub(super) fn next_step(
         &mut self,
         now: Timestamp,
-        is_terminating: impl Fn(&str) -> bool,
+        progress: impl Fn(&str) -> PodProgress,
     ) -> ShutdownStep {
-        let any = |pods: &[String]| pods.iter().any(|uid| is_terminating(uid));
-        if now < self.group_deadline && self.terminating.get(self.current..).is_some_and(any) {
+        let mut current = self.terminating.iter().skip(self.current);
+        if now < self.group_deadline && current.any(|uid| progress(uid) == PodProgress::Terminating) {
             return ShutdownStep::Wait(self.group_deadline);
         }
         if let Some((period, group)) = self.groups.pop_front() {
@@ -77,7 +90,8 @@ impl ShutdownSchedule {
             return ShutdownStep::Terminate(group);
         }
         let end = *self.flush_deadline.get_or_insert_with(|| deadline_after(now, STATUS_FLUSH_TIMEOUT));
-        if now < end && any(&self.terminating) { ShutdownStep::Wait(end) } else { ShutdownStep::Done }
+        let is_done = self.terminating.iter().all(|uid| progress(uid) == PodProgress::Done);
+        if is_done || now >= end { ShutdownStep::Done } else { ShutdownStep::Wait(end) }
     }
 }
 
@@ -86,22 +100,11 @@ fn deadline_after(now: Timestamp, time: Duration) -> Timestamp {
     now.checked_add(time).unwrap_or(Timestamp::MAX)
 }
 
-/// Returns a pod's priority. A static pod may have only a `priorityClassName`, because no admission plugin
-/// has resolved it.
-fn priority(pod: &Pod) -> i32 {
-    let Some(spec) = &pod.spec else { return 0 };
-    spec.priority.unwrap_or(match spec.priority_class_name.as_deref() {
-        Some("system-node-critical") => 2_000_001_000,
-        Some("system-cluster-critical") => 2_000_000_000,
-        _ => 0,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, from_value, json};
 
-    use super::*;
+    use super::{PodProgress::*, *};
 
     fn pod(uid: &str, spec: Value) -> Arc<Pod> {
         let mut spec = spec;
@@ -129,7 +132,7 @@ mod tests {
             pod("class", json!({"priorityClassName": "system-node-critical"})),
         ];
         let mut schedule = ShutdownSchedule::new(&grace, &pods);
-        let slow = |uid: &str| uid != "exact";
+        let slow = |uid: &str| if uid == "exact" { Done } else { Terminating };
         assert_eq!(
             schedule.next_step(at(0), slow),
             terminate_step(&[("lowest", 3), ("none", 10), ("below", 10)])
@@ -147,16 +150,24 @@ mod tests {
             ShutdownStep::Wait(at(21)),
             "the API server has to hear of it"
         );
-        assert_eq!(schedule.next_step(at(17), |_| false), ShutdownStep::Done);
+        assert_eq!(schedule.next_step(at(17), |_| Done), ShutdownStep::Done);
         assert_eq!(schedule.next_step(at(21), slow), ShutdownStep::Done, "no longer than that");
     }
 
     #[test]
     fn shutdown_skips_empty_priority_groups() {
         let grace = ShutdownGrace::new(Duration::from_secs(30), Duration::from_secs(10)).unwrap();
-        assert_eq!(ShutdownSchedule::new(&grace, &[]).next_step(at(0), |_| true), ShutdownStep::Done);
+        assert_eq!(ShutdownSchedule::new(&grace, &[]).next_step(at(0), |_| Terminating), ShutdownStep::Done);
         let mut schedule = ShutdownSchedule::new(&grace, &[pod("a", json!({"priority": 2_000_000_000}))]);
-        assert_eq!(schedule.next_step(at(0), |_| true), terminate_step(&[("a", 10)]));
-        assert_eq!(schedule.next_step(at(1), |_| false), ShutdownStep::Done);
+        assert_eq!(schedule.next_step(at(0), |_| Terminating), terminate_step(&[("a", 10)]));
+        assert_eq!(schedule.next_step(at(1), |_| Done), ShutdownStep::Done);
+    }
+
+    #[test]
+    fn shutdown_waits_only_briefly_for_unreported_status() {
+        let grace = ShutdownGrace::each(Duration::from_secs(120));
+        let mut schedule = ShutdownSchedule::new(&grace, &[pod("a", json!({}))]);
+        assert_eq!(schedule.next_step(at(0), |_| Terminating), terminate_step(&[("a", 120)]));
+        assert_eq!(schedule.next_step(at(1), |_| Reporting), ShutdownStep::Wait(at(6)));
     }
 }

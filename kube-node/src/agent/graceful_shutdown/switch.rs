@@ -48,7 +48,8 @@ impl ShutdownSwitch {
         held.recv().await;
     }
 
-    /// Cancels the node shutdown. Pods that are already terminating continue to terminate.
+    /// Cancels the node shutdown. Pods that are already terminating continue to terminate, and
+    /// [suspended](crate::ShutdownPolicy::Suspend) ones then run again.
     pub async fn call_off(&self) {
         self.broadcast(false, || ShutdownEvent::CalledOff).await;
     }

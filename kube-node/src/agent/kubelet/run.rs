@@ -14,7 +14,7 @@ use crate::{
     agent::{
         dispatch::PodDispatcher,
         eviction::{self, EvictionManager},
-        graceful_shutdown::ShutdownManager,
+        graceful_shutdown::{ShutdownManager, ShutdownRequest},
         images::{ImageGcManager, ImageReclaimer},
         logs,
         manifest::{DesiredStaticPods, StaticPodSource},
@@ -51,6 +51,12 @@ struct KubeletSharedState {
     devices: Arc<DeviceManager>,
     closing: watch::Receiver<bool>,
     ownership: PodOwnershipRecords,
+}
+
+/// The queues in which other components ask the main loop to stop pods.
+struct TerminationRequests {
+    evictions: mpsc::Receiver<eviction::EvictionRequest>,
+    shutdowns: mpsc::Receiver<ShutdownRequest>,
 }
 
 impl Kubelet {
@@ -94,15 +100,16 @@ impl Kubelet {
             let mirrors = MirrorPodManager::default();
             let dispatcher = PodDispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
             let housekeeping = self.run_housekeeping(&context, mirrors, &machine, &shutdown);
-            let (images, requests) = ImageReclaimer::new();
-            let image_gc = shutdown.run_until_cancelled(collector.run(requests, &self.tracer));
+            let (images, reclaims) = ImageReclaimer::new();
+            let image_gc = shutdown.run_until_cancelled(collector.run(reclaims, &self.tracer));
             let (evictions_tx, evictions_rx) = mpsc::channel(eviction::QUEUE_CAPACITY);
-            let node_shutdown = self.shutdown_manager(&context, evictions_tx.clone(), shutting_down_tx);
+            let (shutdowns_tx, shutdowns_rx) = mpsc::channel(eviction::QUEUE_CAPACITY);
+            let node_shutdown = self.shutdown_manager(&context, shutdowns_tx, shutting_down_tx);
+            let requests = TerminationRequests { evictions: evictions_rx, shutdowns: shutdowns_rx };
             let node_shutdown = shutdown.run_until_cancelled(node_shutdown.run());
             let evicting = self.eviction_manager(&context, images, evictions_tx, pressures);
             let evicting = shutdown.run_until_cancelled(evicting.run());
-            let pods =
-                self.run_pod_workers(dispatcher, evictions_rx, context.events.clone(), shutdown.clone());
+            let pods = self.run_pod_workers(dispatcher, requests, context.events.clone(), shutdown.clone());
             let serving = shutdown.run_until_cancelled(self.serve_plugins(&devices));
             together!(pods, housekeeping, image_gc, node_shutdown, evicting, serving);
         };
@@ -239,7 +246,7 @@ impl Kubelet {
     fn shutdown_manager(
         &self,
         context: &PodWorkerContext,
-        evictions_tx: mpsc::Sender<eviction::EvictionRequest>,
+        requests: mpsc::Sender<ShutdownRequest>,
         closing: watch::Sender<bool>,
     ) -> ShutdownManager {
         ShutdownManager {
@@ -249,7 +256,7 @@ impl Kubelet {
             events: context.events.clone(),
             table: self.table.clone(),
             stages: context.stages.clone(),
-            requests: evictions_tx,
+            requests,
             shutting_down: closing,
         }
     }
@@ -318,7 +325,7 @@ impl Kubelet {
     async fn run_pod_workers(
         &self,
         mut dispatcher: PodDispatcher,
-        evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
+        requests: TerminationRequests,
         events: KubeletEventRecorder,
         shutdown: CancellationToken,
     ) {
@@ -332,9 +339,8 @@ impl Kubelet {
         // pod without its static pod would be deleted.
         let first = manifests.borrow_and_update().clone();
         shutdown.run_until_cancelled(dispatcher.update_static_pods(first)).await;
-        let serving = async {
-            together!(self.sync_loop(&mut dispatcher, manifests, evictions_rx), source.watch(statics))
-        };
+        let serving =
+            async { together!(self.sync_loop(&mut dispatcher, manifests, requests), source.watch(statics)) };
         shutdown.run_until_cancelled(serving).await;
         dispatcher.shutdown().await;
     }
@@ -344,7 +350,7 @@ impl Kubelet {
         &self,
         dispatcher: &mut PodDispatcher,
         mut manifests: watch::Receiver<DesiredStaticPods>,
-        mut evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
+        mut requests: TerminationRequests,
     ) {
         let source = Source::all::<Pod>(self.client.clone(), seed_for(&self.config.node_name));
         let source = source.fields(format!("spec.nodeName={}", self.config.node_name));
@@ -384,7 +390,8 @@ impl Kubelet {
                     let desired = manifests.borrow_and_update().clone();
                     dispatcher.update_static_pods(desired).await;
                 }
-                Some((uid, ending)) = evictions_rx.recv() => dispatcher.terminate_pod(&uid, ending),
+                Some((uid, ending)) = requests.evictions.recv() => dispatcher.terminate_pod(&uid, ending),
+                Some(request) = requests.shutdowns.recv() => dispatcher.handle_shutdown_request(request),
                 Some(event) = runtime_events.next() => dispatcher.handle_runtime_event(&event),
                 () = dispatcher.reap() => {}
                 Ok(()) = stages.changed() => dispatcher.release_terminated(),

@@ -24,6 +24,7 @@ mod server;
 mod sidecars;
 mod static_pods;
 mod status_updates;
+mod suspension;
 mod traces;
 mod volumes;
 

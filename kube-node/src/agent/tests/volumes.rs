@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Creates a fixture with a bound PVC named `data`, a fake storage driver and a temporary directory.
-fn cluster() -> (KubeletFixture, Arc<FakeStorage>, tempfile::TempDir) {
+pub(super) fn cluster() -> (KubeletFixture, Arc<FakeStorage>, tempfile::TempDir) {
     let cluster = KubeletFixture::new();
     let dir = tempfile::tempdir().expect("a directory");
     let spec = json!({"csi": {"driver": "fake.example", "volumeHandle": "v1"}});
@@ -28,7 +28,7 @@ fn config(dir: &tempfile::TempDir) -> Config {
     Config { root_dir: dir.path().join("root"), log_dir: dir.path().join("logs"), ..Config::default() }
 }
 
-fn pod_with_pvc(name: &str) -> Value {
+pub(super) fn pod_with_pvc(name: &str) -> Value {
     let mut pod = pod(
         name,
         "Always",

@@ -28,6 +28,8 @@ pub(crate) enum StopCause {
     /// A new instance replaces it.
     Replacement,
     FailedProbe,
+    /// Its node shuts down.
+    Shutdown,
     /// Its pod or its sandbox ends.
     Termination,
 }
@@ -52,6 +54,8 @@ pub(crate) struct ContainerHistory {
     pub(crate) replaced: BTreeSet<ContainerId>,
     /// Containers that were stopped for a failed probe, which counts as a failure whatever their exit code.
     pub(crate) failed_probe: BTreeSet<ContainerId>,
+    /// Containers that were stopped for a shutdown of the node, and so have not completed.
+    pub(crate) interrupted: BTreeSet<ContainerId>,
 }
 
 impl ContainerHistory {
@@ -137,6 +141,7 @@ impl ContainerHistory {
         match cause {
             StopCause::Replacement => _ = self.replaced.insert(id.clone()),
             StopCause::FailedProbe => _ = self.failed_probe.insert(id.clone()),
+            StopCause::Shutdown => _ = self.interrupted.insert(id.clone()),
             StopCause::Termination => {}
         }
     }
@@ -176,5 +181,6 @@ impl ContainerHistory {
         self.pre_stop_deadlines.retain(|id, _| exists(id));
         self.replaced.retain(&exists);
         self.failed_probe.retain(&exists);
+        self.interrupted.retain(&exists);
     }
 }

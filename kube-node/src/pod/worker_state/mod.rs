@@ -49,8 +49,20 @@ pub(crate) struct PodWorkerState {
     pub(crate) termination: Option<PodTermination>,
     /// When `termination` was set.
     pub(crate) terminating_since: Option<Timestamp>,
+    /// Set while the node shuts down, if the pod is to run again afterwards.
+    pub(crate) suspension: Option<Suspension>,
     /// Whether the pod is being stopped, in which case container exits do not trigger `RestartAllContainers`.
     pub(crate) is_stopping: bool,
+}
+
+/// The stop of a pod that runs again after the node's shutdown.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Suspension {
+    /// The end of the pod's grace period.
+    pub(crate) deadline: Timestamp,
+    /// Whether the shutdown was cancelled. The pod stops completely before it runs again, because its preStop
+    /// hooks may have run.
+    pub(crate) is_cancelled: bool,
 }
 
 /// The facts that only go into the pod's status.
@@ -79,6 +91,15 @@ impl PodWorkerState {
         if let Some(grace) = termination.grace {
             let requested = now.duration_since(since).as_secs().saturating_add(grace);
             existing.grace = Some(existing.grace.unwrap_or(pod_grace).min(requested));
+        }
+    }
+
+    /// Suspends the pod with a grace period until `deadline`, or cancels its suspension for `None`.
+    pub(crate) fn set_suspension(&mut self, deadline: Option<Timestamp>) {
+        if let Some(deadline) = deadline {
+            self.suspension = Some(Suspension { deadline, is_cancelled: false });
+        } else if let Some(suspension) = &mut self.suspension {
+            suspension.is_cancelled = true;
         }
     }
 

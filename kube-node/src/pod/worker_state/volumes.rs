@@ -8,6 +8,8 @@ enum VolumeMountState {
     #[default]
     Unknown,
     Mounted,
+    /// The persistent volumes of a suspended pod are unmounted, and it has kept its own.
+    Released,
     Unmounted,
 }
 
@@ -28,6 +30,11 @@ impl VolumeState {
 
     pub(crate) fn is_unmounted(&self) -> bool {
         self.mount == VolumeMountState::Unmounted
+    }
+
+    /// Returns whether no persistent volume is mounted.
+    pub(crate) fn is_released(&self) -> bool {
+        matches!(self.mount, VolumeMountState::Released | VolumeMountState::Unmounted)
     }
 
     /// Returns whether mounted volumes are outdated or due for their renewal at `resync_at`. Mounting them
@@ -51,11 +58,23 @@ impl VolumeState {
     /// Records the start of a mount. Any later change then triggers another one.
     pub(crate) fn begin_mount(&mut self) {
         self.is_outdated = false;
+        if self.mount == VolumeMountState::Released {
+            self.mount = VolumeMountState::Unknown;
+        }
     }
 
     pub(crate) fn record_mounted(&mut self) {
         self.mount = VolumeMountState::Mounted;
         self.retry_at = None;
+    }
+
+    /// Records the start of a release. Even one that fails may unmount some volumes.
+    pub(crate) fn begin_release(&mut self) {
+        self.mount = VolumeMountState::Unknown;
+    }
+
+    pub(crate) fn record_released(&mut self) {
+        self.mount = VolumeMountState::Released;
     }
 
     pub(crate) fn record_unmounted(&mut self) {

@@ -186,7 +186,7 @@ impl ResourceManager {
             restored.retain(|uid| !stages.contains_key(uid));
             restored.clone()
         };
-        self.retain(|uid| unknown.contains(uid) || stages.get(uid) == Some(&PodTerminationStage::Running));
+        self.retain(|uid| unknown.contains(uid) || stages.get(uid).is_some_and(PodTerminationStage::may_run));
     }
 
     pub(crate) async fn save(self: &Arc<Self>) -> Result<()> {

@@ -191,8 +191,18 @@ impl CsiVolumeManager {
 
     /// Unpublishes all CSI volumes of a pod. A failure of one volume does not block the others.
     pub(super) async fn unpublish_all(&self, dirs: &PodDirs) -> Result<()> {
+        self.unpublish_where(dirs, |_| true).await
+    }
+
+    /// Leaves out inline volumes, whose data ends when they are unpublished.
+    pub(super) async fn unpublish_persistent(&self, dirs: &PodDirs) -> Result<()> {
+        self.unpublish_where(dirs, |volume| !volume.is_inline()).await
+    }
+
+    async fn unpublish_where(&self, dirs: &PodDirs, is_wanted: fn(&CsiVolumeData) -> bool) -> Result<()> {
         let volumes = dirs.volumes();
-        let recorded = blocking(move || vol_data::in_pod(&volumes)).await?;
+        let mut recorded = blocking(move || vol_data::in_pod(&volumes)).await?;
+        recorded.retain(|(_, volume)| is_wanted(volume));
         futures::future::join_all(recorded.into_iter().map(|(dir, vol_data)| self.unpublish(dir, vol_data)))
             .await
             .into_iter()

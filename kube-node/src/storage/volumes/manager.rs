@@ -335,6 +335,19 @@ impl VolumeManager {
         Ok(path)
     }
 
+    /// Unmounts a pod's CSI and NFS volumes while their drivers and servers still run. The pod keeps its own data.
+    pub(crate) async fn release(&self, uid: &str) -> Result<()> {
+        if self.config.files == PodFilesMode::Skip {
+            return Ok(());
+        }
+
+        let dirs = self.dirs(uid);
+        for dir in [dirs.subpaths(), dirs.volume("nfs", "")] {
+            blocking(move || unmount_below(&dir)).await?;
+        }
+        self.drivers.unpublish_persistent(&dirs).await
+    }
+
     /// Unmounts all volumes of a pod and removes its directory.
     pub(crate) async fn unmount(&self, uid: &str) -> Result<()> {
         self.metrics.unmount(uid, Box::pin(self.tear_down(uid))).await

@@ -37,6 +37,7 @@ pub(super) use snapshot::PodSnapshot;
 pub(crate) enum PodOperationResult {
     Mounted(Result<MountedVolumes, MountError>),
     Unmounted(Result<()>),
+    VolumesReleased(Result<()>),
     /// The result of creating a sandbox.
     SandboxCreated(Result<()>),
     /// The result of stopping or removing a sandbox.
@@ -58,7 +59,7 @@ pub(crate) enum PodOperationResult {
 /// concurrently.
 pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
     Some(match action {
-        PodAction::Mount | PodAction::Unmount => PodOperationKey::Volumes,
+        PodAction::Mount | PodAction::Unmount | PodAction::ReleaseVolumes => PodOperationKey::Volumes,
         PodAction::RunSandbox { .. } | PodAction::StopSandbox(_) | PodAction::RemoveSandbox(_) => {
             PodOperationKey::Sandbox
         }
@@ -81,6 +82,7 @@ pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOper
         PodAction::Unmount | PodAction::Forget => {
             PodOperationResult::Unmounted(volumes::unmount(&snapshot).await)
         }
+        PodAction::ReleaseVolumes => PodOperationResult::VolumesReleased(volumes::release(&snapshot).await),
         PodAction::RunSandbox { attempt } => {
             PodOperationResult::SandboxCreated(sandbox::run_sandbox(&snapshot, attempt).await)
         }

@@ -14,7 +14,7 @@ use crate::{
         security::has_user_namespace,
         spec::{PodContainer, host_network},
     },
-    seam::{ContainerId, SandboxConfig, SandboxStatus},
+    seam::{ContainerId, ContainerStatus, SandboxConfig, SandboxStatus},
     state::events::Level,
     storage::volumes::MountedVolumes,
     worker::PodWorkerContext,
@@ -34,6 +34,8 @@ pub(crate) struct PodSnapshot {
     /// [`crate::pod::restart_all`].
     pub(crate) round: u32,
     pub(crate) is_evicted: bool,
+    /// The running containers of a suspended pod.
+    pub(crate) interrupted: Vec<ContainerStatus>,
     /// During a resize, the pod with the resources that its running containers actually have.
     pub(crate) actuated_pod: Option<Arc<Pod>>,
 }

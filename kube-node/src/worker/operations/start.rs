@@ -22,6 +22,7 @@ use crate::{
         security::SeccompSettings,
         spec::{PodContainer, pod_ref},
         start_failure::{ContainerStartError, StartFailureReason},
+        stop_record::StopRecord,
     },
     resources::container_manager::check_runtime_support,
     seam::{ContainerConfig, ContainerId, ImageStatus, Mount},
@@ -151,6 +152,10 @@ async fn build_config(
     let mut config = container_config(&snapshot.pod, container, inputs)?;
     config.linux.security.supplemental_groups.extend(&snapshot.mounted.gids);
 
+    let stop_record = StopRecord::new(&snapshot.pod, container, snapshot.ips().first().copied());
+    if let Some(value) = stop_record.to_annotation() {
+        config.annotations.insert(names::STOP_RECORD.to_owned(), value);
+    }
     if snapshot.round > 0 {
         config.annotations.insert(names::RESTART_ALL_ROUND.to_owned(), snapshot.round.to_string());
     }

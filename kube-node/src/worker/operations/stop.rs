@@ -1,11 +1,19 @@
-//! Stops one container.
+//! Stops one container, and records the events for that.
 
 use std::time::Duration;
 
-use super::{PodSnapshot, hooks};
-use crate::{Error, Result, seam::ContainerId, state::events::Level};
+use tokio::time::Instant;
 
-/// Records the `Killing` event for a container and runs its preStop hook.
+use super::{PodSnapshot, probe_target};
+use crate::{
+    Result,
+    container::{interruption, probe::ProbeTarget, stop},
+    seam::ContainerId,
+    state::events::Level,
+};
+
+/// Records the `Killing` event for a container and runs its preStop hook. A failure is recorded as an event
+/// and does not prevent the container from being stopped.
 pub(super) async fn pre_stop(
     snapshot: &PodSnapshot,
     id: &ContainerId,
@@ -13,9 +21,15 @@ pub(super) async fn pre_stop(
     grace: Duration,
     message: String,
 ) {
-    snapshot.context.events.pod(&snapshot.pod, Some(name), Level::Normal, "Killing", message);
-    if let Some(container) = snapshot.container(name) {
-        hooks::pre_stop(snapshot, id, container, grace).await;
+    let emit = |level, reason, message| {
+        snapshot.context.events.pod(&snapshot.pod, Some(name), level, reason, message)
+    };
+    emit(Level::Normal, "Killing", message);
+
+    match stop::run_pre_stop_hook(&target(snapshot, id, name), grace).await {
+        Ok(None) => {}
+        Ok(Some(warning)) => snapshot.warn("LifecycleHTTPFallback", warning),
+        Err(_) => emit(Level::Warning, "FailedPreStopHook", "PreStopHook failed".to_owned()),
     }
 }
 
@@ -27,26 +41,18 @@ pub(super) async fn stop(
     message: String,
     run_hooks: bool,
 ) -> Result<()> {
-    let context = &snapshot.context;
-    let start = tokio::time::Instant::now();
-    let container = snapshot.container(name);
+    let start = Instant::now();
+    if let Some(container) = snapshot.interrupted.iter().find(|container| container.id == *id) {
+        interruption::record(container).await;
+    }
     if run_hooks {
         pre_stop(snapshot, id, name, grace, message).await;
     }
+    stop::signal(&target(snapshot, id, name), start, grace, &snapshot.context.metrics).await
+}
 
-    // The container gets a minimum grace period even if its preStop hook used up the pod's grace period.
-    let min_grace = if grace.is_zero() { grace } else { Duration::from_secs(2).min(grace) };
-    let remaining = grace.saturating_sub(start.elapsed()).max(min_grace);
-    let signal = container.and_then(|c| c.spec.lifecycle.as_ref()).and_then(|l| l.stop_signal.clone());
-    match context
-        .metrics
-        .instrument_operation(
-            "stop_container",
-            context.runtime.stop_container(id, remaining, signal.as_deref()),
-        )
-        .await
-    {
-        Err(Error::NotFound { .. }) => Ok(()),
-        other => other,
-    }
+/// A container that is not in the pod's spec has no hook, and its image's stop signal.
+fn target(snapshot: &PodSnapshot, id: &ContainerId, name: &str) -> ProbeTarget {
+    let spec = snapshot.container(name).map(|container| container.spec.clone());
+    probe_target(snapshot, id, spec.unwrap_or_default())
 }

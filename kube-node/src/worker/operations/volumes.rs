@@ -2,7 +2,7 @@
 
 use super::PodSnapshot;
 use crate::{
-    Result,
+    Error, Result,
     container::instance_files,
     pod::spec::pod_ref,
     storage::volumes::{MountError, MountedVolumes},
@@ -32,7 +32,14 @@ pub(super) async fn unmount(snapshot: &PodSnapshot) -> Result<()> {
         instance_files::remove_logs(&snapshot.context.config, &pod).await;
     }
     let unmounted = snapshot.context.volumes.unmount(&pod.uid).await;
-    unmounted.inspect_err(|error| {
-        snapshot.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}"))
-    })
+    unmounted.inspect_err(|error| warn_unmount_failed(snapshot, error))
+}
+
+pub(super) async fn release(snapshot: &PodSnapshot) -> Result<()> {
+    let released = snapshot.context.volumes.release(&pod_ref(&snapshot.pod).uid).await;
+    released.inspect_err(|error| warn_unmount_failed(snapshot, error))
+}
+
+fn warn_unmount_failed(snapshot: &PodSnapshot, error: &Error) {
+    snapshot.warn("FailedUnMount", format!("UnmountVolume.TearDown failed: {error}"));
 }

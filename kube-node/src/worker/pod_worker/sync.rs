@@ -16,7 +16,7 @@ use crate::{
         termination::{PodTermination, TerminationReason},
         worker_state::{PodOperationKey, StopCause},
     },
-    seam::{ContainerState, SandboxState},
+    seam::ContainerState,
     state::termination_stages::PodTerminationStage,
     worker::{
         events,
@@ -37,6 +37,7 @@ impl PodWorker {
         self.handle_clock_step();
         self.handle_version_change();
         self.check_active_deadline(now);
+        self.end_cancelled_suspension(now);
 
         let snapshot = self.snapshot(now);
         self.probes.sync(&snapshot, self.observer.observed(), &mut self.state);
@@ -54,10 +55,10 @@ impl PodWorker {
             None => self.report_status(&snapshot, desired, kind, now),
         };
 
-        if kind != SyncKind::Terminated {
+        if kind != SyncKind::Terminated && self.state.suspension.is_none() {
             self.remount(&snapshot, now);
         }
-        if kind != SyncKind::Running {
+        if kind != SyncKind::Running || self.state.suspension.is_some() {
             self.tasks.abort_starts();
         }
         let is_removed = planned.actions.contains(&PodAction::Forget);
@@ -94,6 +95,13 @@ impl PodWorker {
         }
     }
 
+    fn end_cancelled_suspension(&mut self, now: Timestamp) {
+        let is_cancelled = self.state.suspension.is_some_and(|suspension| suspension.is_cancelled);
+        if is_cancelled && self.input(now).is_shut_down() {
+            self.state.suspension = None;
+        }
+    }
+
     fn active_deadline(&self) -> Option<Timestamp> {
         let pod = self.pod.current();
         let limit = pod.spec.as_ref()?.active_deadline_seconds?;
@@ -104,7 +112,9 @@ impl PodWorker {
     fn snapshot(&self, now: Timestamp) -> PodSnapshot {
         let input = self.input(now);
         let running = input.observed.containers().iter().filter(|c| c.state == ContainerState::Running);
+        let is_suspended = self.state.suspension.is_some();
         PodSnapshot {
+            interrupted: if is_suspended { running.clone().cloned().collect() } else { Vec::new() },
             context: Arc::clone(&self.context),
             pod: Arc::clone(self.pod.current()),
             containers: Arc::clone(self.pod.containers()),
@@ -219,6 +229,7 @@ impl PodWorker {
                     self.volumes.watch_sources(&self.context.objects, pod);
                 }
             }
+            PodAction::ReleaseVolumes => self.state.volumes.begin_release(),
             PodAction::RunSandbox { attempt: 1.. } => self.state.sandbox.record_replacement(now),
             PodAction::Start { name, .. } => {
                 let max_backoff = self.context.config.max_container_restart_period;
@@ -230,6 +241,7 @@ impl PodWorker {
                 let cause = match self.state.probes.failure(id) {
                     _ if *replaced => StopCause::Replacement,
                     Some(_) => StopCause::FailedProbe,
+                    None if self.state.suspension.is_some() => StopCause::Shutdown,
                     None => StopCause::Termination,
                 };
                 self.state.containers.begin_stop(id, cause, deadline(grace));
@@ -290,10 +302,15 @@ fn termination_stage(
     is_reported: bool,
 ) -> PodTerminationStage {
     let is_terminating = desired != DesiredPodState::Run || input.is_terminal();
-    let has_sandbox = input.observed.sandboxes().iter().any(|sandbox| sandbox.state == SandboxState::Ready);
+    let is_suspended = input.state.suspension.is_some();
+    // A CSI driver stops after the pods whose volumes it has to unmount. One that fails does not delay the shutdown.
+    let volumes = &input.state.volumes;
+    let is_releasing = is_suspended && !volumes.is_released() && volumes.retry_at.is_none();
 
-    if !is_terminating || !input.is_stopped() || has_sandbox || input.state.operations.is_sandbox_busy() {
+    if !(is_terminating || is_suspended) || !input.is_shut_down() || is_releasing {
         PodTerminationStage::Running
+    } else if !is_terminating {
+        PodTerminationStage::Suspended { is_reported }
     } else if is_reported && input.state.volumes.is_unmounted() {
         PodTerminationStage::Settled
     } else {

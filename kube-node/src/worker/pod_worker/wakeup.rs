@@ -104,6 +104,8 @@ impl PodWorker {
             events::record_resize(&self.context.events, &self.pod, event);
         }
 
+        self.state.set_suspension(update.suspension_deadline);
+
         // The pod may have reached a terminal phase on its own in the meantime.
         if let Some(termination) = update.termination
             && !self.input(self.context.clock.now()).is_terminal()
@@ -145,7 +147,10 @@ impl PodWorker {
         match result {
             PodOperationResult::Mounted(result) => self.on_mounted(result, now),
             PodOperationResult::Unmounted(Ok(())) => self.state.volumes.record_unmounted(),
-            PodOperationResult::Unmounted(Err(error)) => self.on_volumes_failed(&error, now),
+            PodOperationResult::VolumesReleased(Ok(())) => self.state.volumes.record_released(),
+            PodOperationResult::Unmounted(Err(error)) | PodOperationResult::VolumesReleased(Err(error)) => {
+                self.on_volumes_failed(&error, now)
+            }
             PodOperationResult::SandboxCreated(Err(error)) => self.on_sandbox_failed(&error, now),
             PodOperationResult::SandboxTornDown(Err(error)) => self.on_teardown_failed(&error, now),
             PodOperationResult::Started(name, result) => self.on_container_started(&name, result, now),

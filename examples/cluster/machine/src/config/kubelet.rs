@@ -1,7 +1,7 @@
 //! Converts cluster-wide settings to and from `KubeletConfiguration` fields. Does no I/O.
 
 use kube_cluster_compose::Failure;
-use kube_node::Settings;
+use kube_node::{Settings, ShutdownPolicy};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -141,6 +141,8 @@ impl ClusterSettings {
             static_pod_validator: previous.static_pod_validator,
             credential_providers: previous.credential_providers,
             files: previous.files,
+            // Failing the pods would end those without a controller, and delete the data in emptyDir volumes.
+            shutdown_policy: ShutdownPolicy::Suspend,
             ..read
         };
         Ok(())

@@ -18,9 +18,10 @@ use super::inside::admin::AdminRequest;
 use super::layout::{self, CONFIG, ClusterRecord, KUBECONFIG, LogFiles, SUPERVISOR};
 use super::membership::run_in;
 use super::protocol::{self, Request};
+use super::stop_socket::StoppedPods;
 use super::{
     ClusterSpec, ClusterStatus, Endpoint, HostPorts, MachineSettings, NamedNode, NodeStatus, context, helper,
-    host_checks, readiness, removal,
+    host_checks, readiness, removal, stop_socket,
 };
 use crate::Error;
 use crate::components::health::observe::within;
@@ -32,7 +33,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 const START_TIMEOUT: Duration = Duration::from_secs(600);
-/// The time for stopping a node's pods, beyond their grace period.
+/// The time for stopping a node's pods, beyond the grace periods of the ordinary and the critical ones.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
 
 /// A named cluster, running or stopped. Dropping the handle changes nothing.
@@ -224,27 +225,24 @@ impl NamedCluster {
         Self { max_grace_period, ..self }
     }
 
-    /// Gives all pods SIGTERM and their grace period, then kills the cluster's processes. Its files are kept.
+    /// Terminates all pods as a deletion does, then kills the cluster's processes. Its files are kept, and the pods
+    /// run again after a [start](Self::start), or if this future is dropped.
     ///
     /// # Errors
     /// Fails if a process does not exit.
     pub async fn stop(&self) -> Result<(), Error> {
         let _lock = self.lock().await?;
-
-        let nodes = self.nodes();
-        for stopped in join_all(Vec::from_iter(nodes.iter().map(|node| self.shut_down(node)))).await {
-            stopped?;
-        }
+        self.shut_down(&self.nodes()).await?;
         Ok(self.kill().await?)
     }
 
-    /// Gives a node's pods SIGTERM and their grace period, then kills the node. It does not tell the cluster.
+    /// Like [`stop`](Self::stop), for one node. It becomes NotReady, and is not drained.
     ///
     /// # Errors
     /// Fails if the node is unknown, or does not exit.
     pub async fn stop_node(&self, name: &str) -> Result<(), Error> {
         let node = self.node(name)?;
-        self.shut_down(&node).await?;
+        self.shut_down(std::slice::from_ref(&node)).await?;
         Ok(self.kill_node(&node).await?)
     }
 
@@ -397,20 +395,40 @@ impl NamedCluster {
         run_locked(lock, launch).await.map(StateDir::unlock)
     }
 
-    /// Stops a node's pods, and kills it before its machine starts again. Does nothing without a grace period.
-    async fn shut_down(&self, node: &NamedNode) -> Result<(), Failure> {
-        let max_grace_period = self.max_grace_period;
-        let Some(init) = node.init() else { return Ok(()) };
-        if max_grace_period.is_zero() {
+    /// Stops the pods of `nodes`, and kills the nodes. Does nothing without a grace period.
+    async fn shut_down(&self, nodes: &[NamedNode]) -> Result<(), Failure> {
+        if self.max_grace_period.is_zero() {
             return Ok(());
         }
 
+        // All machines run until the last pod has stopped, since it may need the API, DNS or a Service.
+        let _stopped = join_all(Vec::from_iter(nodes.iter().map(|node| self.ask_kubelet(node)))).await;
+        let killed = join_all(Vec::from_iter(nodes.iter().map(|node| self.stop_remaining_pods(node)))).await;
+        killed.into_iter().collect()
+    }
+
+    async fn ask_kubelet(&self, node: &NamedNode) -> Option<StoppedPods> {
+        let init = node.init()?;
+        let stopped = within(self.stop_timeout(), stop_socket::stop_pods(&init, self.max_grace_period)).await;
+        stopped
+            .inspect_err(|error| tracing::debug!(%error, node = node.name, "no kubelet stops the pods"))
+            .ok()
+    }
+
+    /// Stops the static pods and those that the kubelet has not, and kills the node before its machine starts again.
+    async fn stop_remaining_pods(&self, node: &NamedNode) -> Result<(), Failure> {
+        let Some(init) = node.init() else { return Ok(()) };
+
         // A node has to stop even if it is broken, or runs an earlier release that does not know the request.
-        let stopping = run_in(node, AdminRequest::StopPods { max_grace_period });
-        if let Err(error) = within(max_grace_period.saturating_add(STOP_MARGIN), stopping).await {
+        let stopping = run_in(node, AdminRequest::StopPods { max_grace_period: self.max_grace_period });
+        if let Err(error) = within(self.stop_timeout(), stopping).await {
             tracing::warn!(%error, "the pods of {} are killed without their grace period", node.name);
         }
         init.kill().await
+    }
+
+    fn stop_timeout(&self) -> Duration {
+        self.max_grace_period.saturating_mul(2).saturating_add(STOP_MARGIN)
     }
 
     pub(super) async fn kill_node(&self, node: &NamedNode) -> Result<(), Failure> {

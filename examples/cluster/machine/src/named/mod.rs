@@ -47,6 +47,7 @@ mod removal;
 mod settings;
 mod spec;
 mod status;
+mod stop_socket;
 mod supervisor;
 
 pub use cluster::NamedCluster;

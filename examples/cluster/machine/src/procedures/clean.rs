@@ -32,7 +32,7 @@ use crate::state::last_runtime::{self, LastRuntime};
 use crate::state::volume_dirs::{self, owner::other_owner};
 
 /// Stops and removes the pods of earlier runs, and reverts the changes to the host. The cluster's state is kept.
-/// Each pod gets SIGTERM and its grace period, up to [`MachineConfig::max_grace_period`].
+/// Each pod terminates as if it were deleted, within [`MachineConfig::max_grace_period`].
 /// Pods and network settings that belong to another data directory, such as the original of a copy, stay.
 ///
 /// # Errors
@@ -256,7 +256,7 @@ pub(super) async fn remove_pods(
     let (on_host_network, others): (Vec<_>, Vec<_>) =
         sandboxes.into_iter().partition(|sandbox| sandbox.ips.is_empty());
     for group in [others, on_host_network] {
-        terminate(&*runtime, &group, max_grace_period).await?;
+        terminate(&runtime, group.clone(), max_grace_period).await?;
         for sandbox in &group {
             remove_sandbox(&*runtime, sandbox).await?;
         }

@@ -34,11 +34,14 @@ pub(crate) async fn clean(data_dir: &Path, max_grace_period: Duration) -> Result
     }
 
     let holder = Holder::find_or_start(data_dir).await?;
-    let status = entry::command(&holder, Command::new(entry::program()?))
+    // The child must not outlive the lock if this future is dropped.
+    let status = tokio::process::Command::from(entry::command(&holder, Command::new(entry::program()?)))
+        .kill_on_drop(true)
         .arg(ARGUMENT)
         .arg(data_dir)
         .arg(max_grace_period.as_secs().to_string())
-        .status()?;
+        .status()
+        .await?;
     if !status.success() {
         return Err(format!("removing the pods has failed ({status})").into());
     }

@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
@@ -98,7 +99,7 @@ async fn terminate_without_machine(dir: &Path, max_grace_period: Duration) -> Re
     let _lock = wait_for_lock(dir).await?;
 
     let pod_cidr = MachineConfig::stored(dir)?.ranges.pods;
-    let runtime = reopen_embedded(dir, &[pod_cidr]).await?;
+    let runtime: Arc<dyn Runtime> = Arc::new(reopen_embedded(dir, &[pod_cidr]).await?);
     let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
-    terminate(&runtime, &sandboxes, max_grace_period).await
+    terminate(&runtime, sandboxes, max_grace_period).await
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
@@ -13,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{admin, registry_relay, root};
 use crate::named::layout::NODE_DATA_DIR;
 use crate::named::protocol::{Bootstrap, JoinCredentials, NodeLaunch, NodeState};
+use crate::named::stop_socket::StopSocket;
 use crate::named::{NodeRole, mounts};
 use crate::{JoinRequest, Machine};
 
@@ -37,7 +39,10 @@ async fn serve(shutdown: CancellationToken) -> Result<(), Failure> {
 async fn start() -> Result<Machine, Failure> {
     let launch = NodeLaunch::read()?;
     let node = launch.node(Path::new("/"))?;
-    let config = launch.cluster.spec.machine(&node)?;
+    let mut config = launch.cluster.spec.machine(&node)?;
+    config.backends = config
+        .backends
+        .node(|node| node.configure_agent(|kubelet| Ok(kubelet.with_shutdown_source(Arc::new(StopSocket)))));
     launch.cluster.spec.registry.as_deref().map(registry_relay::start).transpose()?;
 
     let machine = match &launch.bootstrap {

@@ -44,6 +44,7 @@ use tokio_util::sync::CancellationToken;
 use super::Flags;
 use super::service::ServiceCommand;
 
+const RETRY_HINT: &str = "run it again to complete it";
 const ROLLOUT_HINT: &str = "a rollout that has begun continues; see `cluster rollout`";
 
 /// Run a complete Kubernetes cluster in one process. Other machines can join it as nodes.
@@ -224,9 +225,9 @@ impl Command {
             }
 
             if self.force {
-                return kube_cluster_machine::force_clean(config).await;
+                return interruptible(&shutdown, RETRY_HINT, kube_cluster_machine::force_clean(config)).await;
             }
-            return kube_cluster_machine::clean(config).await;
+            return interruptible(&shutdown, RETRY_HINT, kube_cluster_machine::clean(config)).await;
         }
 
         let Some(subcommand) = self.subcommand else {
@@ -238,8 +239,6 @@ impl Command {
 
 impl ClusterSubcommand {
     async fn run(self, backends: CustomBackends, shutdown: CancellationToken) -> Result<(), Failure> {
-        const RETRY_HINT: &str = "run it again to complete it";
-
         match self {
             Self::Named(command) => command.run(backends, shutdown).await,
             Self::Join(flags) => flags.run(backends, shutdown).await,

@@ -30,7 +30,7 @@ pub(super) enum NamedCommand {
     Create(Box<create::CreateCommand>),
     /// List the named clusters, or the nodes of one and its addresses on this host.
     List(ListCommand),
-    /// Stop a named cluster, or one of its nodes, after giving its pods SIGTERM and their grace period. The data is kept.
+    /// Stop a named cluster, or one of its nodes, after terminating its pods gracefully. The data is kept.
     Stop(StopCommand),
     /// Start a named cluster, or one of its nodes, with the settings in its config.yaml. Restores a lost context.
     Start(StartCommand),
