@@ -4,7 +4,7 @@ use http::{Method, Request};
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge";
 
-/// Whether an Ingress rule with this path is meant for challenges. A broader rule gets no exemption, since its
+/// Whether a rule with this path is meant for challenges. A broader rule gets no exemption, since its
 /// backend is the protected application.
 pub(crate) fn is_challenge_rule(path: &str) -> bool {
     path.starts_with(CHALLENGE_PATH)

@@ -4,17 +4,23 @@ use std::sync::Arc;
 
 use super::gateway::{GatewayRoutingTables, RequestAttributes, RouteRule};
 use super::ownership::{AliasKind, NamespaceRouteSet};
-use super::routes::{IngressRuleBackend, Routes};
-use crate::annotations::access::IngressAccessRules;
+use super::routes::{IngressRuleBackend, Routes, RuleScope};
+use crate::annotations::access::{IngressAccessRules, ServedHost};
 use crate::protocol::listener_key::ListenerKey;
 use crate::protocol::request_target::RequestTarget;
 
 /// The Gateway rule or Ingress target that matches a request.
 pub(crate) enum RouteMatch {
-    Gateway(Arc<RouteRule>),
+    Gateway(GatewayMatch),
     Ingress(IngressMatch),
     /// A redirect to this host (`from-to-www-redirect`).
     Redirect(Arc<str>),
+}
+
+/// A route's rule, with the restrictions that Ingresses put on its host.
+pub(crate) struct GatewayMatch {
+    pub(crate) rule: Arc<RouteRule>,
+    pub(crate) guards: Vec<Arc<IngressAccessRules>>,
 }
 
 /// An Ingress rule, with all access rules that the request must pass.
@@ -23,6 +29,8 @@ pub(crate) struct IngressMatch {
     pub(crate) guards: Vec<Arc<IngressAccessRules>>,
     /// The rule's host, if the request names an alias of it.
     aliased_host: Option<Arc<str>>,
+    /// Whether the host has TLS. It is looked up only if there are access rules.
+    has_tls: bool,
 }
 
 impl RouteMatch {
@@ -35,7 +43,8 @@ impl RouteMatch {
         attributes: &RequestAttributes<'_>,
     ) -> Option<Self> {
         if let Some(gateway) = &listener_key.gateway {
-            return gateways.find(listener_key, &gateway.namespace, attributes).map(Self::Gateway);
+            let rule = gateways.find(listener_key, &gateway.namespace, attributes)?;
+            return Some(Self::Gateway(GatewayMatch { rule, guards: Vec::new() }));
         }
         let Some(alias) = ingresses.alias(attributes.host) else {
             return Self::find_shared(gateways, ingresses, listener_key, attributes);
@@ -60,10 +69,18 @@ impl RouteMatch {
         attributes: &RequestAttributes<'_>,
     ) -> Option<Self> {
         let RequestAttributes { host, path, .. } = *attributes;
-        let with_guards = |target| Self::Ingress(IngressMatch::new(target, ingresses.guards(host, path)));
+        let with_guards = |target| Self::Ingress(IngressMatch::new(ingresses, target, host, path));
         let matched = ingresses.candidates(host).find_map(|candidate| match candidate {
             NamespaceRouteSet::Gateways(namespace) => {
-                gateways.find(listener_key, namespace, attributes).map(Self::Gateway)
+                let rule = gateways.find(listener_key, namespace, attributes)?;
+                let mut guards = Vec::new();
+                if ingresses.has_restrictions(host)
+                    && let Some(hostname) = gateways.hostname_of(listener_key, namespace, host, &rule)
+                {
+                    let scope = RuleScope::of_route(hostname, &rule.namespace, namespace);
+                    guards.extend(ingresses.restrictions(host, scope).into_iter().map(|it| it.guard.clone()));
+                }
+                Some(Self::Gateway(GatewayMatch { rule, guards }))
             }
             NamespaceRouteSet::Ingresses(namespaces) => {
                 let app_root = ingresses.app_root(namespaces, host, path);
@@ -75,11 +92,14 @@ impl RouteMatch {
 }
 
 impl IngressMatch {
-    /// Adds the target's own access rules to `guards`, if it is a fallback whose host the request does not name.
-    fn new(target: &IngressRuleBackend, mut guards: Vec<Arc<IngressAccessRules>>) -> Self {
+    fn new(ingresses: &Routes, target: &IngressRuleBackend, host: &str, path: &str) -> Self {
+        let mut guards = ingresses.guards(host, path);
+        // The target's own access rules are missing if it is a fallback, whose host the request does not name.
         let missing = target.guard.as_ref().filter(|own| !guards.iter().any(|guard| Arc::ptr_eq(guard, own)));
         guards.extend(missing.cloned());
-        Self { target: target.clone(), guards, aliased_host: None }
+
+        let has_tls = !guards.is_empty() && ingresses.has_tls(host);
+        Self { target: target.clone(), guards, aliased_host: None, has_tls }
     }
 
     /// Whether the request can go straight to the rule's backend.
@@ -88,7 +108,8 @@ impl IngressMatch {
     }
 
     /// Returns the host that the access rules were written for.
-    pub(crate) fn host<'m>(&'m self, requested: &'m RequestTarget) -> &'m str {
-        self.aliased_host.as_deref().unwrap_or(requested.authority.host())
+    pub(crate) fn host<'m>(&'m self, requested: &'m RequestTarget) -> ServedHost<'m> {
+        let name = self.aliased_host.as_deref().unwrap_or(requested.authority.host());
+        ServedHost { name, has_tls: self.has_tls }
     }
 }

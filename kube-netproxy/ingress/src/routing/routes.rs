@@ -26,6 +26,7 @@ use crate::protocol::path::path_interpretations;
 use crate::resources::ingress_class::served_ingresses;
 use crate::resources::service::ServiceWithSlices;
 pub(crate) use build::RouteCaches;
+pub(crate) use host_restrictions::RuleScope;
 
 /// The routes of all Ingresses that this proxy serves.
 ///
@@ -42,8 +43,8 @@ pub struct Routes {
     owners: Arc<HostOwners>,
     has_guards: bool,
     has_client_auth: bool,
-    /// The default backend of the oldest Ingress that also has rules.
-    fallback: Option<IngressRuleBackend>,
+    /// The default backends of the unrestricted Ingresses that also have rules, oldest first.
+    fallbacks: Vec<IngressRuleBackend>,
     /// A backend without endpoints, returned for paths with access restrictions.
     empty_backend: Arc<Backend>,
 }
@@ -152,12 +153,23 @@ impl Routes {
 
     /// Returns the backend for a request that nothing else matches, unless some object names its host.
     pub(crate) fn fallback(&self, host: &str) -> Option<&IngressRuleBackend> {
-        self.fallback.as_ref().filter(|_| !self.owners.is_named(host))
+        self.fallbacks.first().filter(|_| !self.owners.is_named(host))
     }
 
     /// Sets which namespace owns each host name, as resolved across all Ingresses and Gateways.
-    pub(crate) fn with_owners(self, owners: Arc<HostOwners>) -> Self {
-        Self { owners, ..self }
+    pub(crate) fn with_owners(mut self, owners: Arc<HostOwners>) -> Self {
+        self.owners = owners;
+
+        // A request for an unknown host would reach such a backend without the checks of its own hosts.
+        let restricted =
+            self.fallbacks.iter().take_while(|default| self.is_default_restricted(default)).count();
+        self.fallbacks.drain(..restricted);
+        self
+    }
+
+    /// Whether a host is meant to be served over HTTPS.
+    pub(crate) fn has_tls(&self, host: &str) -> bool {
+        self.owners.has_tls(host)
     }
 
     /// Returns the sets of Ingress or Gateway rules that may handle requests for a host, in the order in
@@ -229,8 +241,13 @@ impl Routes {
     }
 
     fn hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = &'r HostRoutes> {
-        let wildcard = host.find('.').and_then(|dot| host.get(dot..));
-        [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get(name?))
+        self.keyed_hosts(host).map(|(_, routes)| routes)
+    }
+
+    /// Returns the routes of a host, of its wildcard and of the rules without a host, each with its key.
+    fn keyed_hosts<'r>(&'r self, host: &str) -> impl Iterator<Item = (&'r String, &'r HostRoutes)> {
+        let wildcard = host.find('.').filter(|dot| *dot > 0).and_then(|dot| host.get(dot..));
+        [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get_key_value(name?))
     }
 
     /// Returns the rule whose `app-root` redirects a request for `/`. As in ingress-nginx, it applies whatever

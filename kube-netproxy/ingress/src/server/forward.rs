@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::annotations::access::{self, AccessDenied};
+use crate::annotations::access::{self, AccessDenied, IngressAccessRules, ServedHost};
 use crate::annotations::acme;
 use crate::annotations::client_auth::ClientIdentity;
 use crate::backends::backend::Backend;
@@ -26,7 +26,7 @@ use crate::forwarding::upstream_request::UpstreamRequest;
 use crate::protocol::headers::has_unknown_transfer_coding;
 use crate::protocol::request_target::{RequestAuthority, RequestTarget};
 use crate::routing::gateway::{GatewayForwarder, GatewayRoutingTables, RequestAttributes, next_sample};
-use crate::routing::route_match::{IngressMatch, RouteMatch};
+use crate::routing::route_match::{GatewayMatch, IngressMatch, RouteMatch};
 use crate::routing::routes::Routes;
 
 const DEFAULT_HTTPS_PORT: u16 = 443;
@@ -132,8 +132,8 @@ impl RequestForwarder {
     ) -> (ProxyResponse, Option<Arc<Backend>>) {
         match self.match_route(client_info, requested, &request) {
             // Boxed so that this large future does not inflate the future of plain Ingress requests.
-            Some(RouteMatch::Gateway(rule)) => {
-                Box::pin(self.gateway.handle(client_info, requested, &rule, request)).await
+            Some(RouteMatch::Gateway(matched)) => {
+                Box::pin(self.handle_route(client_info, requested, &matched, request)).await
             }
             Some(RouteMatch::Ingress(matched)) if matched.is_plain() => {
                 let backend = matched.target.backend;
@@ -159,6 +159,28 @@ impl RequestForwarder {
         }
     }
 
+    /// Handles a request for a Gateway route, which must pass the restrictions of its host.
+    async fn handle_route(
+        &self,
+        client_info: &Arc<ClientConnectionState>,
+        requested: &RequestTarget,
+        GatewayMatch { rule, guards }: &GatewayMatch,
+        mut request: Request<Incoming>,
+    ) -> (ProxyResponse, Option<Arc<Backend>>) {
+        let is_exempt =
+            guards.is_empty() || (rule.is_challenge_rule() && acme::is_challenge_request(&request));
+        if !is_exempt {
+            if guards.iter().any(|guard| guard.deny_all) {
+                let message = "this route is not served, see its events";
+                return (text_response(StatusCode::SERVICE_UNAVAILABLE, message), None);
+            }
+            if let Err(denial) = self.check_certificate(client_info, requested, guards, None, &mut request) {
+                return (*denial, None);
+            }
+        }
+        self.gateway.handle(client_info, requested, rule, request).await
+    }
+
     /// Handles a request for an annotated Ingress: checks all limits and access rules, then forwards the request as
     /// the annotations specify.
     async fn handle_annotated(
@@ -177,7 +199,8 @@ impl RequestForwarder {
         let served = async {
             // Limits come first, so that they also slow down the guessing of passwords.
             let permits = check_limits(client_info, matched)?;
-            self.check_certificate(client_info, requested, matched, &mut request)?;
+            let host = Some(matched.host(requested));
+            self.check_certificate(client_info, requested, &matched.guards, host, &mut request)?;
             added.extend(self.check_access(client_info, requested, matched, &mut request).await?);
             let upstream =
                 UpstreamRequest { permits, ..self.upstream_request(client_info, &requested.authority) };
@@ -196,11 +219,13 @@ impl RequestForwarder {
 
     /// Checks the client's certificate against the CA of each Ingress that covers the request, and describes it in
     /// the request's headers. Unlike in [`check_access`](Self::check_access), no request is exempt.
+    /// `ingress_host` is `None` for a route, which no annotation redirects to HTTPS.
     fn check_certificate(
         &self,
         client_info: &ClientConnectionState,
         requested: &RequestTarget,
-        matched: &IngressMatch,
+        guards: &[Arc<IngressAccessRules>],
+        ingress_host: Option<ServedHost<'_>>,
         request: &mut Request<Incoming>,
     ) -> Result<(), Box<ProxyResponse>> {
         let host = requested.authority.host();
@@ -208,7 +233,7 @@ impl RequestForwarder {
         let server_name = client_info.activity.server_name.get();
 
         let mut combined: Option<ClientIdentity> = None;
-        for guard in &matched.guards {
+        for guard in guards {
             let Some(auth) = &guard.client_auth else { continue };
             // The handshake for another name may not have asked for a certificate. 421 makes a browser reconnect.
             if auth.requests_certificate() && server_name.is_some_and(|name| name != host) {
@@ -217,7 +242,7 @@ impl RequestForwarder {
             }
 
             let needs_https = !client_info.origin.is_https
-                && matched.guards.iter().any(|guard| guard.is_https_only(matched.host(requested)));
+                && ingress_host.is_some_and(|host| guards.iter().any(|guard| guard.is_https_only(host)));
             let identity = auth.admit(certificate).map_err(|denial| match needs_https {
                 true => self.denial_response(AccessDenied::HttpsRequired, host, client_info, request.uri()),
                 false => auth.denial_response(denial),
@@ -269,7 +294,9 @@ impl RequestForwarder {
                     external.strip_reserved_headers(request.headers_mut())
                 }
                 Some(external) => cookies.extend(
-                    external.authenticate(client_info, requested, host, &target.backend, request).await?,
+                    external
+                        .authenticate(client_info, requested, host.name, &target.backend, request)
+                        .await?,
                 ),
                 None => {}
             }

@@ -1,4 +1,4 @@
-//! The access annotations that protect all paths of a host, whichever Ingress they are in.
+//! The access annotations that protect all paths of a host, whichever Ingress or route they are in.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::annotations::reader::nginx_annotation;
 const UNSUPPORTED: [&str; 4] =
     ["/server-snippet", "/server-snippets", "/ssl-passthrough", "/auth-tls-secret"];
 
-/// The restriction that an Ingress puts on the other Ingresses of its hosts.
+/// The restriction that an Ingress puts on the other Ingresses and the routes of its hosts.
 #[derive(Debug, Clone)]
 pub(crate) struct HostRestriction {
     /// The name of the annotated Ingress.

@@ -15,6 +15,6 @@ mod tests;
 mod users;
 
 pub(crate) use host::HostRestriction;
-pub(crate) use read::{BasicAuthUsersLookup, IngressReferenceLookups, TlsHosts, auth_secret, build_guard};
-pub(crate) use rules::{AccessDenied, AccessRequest, IngressAccessRules};
+pub(crate) use read::{BasicAuthUsersLookup, IngressReferenceLookups, auth_secret, build_guard};
+pub(crate) use rules::{AccessDenied, AccessRequest, IngressAccessRules, ServedHost};
 pub(crate) use users::{AuthSecretFormat, BasicAuthUsers};

@@ -1,6 +1,5 @@
 //! Builds an Ingress's access rules from its annotations, and collects the problems to report as Events.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use http::HeaderValue;
@@ -20,7 +19,7 @@ use crate::annotations::reader::{
 };
 use crate::backends::lookups::ServiceLookups;
 use crate::forwarding::client_limiter::ClientLimiter;
-use crate::protocol::host::{host_key, matching_host_keys};
+use crate::protocol::host::host_key;
 use crate::resources::events::WarningEvent;
 use crate::resources::ingress_class::ingress_class;
 
@@ -34,40 +33,10 @@ pub(crate) struct IngressReferenceLookups<'l> {
     pub(crate) client_ca: ClientCaLookup<'l>,
 }
 
-/// The hosts that Ingresses list in `spec.tls`, each with the namespace of its Ingress.
-pub(crate) struct TlsHosts(HashSet<(String, String)>);
-
-impl TlsHosts {
-    pub(crate) fn new(ingresses: &[Arc<Ingress>]) -> Self {
-        let mut hosts = HashSet::new();
-        for ingress in ingresses {
-            for host in tls_hosts(ingress) {
-                hosts.insert((ingress.namespace().unwrap_or_default(), host));
-            }
-        }
-        Self(hosts)
-    }
-
-    /// Returns the hosts of an Ingress's rules for which its namespace has TLS.
-    fn of_rules(&self, ingress: &Ingress) -> Vec<String> {
-        let namespace = ingress.namespace().unwrap_or_default();
-        let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten());
-        let hosts = rules.filter_map(|rule| rule.host.as_deref()).map(host_key);
-        hosts.filter(|host| self.covers(&namespace, host)).collect()
-    }
-
-    /// Whether a namespace lists a host, or the wildcard for its first label, which is all that a certificate covers.
-    fn covers(&self, namespace: &str, host: &str) -> bool {
-        let mut names = matching_host_keys(host).take(2);
-        names.any(|name| !name.is_empty() && self.0.contains(&(namespace.to_owned(), name.to_owned())))
-    }
-}
-
 /// Builds the access rules of an Ingress from its annotations. Returns `None` if access is unrestricted.
 pub(crate) fn build_guard(
     ingress: &Ingress,
     lookups: &IngressReferenceLookups<'_>,
-    all_tls_hosts: &TlsHosts,
     limiter: Option<Arc<ClientLimiter>>,
     patterns: &mut PathRegexCache,
     problems: &mut Vec<WarningEvent>,
@@ -99,12 +68,13 @@ pub(crate) fn build_guard(
     });
     guard.namespace = ingress.namespace().unwrap_or_default();
     guard.limiter = limiter;
+    guard.redirects_tls_hosts = guard.requires_auth() && !allows_http(ingress);
     if keys_of_kind(AnnotationCategory::Redirect).is_some() {
         guard.https_only = vec![String::new()];
-    } else if guard.requires_auth() && !allows_http(ingress) {
-        // Manifests often give the certificate to only one of a host's Ingresses.
-        guard.https_only = [tls_hosts(ingress), all_tls_hosts.of_rules(ingress)].concat();
-    } else if keys_of_kind(AnnotationCategory::RedirectWithTls).is_some() || redirects_by_default(ingress) {
+    } else if guard.redirects_tls_hosts
+        || keys_of_kind(AnnotationCategory::RedirectWithTls).is_some()
+        || redirects_by_default(ingress)
+    {
         guard.https_only = tls_hosts(ingress);
     }
     (!guard.is_open()).then(|| Arc::new(guard))

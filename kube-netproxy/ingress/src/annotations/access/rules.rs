@@ -23,6 +23,8 @@ pub(crate) struct IngressAccessRules {
     pub(crate) is_host_wide: bool,
     /// Hosts for which HTTP is redirected to HTTPS, in the routing table's key format.
     pub(super) https_only: Vec<String>,
+    /// Whether every host with TLS is redirected too. Manifests often give the certificate to only one of its objects.
+    pub(super) redirects_tls_hosts: bool,
     pub(super) allow: Option<Vec<IpNet>>,
     pub(super) deny: Vec<IpNet>,
     pub(super) basic: Option<BasicAuth>,
@@ -48,9 +50,17 @@ pub(super) struct BasicAuth {
 pub(crate) struct AccessRequest<'r> {
     /// The connection's peer address, or the address that a trusted proxy states.
     pub(crate) client: IpAddr,
-    pub(crate) host: &'r str,
+    pub(crate) host: ServedHost<'r>,
     pub(crate) is_encrypted: bool,
     pub(crate) authorization: Option<&'r HeaderValue>,
+}
+
+/// The host that a request's access rules were written for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ServedHost<'r> {
+    pub(crate) name: &'r str,
+    /// Whether any Ingress or Gateway has set up TLS for it.
+    pub(crate) has_tls: bool,
 }
 
 /// The reason why access control denies a request.
@@ -74,8 +84,9 @@ impl IngressAccessRules {
         self.deny_all || has_ranges || self.requires_auth() || self.client_auth.is_some()
     }
 
-    pub(crate) fn is_https_only(&self, host: &str) -> bool {
-        matching_host_keys(host).any(|name| self.https_only.iter().any(|listed| listed == name))
+    pub(crate) fn is_https_only(&self, host: ServedHost<'_>) -> bool {
+        let is_listed = |name| self.https_only.iter().any(|listed| listed == name);
+        (self.redirects_tls_hosts && host.has_tls) || matching_host_keys(host.name).any(is_listed)
     }
 
     pub(super) fn requires_auth(&self) -> bool {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::hash::PasswordHash;
 use super::users::{AuthSecretFormat, BasicAuthUsers};
-use super::{AccessDenied, AccessRequest};
+use super::{AccessDenied, AccessRequest, ServedHost};
 use crate::annotations::classify::{AnnotationCategory, classify_annotation};
 use crate::annotations::pattern::regex_literal_prefix;
 use crate::annotations::reader::NGINX_PREFIX;
@@ -63,9 +63,9 @@ async fn access_status(routes: &Routes, path: &str, client: &str, credentials: &
     let header = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(credentials))).unwrap();
     let client = client.parse().unwrap();
     let authorization = (!credentials.is_empty()).then_some(&header);
+    let host = ServedHost { name: "a.test", has_tls: routes.has_tls("a.test") };
     for guard in routes.guards("a.test", path) {
-        match guard.admit(AccessRequest { client, host: "a.test", is_encrypted: false, authorization }).await
-        {
+        match guard.admit(AccessRequest { client, host, is_encrypted: false, authorization }).await {
             Ok(()) => {}
             Err(AccessDenied::HttpsRequired) => return 308,
             Err(AccessDenied::Unauthorized(_)) => return 401,
@@ -138,7 +138,7 @@ async fn basic_auth_and_source_ranges_are_enforced() {
 }
 
 #[tokio::test]
-async fn basic_auth_redirects_to_https_if_its_namespace_has_tls_for_the_host() {
+async fn basic_auth_redirects_to_https_if_the_host_has_tls() {
     let with_tls = |ingress: Arc<Ingress>, namespace: &str, host: &str| {
         let mut ingress = Arc::unwrap_or_clone(ingress);
         ingress.metadata.namespace = Some(namespace.to_owned());
@@ -151,6 +151,8 @@ async fn basic_auth_redirects_to_https_if_its_namespace_has_tls_for_the_host() {
     };
     let basic = [("auth-type", "basic"), ("auth-secret", "users")];
     let protected = || ingress("/admin", &basic);
+    // Of two namespaces with the same age, the first in the alphabet owns the host.
+    let sharing = || ingress("/open", &[("cluster.local/share-hosts-with", "*")]);
     let over_http = ingress("/admin", &[basic[0], basic[1], ("ssl-redirect", "false")]);
 
     for (ingresses, expected) in [
@@ -159,6 +161,9 @@ async fn basic_auth_redirects_to_https_if_its_namespace_has_tls_for_the_host() {
         (vec![protected(), with_tls(ingress("/", &[]), "shop", "*.test")], 308),
         (vec![protected(), with_tls(ingress("/", &[]), "shop", "b.test")], 401),
         (vec![protected(), with_tls(ingress("/", &[]), "team", "a.test")], 401),
+        (vec![protected(), with_tls(sharing(), "bank", "a.test")], 308),
+        (vec![protected(), with_tls(ingress("/open", &[]), "bank", "a.test")], 308),
+        (vec![protected(), sharing(), with_tls(ingress("/", &[]), "team", "a.test")], 308),
         (vec![with_tls(over_http, "shop", "a.test")], 401),
         (vec![with_tls(ingress("/admin", &[]), "shop", "a.test")], 200),
     ] {

@@ -198,13 +198,14 @@ impl<'r> RouteReconciler<'r> {
         proxy.certificates.replace(CertificateSource::Shared(owners.clone()));
         let routes = routes.with_owners(owners.clone());
         routes.report_closed_hosts(ingresses, &mut problems);
+        let closed_routes = routes.closed_routes();
         *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes);
         let requested = requested.take();
         used.extend(requested.iter().filter(|key| certificate(key).is_some()).cloned());
         proxy.secrets.send_if_modified(|published| std::mem::replace(published, used) != *published);
         self.awaits_secrets =
             std::mem::replace(&mut self.tls_secret_keys, requested) != self.tls_secret_keys && by_name;
-        let problems = problems_by_object(ingresses, problems).chain(owners.conflicts());
+        let problems = problems_by_object(ingresses, problems).chain(owners.conflicts()).chain(closed_routes);
         (plan, problems.chain(destinations.take_refusals()).collect())
     }
 

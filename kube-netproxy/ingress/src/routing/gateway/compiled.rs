@@ -14,7 +14,7 @@ use super::route::GatewayRoute;
 use super::rule::RouteRule;
 use super::service::GatewayService;
 use super::status::Condition;
-use crate::annotations::classify::find_access_annotation;
+use crate::annotations::classify::{find_access_annotation, find_service_access_annotation};
 use crate::backends::backend::Backend;
 use crate::resources::gateway_api::{BackendRef, GatewayApiSpec, HttpMatch, UdpRouteSpec};
 use crate::resources::grants::{ReferenceSource, is_reference_permitted};
@@ -61,9 +61,9 @@ impl CompiledRoute {
             let action = Arc::new(action.unwrap_or_else(|_| RuleAction::fail_closed(route.is_grpc())));
             let everything = [HttpMatch::default()];
             let matches = if rule_spec.matches.is_empty() { &everything[..] } else { &rule_spec.matches };
-            let compiled = matches
-                .iter()
-                .map(|rule_match| RouteRule::new(rule_match, &action, input.pattern).map(Arc::new));
+            let compiled = matches.iter().map(|rule_match| {
+                RouteRule::new(route.namespace(), rule_match, &action, input.pattern).map(Arc::new)
+            });
             match compiled.collect::<Result<Vec<_>, _>>() {
                 Ok(compiled) => rules.extend(compiled),
                 Err(message) => _ = reason.get_or_insert(message),
@@ -112,6 +112,10 @@ fn resolve_backend(
     let Some(service) = service else {
         return Err(unresolved("BackendNotFound", format!("Service {key} not found")));
     };
+    if let Some(annotation) = find_service_access_annotation(&service.metadata) {
+        let message = format!("Service {key} has the unsupported access annotation {annotation}");
+        return Err(unresolved("UnsupportedAnnotation", message));
+    }
     let protocol = if route.kind == UdpRouteSpec::KIND { "UDP" } else { "TCP" };
     let port = ServiceBackendPort { number: reference.port, name: None };
     let service_backend = IngressServiceBackend { name: name.to_owned(), port: Some(port) };

@@ -10,12 +10,15 @@ use super::action::RuleAction;
 use super::filter::RuleError;
 use super::pattern::{CompileRegexFn, REGULAR_EXPRESSION, Regex};
 use super::route::GRPC_METHOD_MATCH;
+use crate::annotations::acme;
 use crate::protocol::path::form_decoded;
 use crate::resources::gateway_api::{HttpMatch, NameValueMatch};
 
 /// One match of a route rule, with the rule's action.
 #[derive(Debug, Clone)]
 pub(crate) struct RouteRule {
+    /// The namespace of the route. It is empty if the rule stands in for a listener.
+    pub(crate) namespace: String,
     path: PathMatch,
     method: Option<Method>,
     headers: Vec<(HeaderName, ValueMatch)>,
@@ -64,6 +67,7 @@ impl RouteRule {
     }
 
     pub(super) fn new(
+        namespace: &str,
         spec: &HttpMatch,
         action: &Arc<RuleAction>,
         compile: CompileRegexFn<'_>,
@@ -85,6 +89,7 @@ impl RouteRule {
             new
         });
         Ok(Self {
+            namespace: namespace.to_owned(),
             path: PathMatch::new(spec.path.as_ref(), compile)?,
             method: method.map_err(|_| "invalid HTTP method".to_owned())?,
             headers,
@@ -105,6 +110,7 @@ impl RouteRule {
 
     fn catch_all(action: RuleAction) -> Self {
         Self {
+            namespace: String::new(),
             path: PathMatch::Prefix(String::new()),
             method: None,
             headers: Vec::new(),
@@ -133,6 +139,12 @@ impl RouteRule {
             PathMatch::Prefix(prefix) => prefix,
             PathMatch::Exact(_) | PathMatch::Method(_) | PathMatch::Regex(_) => "",
         }
+    }
+
+    /// Whether the rule passes ACME challenges to its backend unchanged.
+    pub(crate) fn is_challenge_rule(&self) -> bool {
+        let (PathMatch::Exact(path) | PathMatch::Prefix(path)) = &self.path else { return false };
+        acme::is_challenge_rule(path) && self.action.path.is_none()
     }
 
     /// Returns the rule's precedence: exact paths, then regexes, then prefixes, longest first; then a method

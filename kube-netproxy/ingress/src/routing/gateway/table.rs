@@ -118,6 +118,22 @@ impl GatewayRoutingTables {
         rule
     }
 
+    /// Returns the route hostname by which a rule that was [found](Self::find) serves `host`, or `None` if it belongs
+    /// to no route.
+    pub(crate) fn hostname_of<'h>(
+        &self,
+        listener_key: &ListenerKey,
+        namespace: &str,
+        host: &'h str,
+        rule: &Arc<RouteRule>,
+    ) -> Option<&'h str> {
+        let table = self.0.get(listener_key)?.get(namespace)?;
+        let hosts = table.listeners.get(table.listener_for(host)?)?;
+        let has_rule =
+            |name: &&str| hosts.get(*name).into_iter().flatten().any(|(_, own)| Arc::ptr_eq(own, rule));
+        matching_host_keys(host).find(has_rule)
+    }
+
     /// Whether a dedicated socket has TLS, TCP or UDP listeners.
     pub(crate) fn has_stream_listeners(&self, listener_key: &ListenerKey) -> bool {
         self.dedicated_table(listener_key).is_some_and(|table| !table.streams.is_empty())

@@ -61,7 +61,11 @@ fn find_secret(key: &Key) -> ParsedSecret {
 fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     let ports =
         |http: u16| json!([{"name": "http", "port": http}, {"name": "dns", "port": 53, "protocol": "UDP"}]);
-    let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": ports(80)}});
+    let mut service =
+        json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": ports(80)}});
+    if name == "protected" {
+        service["metadata"]["annotations"] = json!({"konghq.com/plugins": "key-auth"});
+    }
     // The Service `loop` has the same endpoint as those of the Gateways.
     let ip = if name == "loop" || name.starts_with("gateway-") { "192.0.2.1" } else { "10.0.0.1" };
     let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": ports(8080), "endpoints": [{"addresses": [ip]}]});
@@ -338,6 +342,7 @@ fn unresolved_backend_ref_sets_condition_and_fails_requests() {
     for (reference, reason, answer) in [
         (json!({"name": "s", "port": 80}), "ResolvedRefs", "s"),
         (json!({"name": "missing", "port": 80}), "BackendNotFound", "nowhere"),
+        (json!({"name": "protected", "port": 80}), "UnsupportedAnnotation", "nowhere"),
         (json!({"name": "s", "kind": "Bucket"}), "InvalidKind", "nowhere"),
         (json!({"name": "s", "port": 80, "namespace": "other"}), "RefNotPermitted", "nowhere"),
         (json!({"name": "allowed", "port": 80, "namespace": "other"}), "ResolvedRefs", "other/allowed"),

@@ -28,7 +28,7 @@ pub(crate) struct HostClaimant {
     pub(super) api: HostClaimSource,
     /// The namespace on whose behalf the host names are claimed. For a route this is its Gateway's namespace,
     /// since the Gateway decides which routes may attach.
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
     pub(super) created: Option<Timestamp>,
     pub(super) shared_with: Vec<String>,
     /// The objects that get a `HostConflict` Event if another object owns the claimed host name.
@@ -72,6 +72,11 @@ impl HostClaimant {
         let mut joint = Self { created: self.created.max(created), ..self.clone() };
         joint.objects.push(route);
         joint
+    }
+
+    /// Returns the route that claims the hosts together with its Gateway, if any.
+    pub(crate) fn route(&self) -> Option<&ObjectReference> {
+        self.objects.get(1)
     }
 
     /// Returns a sort key that orders the objects that claim a host name oldest first, identically on every

@@ -32,6 +32,8 @@ pub(super) struct NamespaceHostClaim {
     shared_with: Vec<String>,
     /// Whether a rule, route or listener has the name, and not only `spec.tls`.
     pub(super) has_rules: bool,
+    /// Whether `spec.tls` has the name.
+    has_tls: bool,
 }
 
 /// The Ingress rules or the Gateway rules of certain namespaces, which are tried together when a request is routed.
@@ -80,11 +82,13 @@ impl HostOwners {
             Some(holder) => {
                 holder.shared_with.extend_from_slice(shared_with);
                 holder.has_rules |= has_rules;
+                holder.has_tls |= claim.is_tls_host;
             }
             None => holders.push(NamespaceHostClaim {
                 claim: claim.clone(),
                 shared_with: shared_with.clone(),
                 has_rules,
+                has_tls: claim.is_tls_host,
             }),
         }
     }
@@ -137,6 +141,28 @@ impl HostOwners {
                 || owner.claim.claimant.namespace == namespace
                 || includes_namespace(&owner.shared_with, namespace)
         })
+    }
+
+    /// Whether `namespace` owns a host and shares it with `guest`. Nobody owns a host that nothing names.
+    pub(crate) fn shares(&self, host: &str, namespace: &str, guest: &str) -> bool {
+        self.holders(host).next().is_some_and(|owner| {
+            !owner.claim.name.is_empty()
+                && owner.claim.claimant.namespace == namespace
+                && includes_namespace(&owner.shared_with, guest)
+        })
+    }
+
+    /// Whether a host has a certificate, or is in the `spec.tls` of a namespace that may give it one. Other
+    /// namespaces do not count, since they could force clients to a certificate that no browser accepts.
+    pub(crate) fn has_tls(&self, host: &str) -> bool {
+        let asks_for_tls = |holder: &NamespaceHostClaim| {
+            holder.has_tls && self.is_trusted(host, &holder.claim.claimant.namespace)
+        };
+        self.owned_certificate(host).is_some() || self.holders(host).any(asks_for_tls)
+    }
+
+    pub(crate) fn claims(&self) -> &[HostClaim] {
+        &self.claims
     }
 
     pub(super) fn owner_of(&self, name: &str) -> Option<&NamespaceHostClaim> {

@@ -1,4 +1,5 @@
 mod aliases;
+mod restrictions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::routing::gateway::{
     GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GatewayRoutingTables, RegexCache, Replicas,
     RequestAttributes, build_plan,
 };
-use crate::routing::route_match::{IngressMatch, RouteMatch};
+use crate::routing::route_match::{GatewayMatch, IngressMatch, RouteMatch};
 use crate::routing::routes::Routes;
 use crate::routing::secrets::CertificateCache;
 
@@ -133,7 +134,9 @@ impl HostOwnershipFixture {
             headers: &HeaderMap::new(),
         };
         let description = match RouteMatch::find(&self.tables, &self.routes, listener_key, &request) {
-            Some(RouteMatch::Gateway(rule)) => rule.backend().unwrap().name.clone(),
+            Some(RouteMatch::Gateway(GatewayMatch { rule, guards })) => {
+                format!("{}{}", rule.backend().unwrap().name, "!".repeat(guards.len()))
+            }
             Some(RouteMatch::Ingress(IngressMatch { target, guards, .. })) => {
                 format!("{}{}", target.backend.name, "!".repeat(guards.len()))
             }

@@ -9,7 +9,7 @@ use super::canaries::{Canaries, RuleKey};
 use super::resolve::ServiceResolver;
 use super::{HostRoutes, IngressRuleBackend, PathPrefixAccessRules, PathRoute, Routes};
 use crate::annotations::access::{
-    self, BasicAuthUsersLookup, HostRestriction, IngressAccessRules, IngressReferenceLookups, TlsHosts,
+    self, BasicAuthUsersLookup, HostRestriction, IngressAccessRules, IngressReferenceLookups,
 };
 use crate::annotations::acme;
 use crate::annotations::canary::is_canary;
@@ -59,16 +59,15 @@ impl Routes {
         let RouteCaches { patterns, limiters } = caches;
         let mut routes = Self::default();
         let mut canaries = Canaries::new(ingresses, patterns);
-        let tls_hosts = TlsHosts::new(ingresses);
         let mut all = vec![Vec::new(); ingresses.len()];
         for (ingress, problems) in ingresses.iter().zip(&mut all).filter(|(ingress, _)| !is_canary(ingress)) {
             let limiter = parse_limits(ingress, problems).map(|limits| limiters.get(ingress, limits));
-            let guard = access::build_guard(ingress, lookups, &tls_hosts, limiter, patterns, problems);
+            let guard = access::build_guard(ingress, lookups, limiter, patterns, problems);
             let options = NginxOptions::from_annotations(ingress, problems).map(Arc::new);
-            routes.has_guards |= guard.is_some();
             let client_auth = guard.as_ref().and_then(|guard| guard.client_auth.as_ref());
             routes.has_client_auth |= client_auth.is_some_and(ClientAuth::requests_certificate);
             let restriction = HostRestriction::from_annotations(ingress, lookups.client_ca, patterns);
+            routes.has_guards |= guard.is_some() || restriction.is_some();
             routes.has_client_auth |= restriction.as_ref().is_some_and(|it| it.guard.client_auth.is_some());
             let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default().into();
             IngressRouteBuilder {
@@ -124,10 +123,9 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
         let rules = spec.rules.as_deref().unwrap_or_default();
         if rules.is_empty() {
             routes.hosts.entry(String::new()).or_default().defaults.extend(default.clone());
-        } else if routes.fallback.is_none() && !self.guard.as_ref().is_some_and(|guard| guard.is_restricted())
-        {
+        } else if !self.guard.as_ref().is_some_and(|guard| guard.is_restricted()) {
             // Access rules are written for the Ingress's hosts: with any other, `auth-url` could name any server.
-            routes.fallback.clone_from(&default);
+            routes.fallbacks.extend(default.clone());
         }
         for rule in rules {
             let name = rule.host.as_deref().unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Applies the annotations that protect a whole host to the rules of its other Ingresses.
+//! Applies the annotations that protect a whole host to its other Ingresses and to its Gateway routes.
 
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 
@@ -12,31 +13,84 @@ use crate::protocol::host::host_key;
 use crate::resources::events::WarningEvent;
 use crate::routing::ownership::MergedIngressNamespaces;
 
+/// A rule of an Ingress or of a route, to which restrictions may apply.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RuleScope<'r> {
+    /// The rule's host, in the routing table's key format.
+    host: &'r str,
+    namespace: &'r str,
+    gateway_namespace: Option<&'r str>,
+    own_guard: Option<&'r IngressAccessRules>,
+}
+
+impl<'r> RuleScope<'r> {
+    pub(crate) fn of_route(host: &'r str, namespace: &'r str, gateway_namespace: &'r str) -> Self {
+        Self { host, namespace, gateway_namespace: Some(gateway_namespace), own_guard: None }
+    }
+
+    fn of_ingress(host: &'r str, rule: &'r IngressRuleBackend) -> Self {
+        Self { host, namespace: &rule.namespace, gateway_namespace: None, own_guard: rule.guard.as_deref() }
+    }
+}
+
 impl Routes {
-    /// Returns the host-wide access rules for the rule that matches a path.
+    /// Whether any Ingress restricts a host, or a wildcard that matches it.
+    pub(crate) fn has_restrictions(&self, name: &str) -> bool {
+        self.has_guards && self.hosts(name).any(|host| !host.restrictions.is_empty())
+    }
+
+    /// Selects the restrictions for a request to the host `name` that `rule` serves. Of the certificate checks, the
+    /// rule's own applies or else the first.
+    pub(crate) fn restrictions(&self, name: &str, rule: RuleScope<'_>) -> Vec<&HostRestriction> {
+        if rule.own_guard.is_some_and(|guard| guard.deny_all) {
+            return Vec::new();
+        }
+
+        // A wildcard's restrictions do not cover the rules of an exact host, which is a server of its own in nginx.
+        let hosts = self.keyed_hosts(name).filter(|(key, _)| key.len() >= rule.host.len());
+        let mut has_certificate_check = rule.own_guard.is_some_and(|guard| guard.client_auth.is_some());
+        let mut applicable = Vec::new();
+        for restriction in hosts.flat_map(|(_, host)| &host.restrictions) {
+            let is_redundant = restriction.is_certificate_check && has_certificate_check;
+            if !is_redundant && self.may_restrict(name, &restriction.guard.namespace, rule) {
+                has_certificate_check |= restriction.is_certificate_check;
+                applicable.push(restriction);
+            }
+        }
+        applicable
+    }
+
+    /// A namespace restricts only rules that it could also remove or shadow: its own, those attached to its Gateway,
+    /// and those of the guests of a host that it owns. So no tenant gains a way to close another's paths.
+    fn may_restrict(&self, name: &str, namespace: &str, rule: RuleScope<'_>) -> bool {
+        let controls = |other| namespace == other || self.owners.shares(name, namespace, other);
+        controls(rule.namespace) || rule.gateway_namespace.is_some_and(controls)
+    }
+
+    /// Returns the host-wide access rules for the Ingress rule that matches a path.
     pub(super) fn host_guards(
         &self,
         namespaces: MergedIngressNamespaces<'_>,
         name: &str,
         path: &str,
     ) -> Vec<&Arc<IngressAccessRules>> {
-        if self.hosts(name).all(|host| host.restrictions.is_empty()) {
+        if !self.has_restrictions(name) {
             return Vec::new();
         }
         let rule = self.app_root(namespaces, name, path).or_else(|| self.target(namespaces, name, path));
         let Some(rule) = rule else { return Vec::new() };
 
-        let mut restrictions = Vec::new();
-        for host in self.hosts(name) {
-            restrictions.extend(&host.restrictions);
-            // A wildcard's restrictions do not cover the rules of an exact host, which is a server of its own in nginx.
-            if host.has_rule(rule) {
-                break;
-            }
-        }
+        let host = self.keyed_hosts(name).find(|(_, host)| host.rules().any(|own| std::ptr::eq(own, rule)));
+        let scope = RuleScope::of_ingress(host.map_or("", |(key, _)| key), rule);
+        self.restrictions(name, scope).into_iter().map(|restriction| &restriction.guard).collect()
+    }
 
-        let applicable = applicable_to(restrictions, namespaces, rule);
-        applicable.into_iter().map(|restriction| &restriction.guard).collect()
+    /// Whether another Ingress restricts a default backend on one of its hosts.
+    pub(super) fn is_default_restricted(&self, default: &IngressRuleBackend) -> bool {
+        self.hosts.iter().any(|(key, host)| {
+            let is_default_here = host.defaults.iter().any(|own| Arc::ptr_eq(&own.backend, &default.backend));
+            is_default_here && !self.restrictions(key, RuleScope::of_ingress(key, default)).is_empty()
+        })
     }
 
     /// Adds a problem for each Ingress with a rule that another Ingress closes.
@@ -46,32 +100,38 @@ impl Routes {
                 continue;
             }
             for rule in ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten()) {
-                let name = rule.host.as_deref().unwrap_or_default();
-                let Some(cause) = self.closing_restriction(ingress, &host_key(name)) else { continue };
-                let message = format!(
-                    "not served: {} of Ingress {}/{} protects the whole host {name:?}, and cannot be enforced",
-                    cause.annotation, cause.guard.namespace, cause.ingress
-                );
-                problems.push(WarningEvent::new("HostClosed", message));
+                let key = host_key(rule.host.as_deref().unwrap_or_default());
+                let Some(host) = self.hosts.get(&key) else { continue };
+                if let Some(rule) = host.restricted_rule_of(ingress) {
+                    problems.extend(self.closed_host_event(RuleScope::of_ingress(&key, rule)));
+                }
             }
         }
     }
 
-    fn closing_restriction(&self, ingress: &Ingress, key: &str) -> Option<&HostRestriction> {
-        let host = self.hosts.get(key)?;
-        if !host.restrictions.iter().any(|restriction| restriction.guard.deny_all) {
-            return None;
+    /// Returns the routes that an Ingress closes on the shared address, with the reason.
+    pub(crate) fn closed_routes(&self) -> Vec<(ObjectReference, WarningEvent)> {
+        let mut closed = Vec::new();
+        for claim in self.owners.claims() {
+            let Some(route) = claim.claimant.route() else { continue };
+            let namespace = route.namespace.as_deref().unwrap_or_default();
+            let scope = RuleScope::of_route(&claim.name, namespace, &claim.claimant.namespace);
+            if let Some(event) = self.closed_host_event(scope) {
+                closed.push((route.clone(), event));
+            }
         }
+        closed
+    }
 
-        let namespace = ingress.namespace().unwrap_or_default();
-        let name = ingress.name_any();
-        let namespaces = self.ingress_groups(key).find(|group| group.contains(&namespace))?;
-        let rule = host.rules().find(|rule| {
-            *rule.namespace == *namespace && *rule.ingress == *name && !rule.is_challenge_rule
-        })?;
-
-        let applicable = applicable_to(host.restrictions.iter().collect(), namespaces, rule);
-        applicable.into_iter().find(|restriction| restriction.guard.deny_all)
+    fn closed_host_event(&self, rule: RuleScope<'_>) -> Option<WarningEvent> {
+        let cause = self.restrictions(rule.host, rule).into_iter().find(|it| it.guard.deny_all)?;
+        let wildcard = if rule.host.starts_with('.') { "*" } else { "" };
+        let message = format!(
+            "only ACME challenges are served: {} of Ingress {}/{} protects the whole host \"{wildcard}{}\", and cannot \
+             be enforced",
+            cause.annotation, cause.guard.namespace, cause.ingress, rule.host
+        );
+        Some(WarningEvent::new("HostClosed", message))
     }
 }
 
@@ -80,37 +140,15 @@ impl HostRoutes {
         self.paths.iter().map(|route| &route.target).chain(&self.defaults).chain(&self.app_roots)
     }
 
-    fn has_rule(&self, rule: &IngressRuleBackend) -> bool {
-        self.rules().any(|own| std::ptr::eq(own, rule))
-    }
-}
-
-/// Selects the restrictions for a rule: those of its own namespace, and those of an owner that shares the host with
-/// it. Of the certificate checks, the rule's own applies or else the first.
-fn applicable_to<'r>(
-    restrictions: Vec<&'r HostRestriction>,
-    namespaces: MergedIngressNamespaces<'_>,
-    rule: &IngressRuleBackend,
-) -> Vec<&'r HostRestriction> {
-    let own = rule.guard.as_deref();
-    if own.is_some_and(|guard| guard.deny_all) {
-        return Vec::new();
-    }
-    let owner = match namespaces {
-        MergedIngressNamespaces::One { namespace, .. } => Some(namespace),
-        MergedIngressNamespaces::All => None,
-    };
-
-    let mut has_certificate_check = own.is_some_and(|guard| guard.client_auth.is_some());
-    let mut applicable = Vec::new();
-    for restriction in restrictions {
-        let namespace = restriction.guard.namespace.as_str();
-        let is_foreign = namespace != &*rule.namespace && Some(namespace) != owner;
-        if is_foreign || (restriction.is_certificate_check && has_certificate_check) {
-            continue;
+    /// Returns a rule of an Ingress that this host's restrictions do not spare.
+    fn restricted_rule_of(&self, ingress: &Ingress) -> Option<&IngressRuleBackend> {
+        if self.restrictions.is_empty() {
+            return None;
         }
-        has_certificate_check |= restriction.is_certificate_check;
-        applicable.push(restriction);
+
+        let namespace = ingress.namespace().unwrap_or_default();
+        let name = ingress.name_any();
+        self.rules()
+            .find(|rule| *rule.namespace == *namespace && *rule.ingress == *name && !rule.is_challenge_rule)
     }
-    applicable
 }

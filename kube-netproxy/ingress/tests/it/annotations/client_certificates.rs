@@ -191,6 +191,32 @@ async fn client_certificate_protects_the_whole_host_except_acme_challenges() {
 }
 
 #[tokio::test]
+async fn host_restriction_protects_routes_except_acme_challenges() {
+    let ca = Credential::root("ca");
+    let token = "/.well-known/acme-challenge/token";
+    let backends = json!([{"name": "web", "port": 80}]);
+    let rules = json!([{"backendRefs": backends},
+        {"matches": [{"path": {"type": "Exact", "value": token}}], "backendRefs": backends}]);
+    let spec = json!({"parentRefs": [{"name": "g"}], "hostnames": ["a.test"], "rules": rules});
+    let endpoint = start_echo_server(false).await;
+
+    for (annotation, with_certificate, without) in
+        [(SECRET, "ssl-client-verify", " 400 "), (("server-snippet", "deny all;"), " 503 ", " 503 ")]
+    {
+        let ingresses = [(ingress("web", "/web", &[annotation]), endpoint)];
+        let secrets = vec![ca_secret("ca", &ca.pem(), ""), tls_secret("cert", "a.test", 1).0];
+        let routes = vec![crate::gateways::object("HTTPRoute", "r", spec.clone())];
+        let proxy = IngressesFixture::start_with_routes(&ingresses, secrets, routes).await;
+
+        assert_contains(&get(&proxy, &[&ca.client("ann")], "/").await, &[with_certificate]);
+        assert_contains(&get(&proxy, &[], "/").await, &[without]);
+        assert_contains(&proxy.exchange("GET /").await, &[without]);
+        assert_contains(&proxy.exchange(&format!("GET {token}")).await, &[" 200 "]);
+        assert_contains(&proxy.exchange(&format!("GET {token}?a")).await, &[without]);
+    }
+}
+
+#[tokio::test]
 async fn client_certificate_check_has_no_exemptions() {
     let ca = Credential::root("ca");
     let annotations =

@@ -1,6 +1,7 @@
 //! A proxy for several Ingresses, each with a Service of its own name.
 
 use super::*;
+use crate::gateways::object;
 
 pub(super) struct IngressesFixture {
     pub(super) cluster: FakeApiServer,
@@ -34,6 +35,26 @@ impl IngressesFixture {
 
     /// Starts a proxy that also watches Secrets, each by its name.
     pub(super) async fn start_with_secrets(ingresses: &[(Value, SocketAddr)], secrets: Vec<Value>) -> Self {
+        Self::start_with_routes(ingresses, secrets, Vec::new()).await
+    }
+
+    /// Also serves HTTPRoutes of the Gateway `g`, whose HTTPS listener needs the Secret `cert`.
+    pub(super) async fn start_with_routes(
+        ingresses: &[(Value, SocketAddr)],
+        secrets: Vec<Value>,
+        routes: Vec<Value>,
+    ) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let http = listener.local_addr().unwrap();
+        let tls_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let https = tls_listener.local_addr().unwrap();
+
+        let gateways = !routes.is_empty();
+        let class = object("GatewayClass", "ours", json!({"controllerName": Config::default().controller}));
+        let listeners = json!([{"name": "http", "port": http.port(), "protocol": "HTTP"},
+            {"name": "https", "port": https.port(), "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "cert"}]}}]);
+        let gateway = object("Gateway", "g", json!({"gatewayClassName": "ours", "listeners": listeners}));
+
         let name = |ingress: &Value| ingress["metadata"]["name"].as_str().unwrap().to_owned();
         let services = ingresses
             .iter()
@@ -43,11 +64,15 @@ impl IngressesFixture {
             ("/services", services.collect()),
             ("/endpointslices", ingresses.iter().map(|(it, endpoint)| slice(&name(it), *endpoint)).collect()),
             ("/secrets", secrets),
+            ("/gatewayclasses", vec![class]),
+            ("/gateways", vec![gateway]),
+            ("/httproutes", routes),
         ]);
 
         let trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
         let config = Config {
             classless: true,
+            gateways,
             trusted_proxies,
             secrets_by_name: true,
             fallback: Some(default_certificate()),
@@ -55,10 +80,6 @@ impl IngressesFixture {
         };
         let proxy = IngressProxy::new(cluster.client(), config).unwrap();
         let mut ready = proxy.ready();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let http = listener.local_addr().unwrap();
-        let tls_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let https = tls_listener.local_addr().unwrap();
         let shutdown = CancellationToken::new();
 
         tokio::spawn(proxy.run(Some(listener), Some(tls_listener), shutdown.clone()));
