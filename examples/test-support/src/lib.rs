@@ -22,13 +22,16 @@
 //! - [`Deadline`] ends a polling loop whose condition never holds.
 //! - [`reserve_port`] finds a port for a server in a child process.
 //! - [`retry_on_interrupt`] wraps a blocking read from a socket that has a timeout.
+//! - [`affected_objects`] runs the changelog's list of what an upgrade closes.
 
+mod changelog;
 mod deadline;
 mod interrupt;
 mod port;
 mod skip;
 mod sweep;
 
+pub use changelog::{affected_objects, annotation_words};
 pub use deadline::Deadline;
 pub use interrupt::retry_on_interrupt;
 pub use port::reserve_port;

@@ -39,6 +39,7 @@ pub(in crate::cloud) fn unenforced_restriction(service: &Service) -> Option<&str
 }
 
 fn is_restriction(key: &str, value: &str) -> bool {
+    let key = key.to_ascii_lowercase();
     if !CLOUD_KEYWORDS.iter().any(|keyword| key.contains(keyword)) {
         return false;
     }
@@ -55,4 +56,45 @@ fn is_restriction(key: &str, value: &str) -> bool {
 
     let is_private = matches!(value.as_str(), "internal" | "private" | "intranet");
     is_private && NETWORK_SUFFIXES.iter().any(|suffix| key.ends_with(suffix))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use serde_json::{Value, json};
+    use test_support::{affected_objects, annotation_words, require_programs};
+
+    use super::*;
+
+    #[test]
+    fn changelog_lists_each_load_balancer_restriction() {
+        if !require_programs(&["jq"]) {
+            return;
+        }
+        let words = annotation_words(include_str!("restrictions.rs"));
+        let source_ranges = "service.beta.kubernetes.io/load-balancer-source-ranges";
+        let mut keys = vec![source_ranges.to_owned()];
+        for word in &words {
+            keys.extend([format!("a.test/load-balancer-{word}"), format!("a.test/{word}-internal")]);
+        }
+
+        let mut services = Vec::new();
+        let mut expected = BTreeSet::new();
+        for (number, value) in words.into_iter().enumerate() {
+            let annotations = Value::from_iter(keys.iter().map(|key| (key, value)));
+            let metadata = json!({"namespace": "shop", "name": number, "annotations": annotations});
+            services.push(json!({"kind": "Service", "metadata": metadata, "spec": {"type": "LoadBalancer"}}));
+
+            for key in keys.iter().filter(|key| is_restriction(key, value)) {
+                expected.insert(format!("Service shop/{number}: closed by {key}"));
+            }
+            if !matches!(value, "" | "false" | "off") {
+                expected.insert(format!("Service shop/{number}: restricted by {source_ranges}"));
+            }
+        }
+
+        let listed = affected_objects(&json!({"items": services}).to_string());
+        assert_eq!(listed.symmetric_difference(&expected).next(), None);
+    }
 }

@@ -222,7 +222,9 @@ pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationCategory 
         | ("force-https", "true" | "enabled") => AnnotationCategory::Redirect,
         _ if is_https_only(name, &value) => AnnotationCategory::Redirect,
         // GKE's FrontendConfig is where its redirect to HTTPS is turned on.
-        ("v1beta1.frontendconfig", _) => AnnotationCategory::RedirectWithTls,
+        ("v1beta1.frontendconfig", _) if !client_auth::is_unset(&value) => {
+            AnnotationCategory::RedirectWithTls
+        }
         ("router.entrypoints", ports) if ports.split(',').any(|port| port.trim() == "web") => {
             AnnotationCategory::Irrelevant
         }
@@ -252,7 +254,7 @@ fn is_https_only(name: &str, value: &str) -> bool {
         "allow-http" => value == "false",
         "http-to-https" | "ssl-temporary-redirect" => value == "true",
         "insecure-termination" => matches!(value, "redirect" | "disallow"),
-        "redirect-entry-point" | "router.tls.certresolver" => !value.is_empty(),
+        "redirect-entry-point" | "router.tls.certresolver" => !client_auth::is_unset(value),
         "listen-ports" => value.contains("\"https\"") && !value.contains("\"http\""),
         "protocols" => value.split(',').all(|protocol| matches!(protocol.trim(), "https" | "grpcs")),
         _ => false,

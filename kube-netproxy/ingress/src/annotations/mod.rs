@@ -15,6 +15,8 @@
 pub(crate) mod access;
 pub(crate) mod acme;
 pub(crate) mod canary;
+#[cfg(test)]
+mod changelog_tests;
 pub(crate) mod classify;
 pub(crate) mod client_auth;
 pub(crate) mod limits;
