@@ -18,7 +18,7 @@ use crate::diagnosis::probe::Outcome;
 use crate::diagnosis::{LogQuery, Observed, Page, ProbeQuery, Query};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::ingress_client;
-use crate::target::{JSON, ResourceRef, text};
+use crate::target::{JSON, ResourceRef, fetch, text};
 
 /// The most API requests for one evaluation. Further objects stay unknown.
 const MAX_QUERIES: usize = 1024;
@@ -76,7 +76,9 @@ async fn read_objects(client: &Client, query: Query) -> Option<Page> {
     let all = resource(query.kind).named(&query.namespace, &query.name);
     let target = ResourceRef { labels: query.labels, fields: query.fields, ..all };
     let mut is_truncated = false;
-    let objects = if query.name.is_empty() {
+    let objects = if query.is_sample {
+        typed_items(fetch(client, target.request("", &[("limit", "1")]).ok()?).await.ok()?)
+    } else if query.name.is_empty() {
         let (list, next) = target.page(client, JSON, "").await.ok()?;
         is_truncated = !next.is_empty();
         typed_items(list)

@@ -11,9 +11,16 @@ use serde_json::Value;
 
 /// The text that replaces a secret.
 pub const REDACTED: &str = "<redacted>";
-/// The lengths of known secrets that are searched for. Shorter ones would match ordinary words, and longer ones are
-/// recognized by their form.
-const KNOWN_LENGTHS: std::ops::RangeInclusive<usize> = 6..=4096;
+/// The lengths of known secrets that are searched for. Shorter ones can be guessed in a moment and are all over a log,
+/// and longer ones are recognized by their form.
+const KNOWN_LENGTHS: std::ops::RangeInclusive<usize> = 3..=4096;
+/// A shorter secret, such as a PIN, counts only as a whole word, since it is part of many others.
+const MIN_SUBSTRING_LENGTH: usize = 6;
+/// Settings that are stored beside secrets, and without which a log makes no sense.
+const COMMON_VALUES: [&str; 12] =
+    ["true", "false", "yes", "off", "null", "none", "trace", "debug", "info", "warn", "error", "fatal"];
+/// A colour or an escaped character at the end of a text. It ends in a letter or digit, but is no part of a word.
+const TRAILING_ESCAPE: &str = r"(?:\x1b\[[0-9;]*m|\\[nrt]|%[0-9A-Fa-f]{2})\z";
 
 /// A name that suggests a credential, with its separator, followed by the value up to a quote or the end of the line.
 const ASSIGNMENT: &str = r#"((?i-u:(?:password|passwd|passphrase|secret|token|credentials?|authorization|auth|[_-]key|apikey|signature))\\?["']?[ \t]*[:=][ \t]*(?:\\?["'])?(?:(?i-u:bearer|basic) )?)([^"'\\\s{\[][^"'\\\n]*)"#;
@@ -34,6 +41,7 @@ const FORMS: [&str; 7] = [
 ];
 
 static ASSIGNMENT_REGEX: LazyLock<Regex> = LazyLock::new(|| compile(ASSIGNMENT));
+static TRAILING_ESCAPE_REGEX: LazyLock<Regex> = LazyLock::new(|| compile(TRAILING_ESCAPE));
 static FORM_REGEXES: LazyLock<[Regex; 7]> = LazyLock::new(|| FORMS.map(compile));
 
 /// Replaces known secrets, and text that has the form of a credential.
@@ -45,8 +53,17 @@ pub struct Redactor {
 impl Redactor {
     /// Remembers a secret.
     pub fn learn(&mut self, secret: &str) {
-        if KNOWN_LENGTHS.contains(&secret.trim().len()) {
-            self.known.insert(secret.trim().to_owned());
+        let secret = secret.trim();
+        let is_common = COMMON_VALUES.iter().any(|common| secret.eq_ignore_ascii_case(common));
+        if KNOWN_LENGTHS.contains(&secret.len()) && !is_common {
+            self.known.insert(secret.to_owned());
+        }
+    }
+
+    /// Remembers a part of a secret, unless it is short: a line such as `end`, or a word of a comment.
+    fn learn_part(&mut self, part: &str) {
+        if part.trim().len() >= MIN_SUBSTRING_LENGTH {
+            self.learn(part);
         }
     }
 
@@ -56,8 +73,10 @@ impl Redactor {
             let value = &found[2];
             self.learn(value);
             // The value may be followed by a comment, or by other entries of a flow mapping.
-            for word in value.split([' ', ',', '}', ']']) {
-                self.learn(word);
+            let mut words = value.split([' ', ',', '}', ']']);
+            self.learn(words.next().unwrap_or_default());
+            for word in words {
+                self.learn_part(word);
             }
         }
     }
@@ -78,7 +97,7 @@ impl Redactor {
             self.learn(&plain);
             self.learn_from(&plain);
             for line in plain.lines() {
-                self.learn(line);
+                self.learn_part(line);
             }
         }
     }
@@ -91,6 +110,8 @@ impl Redactor {
         let by_form = forms.filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end()));
         let known = self.known.iter().filter(|secret| text.contains(secret.as_str()));
         let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
+        let known =
+            known.filter(|(at, secret)| secret.len() >= MIN_SUBSTRING_LENGTH || is_word(text, *at, secret));
         let mut secrets = Vec::from_iter(by_form.chain(known.map(|(at, secret)| at..at + secret.len())));
         secrets.sort_by_key(|secret| secret.start);
 
@@ -114,6 +135,13 @@ impl fmt::Debug for Redactor {
 
 fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the patterns of this file are valid")
+}
+
+/// Whether the `part` of `text` at that offset has no letter or digit next to it.
+fn is_word(text: &str, at: usize, part: &str) -> bool {
+    let (before, after) = (&text[..at], &text[at + part.len()..]);
+    let is_joined = |c: char| c.is_ascii_alphanumeric();
+    !after.starts_with(is_joined) && (!before.ends_with(is_joined) || TRAILING_ESCAPE_REGEX.is_match(before))
 }
 
 /// Also searches within each value, because an unquoted value may run into the name of the next assignment.
@@ -185,6 +213,21 @@ mod tests {
 
         let redacted = redactor.redact(&format!("1 first line, 2 hunter22, 3 {encoded}"));
         assert_eq!(redacted, "1 <redacted>, 2 <redacted>, 3 <redacted>");
+    }
+
+    #[test]
+    fn short_secret_is_redacted_as_a_whole_word() {
+        let values = ["4821\n", "1", "no", "True", "error", "begin\nend\n", "password: abc # the old one"];
+        let mut redactor = Redactor::default();
+        redactor.learn_secret_data(&Value::from_iter(values.map(|value| (value, STANDARD.encode(value)))));
+
+        for line in ["4821", "pin=4821.", "pin_4821", "\x1b[1m4821\x1b[0m", r#""a\n4821""#, "pin%3D4821"] {
+            assert_eq!(redactor.redact(line), line.replace("4821", REDACTED));
+        }
+        assert_eq!(redactor.redact("sent abc"), "sent <redacted>");
+
+        let ordinary = "error 1: no True end of the old 48210 a4821f abcd";
+        assert_eq!(redactor.redact(ordinary), ordinary);
     }
 
     #[test]

@@ -64,13 +64,18 @@ pub(super) fn of_workload(workload: &Value, observed: &Observed) -> Option<Findi
     Some(cause.causing("autoscaling fails").with_severity(Severity::Warning).about(Link::to(autoscaler)))
 }
 
-/// Reads the pods instead of their template, because admission adds requests and containers.
-fn missing_request(autoscaler: &Value, observed: &Observed) -> Option<Finding> {
+/// Returns the workload that an autoscaler scales, if it is of a built-in kind and can be read.
+pub(super) fn target<'o>(autoscaler: &Value, observed: &'o Observed) -> Option<&'o Value> {
     let target = &autoscaler["spec"]["scaleTargetRef"];
     let kind = [DEPLOYMENT, STATEFUL_SET, REPLICA_SET]
         .into_iter()
         .find(|it| (it.group, it.name) == group_kind(target))?;
-    let workload = observed.get(kind, namespace(autoscaler), text(&target["name"])).found()?;
+    observed.get(kind, namespace(autoscaler), text(&target["name"])).found()
+}
+
+/// Reads the pods instead of their template, because admission adds requests and containers.
+fn missing_request(autoscaler: &Value, observed: &Observed) -> Option<Finding> {
+    let workload = target(autoscaler, observed)?;
     let pod = observed.pods_of(workload)?.iter().find(|pod| is_active(pod))?;
 
     let metrics = items(&autoscaler["spec"]["metrics"]).iter();

@@ -17,6 +17,11 @@ pub(super) fn trace(object: &Value, options: &TraceOptions, observed: &Observed)
             let finding = Finding::error("the route has no parent, so nothing serves it");
             return route.check("Gateway", finding.remedy("Name a Gateway in parentRefs."));
         }
+        // Only an Event shows that an Ingress closes the host, since the Gateway's own address still serves it.
+        if let Some(event) = observed.last_event(object, &["HostClosed"]) {
+            let finding = Finding::warning("the ingress controller has reported a problem");
+            route.check("Host", finding.detail(explanation(event)))?;
+        }
         parents.iter().try_for_each(|parent| {
             route.check("Gateway", gateway(object, parent, observed))?;
             certificates(object, parent, observed).into_iter().try_for_each(|it| route.check("TLS", it))

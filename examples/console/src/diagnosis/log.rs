@@ -6,9 +6,13 @@ use super::finding::LogRef;
 use super::kind::{POD, SECRET};
 use super::object::namespace;
 use super::{Container, Finding, Link, Lookup, Observed, Severity, references};
+use crate::target::text;
 
 /// It has none of the words below, so that it is not taken for a failure.
 const WITHHELD: &str = "<withheld, since a Secret of the pod is unreadable>";
+/// The reasons of a pod's Events that may quote a probe, a hook, or a command with its variables expanded.
+const OUTPUT_REASONS: [&str; 5] =
+    ["Unhealthy", "ProbeWarning", "FailedPostStartHook", "FailedPreStopHook", "Failed"];
 const MAX_LINES: usize = 8;
 const MAX_LINE_CHARS: usize = 240;
 /// A failure that more lines than these have followed is taken to be over.
@@ -75,10 +79,27 @@ pub(super) fn redacted(pod: &Value, output: &str, observed: &Observed) -> String
     // Asking for a Secret makes its values known. There is no early exit, so that all are read in one round.
     let mut is_known = true;
     for secret in used.iter().filter(|it| it.kind == SECRET) {
-        is_known &= !matches!(observed.get(SECRET, namespace(pod), &secret.name), Lookup::Unknown);
+        is_known &= match observed.get(SECRET, namespace(pod), &secret.name) {
+            Lookup::Found(_) => true,
+            // A pod keeps the values of a Secret that is deleted after it has started.
+            Lookup::Missing => secret.optional,
+            Lookup::Unknown => false,
+        };
     }
 
     if is_known { observed.redactor.redact(output) } else { WITHHELD.to_owned() }
+}
+
+/// Returns the message of an object's Event, which is redacted like a log if it may quote a container.
+pub(crate) fn event_message(object: &Value, event: &Value, observed: &Observed) -> String {
+    let message = text(&event["message"]);
+
+    // A pod without a container has no output, and its Events name what is missing.
+    let has_container = Container::all(object).iter().any(|it| it.status["containerID"].is_string());
+    if has_container && OUTPUT_REASONS.contains(&text(&event["reason"])) {
+        return redacted(object, message, observed);
+    }
+    message.to_owned()
 }
 
 /// Returns the last lines of a container's current log.

@@ -41,6 +41,7 @@ pub(crate) mod secret;
 mod selector;
 mod service;
 mod shadowing;
+mod simulation;
 mod static_volume;
 mod template;
 mod tls;
@@ -56,7 +57,7 @@ use serde_json::Value;
 pub(crate) use container::{Container, describe_exit};
 pub use finding::Severity;
 pub(crate) use finding::{Finding, Link};
-pub(crate) use log::printable;
+pub(crate) use log::{event_message, printable};
 pub(crate) use observed::{LogQuery, Lookup, Observed, Page, ProbeQuery, Query};
 pub(crate) use trace::{Route, TraceOptions, first_broken_link};
 
@@ -100,12 +101,13 @@ pub(crate) fn diagnose_listed(object: &Value, observed: &Observed) -> Option<Fin
     })
 }
 
-/// Like [`diagnose`], but judges the given routes, and quotes the log that shows the fault.
+/// Like [`diagnose`], but judges the given routes, quotes the log that shows the fault, and says what is simulated.
 pub(crate) fn explain(object: &Value, routes: &[Route], observed: &Observed) -> Option<Finding> {
     let from_routes = first_broken_link(routes).filter(|_| !object::is_deleting(object));
     let finding = from_routes.or_else(|| diagnose(object, observed))?;
     let quoted = log::quote(finding, observed);
-    Some(dependency::service_link(&quoted, observed).unwrap_or(quoted))
+    let finding = dependency::service_link(&quoted, observed).unwrap_or(quoted);
+    Some(simulation::qualify(finding, object, observed))
 }
 
 /// Follows each route of a Service, Ingress or HTTPRoute to its pods. Other kinds have no routes.

@@ -23,12 +23,21 @@ pub(crate) struct Query {
     pub(crate) name: String,
     pub(crate) labels: String,
     pub(crate) fields: String,
+    /// Whether the first object of the list is enough.
+    pub(crate) is_sample: bool,
 }
 
 impl Query {
     fn all(kind: Kind, namespace: &str) -> Self {
         let empty = String::new;
-        Self { kind, namespace: namespace.into(), name: empty(), labels: empty(), fields: empty() }
+        Self {
+            kind,
+            namespace: namespace.into(),
+            name: empty(),
+            labels: empty(),
+            fields: empty(),
+            is_sample: false,
+        }
     }
 }
 
@@ -180,6 +189,10 @@ impl Observed {
 
     pub(crate) fn list(&self, kind: Kind, namespace: &str) -> Option<&[Value]> {
         self.answer(Query::all(kind, namespace))
+    }
+
+    pub(crate) fn first(&self, kind: Kind, namespace: &str) -> Option<&Value> {
+        self.answer(Query { is_sample: true, ..Query::all(kind, namespace) })?.first()
     }
 
     pub(crate) fn select(&self, kind: Kind, namespace: &str, labels: String) -> Option<&[Value]> {

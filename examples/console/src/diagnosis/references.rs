@@ -15,7 +15,7 @@ pub(crate) struct Reference<'a> {
     keys: Vec<&'a str>,
     /// Whether the keys are mapped to other paths.
     has_items: bool,
-    optional: bool,
+    pub(super) optional: bool,
     /// The part of the pod that refers to it, such as `volume "config"`.
     pub(super) user: String,
 }

@@ -7,7 +7,7 @@ use kube_api_values::quantity::parse_nanos;
 use serde_json::{Value, json};
 
 use crate::diagnosis::object::{last_seen, plain};
-use crate::diagnosis::{Container, Observed, TraceOptions, describe_exit, explain, trace};
+use crate::diagnosis::{Container, Observed, TraceOptions, describe_exit, event_message, explain, trace};
 use crate::target::{items, text};
 
 const MAX_EVENTS: usize = 20;
@@ -25,7 +25,7 @@ pub(crate) fn summarize(object: &Value, options: &TraceOptions, observed: &Obser
         "relations": relations::of(object, observed),
         "conditions": Vec::from_iter(items(&object["status"]["conditions"]).iter().map(condition)),
         "containers": Vec::from_iter(containers.iter().map(container)),
-        "events": Vec::from_iter(observed.events(object).into_iter().take(MAX_EVENTS).map(event)),
+        "events": Vec::from_iter(observed.events(object).into_iter().take(MAX_EVENTS).map(|it| event(object, it, observed))),
     })
 }
 
@@ -58,8 +58,8 @@ fn container(container: &Container<'_>) -> Value {
         "requests": resources["requests"], "limits": resources["limits"]})
 }
 
-fn event(event: &Value) -> Value {
+fn event(object: &Value, event: &Value, observed: &Observed) -> Value {
     let count = event["series"]["count"].as_u64().or(event["count"].as_u64()).unwrap_or(1);
-    json!({"type": text(&event["type"]), "reason": text(&event["reason"]), "message": text(&event["message"]),
+    json!({"type": text(&event["type"]), "reason": text(&event["reason"]), "message": event_message(object, event, observed),
         "count": count, "at": last_seen(event)})
 }

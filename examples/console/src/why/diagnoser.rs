@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::report::{Entry, Scope};
 use super::selection::Selection;
-use super::{DiagnosisError, Report, simulation};
+use super::{DiagnosisError, Report};
 use crate::diagnosis::request::Destination;
 use crate::diagnosis::{Finding, Link, Observed, TraceOptions, explain, ingress, trace};
 use crate::driver::evaluate;
@@ -140,6 +140,5 @@ impl std::fmt::Debug for Diagnoser {
 fn entry(object: &Value, options: &TraceOptions, observed: &Observed) -> Entry {
     let routes = trace(object, options, observed);
     let finding = explain(object, &routes, observed).unwrap_or_else(|| Finding::info("it reports no health"));
-    let finding = simulation::qualify(finding, object, observed);
     Entry { object: Link::to(object), finding, routes }
 }

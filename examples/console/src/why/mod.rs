@@ -19,7 +19,6 @@ mod diagnoser;
 mod error;
 mod report;
 mod selection;
-mod simulation;
 
 pub use diagnoser::Diagnoser;
 pub use error::DiagnosisError;

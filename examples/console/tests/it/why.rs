@@ -47,16 +47,45 @@ async fn why_serves_user_with_few_permissions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn why_names_simulated_nodes_and_pods() {
-    let (cluster, _) = cluster(MANIFESTS).await;
+async fn why_and_console_name_what_is_simulated() {
+    let more = "---
+{apiVersion: batch/v1, kind: CronJob, metadata: {name: backup}, spec: {schedule: '* * * * *',
+  jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: backup}]}}}}}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web},
+  spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}}
+---
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web},
+  spec: {maxUnavailable: 1, selector: {matchLabels: {app: web}}}}
+---
+{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web},
+  spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
+  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+    let (cluster, console) = cluster(&format!("{MANIFESTS}\n{more}")).await;
     cluster.wait_ready::<Deployment>("web").await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(90)).await;
     let diagnoser = Diagnoser::new(cluster.client(), "default");
 
-    for target in ["nodes", "pods", "deploy/web", "service/web"] {
-        let report = diagnoser.diagnose(&[target]).await.unwrap();
-        assert!(report.to_string().contains(" simulated, so "), "{report}");
-        assert!(report.severity() >= Severity::Info, "{report}");
+    for (targets, clause) in [
+        (&["nodes"][..], "it is simulated"),
+        (&["pods"], "its containers are simulated"),
+        (&["deploy/web", "service/web", "ingress/web", "pdb/web", "hpa/web"], "pod \"web-"),
+        (&["jobs", "cronjob/backup"], "pod \"backup-"),
+        (&["pvc/data"], "all nodes are simulated"),
+    ] {
+        for target in targets {
+            let report = diagnoser.diagnose(&[target]).await.unwrap();
+            let printed = report.to_string();
+            assert!(printed.contains(clause) && printed.contains(" simulated, so "), "{printed}");
+            assert_eq!(report.count(Severity::Info), report.count(Severity::Ok), "{printed}");
+        }
     }
+
+    let target = json!({"group": "apps", "version": "v1", "resource": "deployments", "namespace": "default", "name": "web"});
+    let summary = call(&console, "summary", json!({"target": target})).await;
+    assert!(summary["finding"].to_string().contains(" simulated, so "), "{summary}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,59 +5,68 @@ use super::*;
 
 const VALUE: &str = "correct horse";
 
-fn db_secret() -> Value {
-    json!({"kind": "Secret", "metadata": {"name": "db"}, "data": {"key": STANDARD.encode(VALUE)}})
-}
-
-/// Returns the JSON of the finding for a pod that ends for `reason`, and writes the value of its Secret everywhere.
-fn explain_crash(reason: &str, secret: Option<&Value>) -> String {
-    let exit = json!({"exitCode": 1, "reason": reason, "message": format!("exit {VALUE}")});
+/// Returns the summary of a pod that ends for `reason`, and writes `value` everywhere. `secrets` is the answer to the
+/// query for its Secret.
+fn summarize_crash(reason: &str, value: &str, secrets: Option<Vec<Value>>) -> String {
+    let exit = json!({"exitCode": 1, "reason": reason, "message": format!("exit {value}")});
+    let status = json!({"name": "app", "containerID": "cri://1", "state": {"terminated": exit}});
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "shop"},
         "spec": {"containers": [{"name": "app", "envFrom": [{"secretRef": {"name": "db"}}]}]},
-        "status": {"phase": "Failed", "containerStatuses": [{"name": "app", "state": {"terminated": exit}}]},
+        "status": {"phase": "Failed", "containerStatuses": [status]},
     });
+    let event = json!({"reason": "Unhealthy", "message": format!("Readiness probe failed: {value}")});
     // The second line is truncated in the middle of the value.
-    let log = format!("cannot use {VALUE}\n{}{VALUE}\n", "- ".repeat(116));
+    let log = format!("cannot use {value}\n{}{value}\n", "- ".repeat(116));
 
     let mut observed = Observed::at(k8s_openapi::jiff::Timestamp::UNIX_EPOCH);
     loop {
-        let finding = explain(&pod, &[], &observed);
+        let summary = crate::summary::summarize(&pod, &TraceOptions::default(), &observed);
         let queries = observed.objects.take_unanswered();
         let logs = observed.logs.take_unanswered();
         if queries.is_empty() && logs.is_empty() {
-            return json!(finding).to_string();
+            return summary.to_string();
         }
 
         for query in queries {
-            let object = match query.kind.name {
-                "Pod" => Some(&pod),
-                "Secret" => secret,
+            let objects = match query.kind.name {
+                "Pod" => Some(vec![pod.clone()]),
+                "Event" => Some(vec![event.clone()]),
+                "Secret" => secrets.clone(),
                 _ => None,
             };
-            let page = object.map(|it| Page { objects: vec![it.clone()], is_truncated: false });
-            observed.add_objects(vec![(query, page)]);
+            observed.add_objects(vec![(query, objects.map(|objects| Page { objects, is_truncated: false }))]);
         }
         observed.logs.extend(logs.into_iter().map(|it| (it, Some(log.clone()))));
     }
 }
 
-#[test]
-fn secret_is_redacted_in_log_and_termination_message() {
-    let finding = explain_crash("Error", Some(&db_secret()));
+fn db_secret(value: &str) -> Vec<Value> {
+    vec![json!({"kind": "Secret", "metadata": {"name": "db"}, "data": {"key": STANDARD.encode(value)}})]
+}
 
-    assert!(!finding.contains("correct"), "{finding}");
-    assert!(finding.contains("cannot use <redacted>") && finding.contains("exit <redacted>"), "{finding}");
+#[test]
+fn secret_is_redacted_in_log_termination_message_and_event() {
+    for (value, start) in [(VALUE, "correct"), ("4821", "4821")] {
+        let summary = summarize_crash("Error", value, Some(db_secret(value)));
+
+        assert!(!summary.contains(start), "{summary}");
+        for part in ["cannot use <redacted>", "exit <redacted>", "probe failed: <redacted>"] {
+            assert!(summary.contains(part), "{part:?} is not in {summary}");
+        }
+    }
 }
 
 #[test]
 fn secret_is_redacted_in_start_error() {
-    let finding = explain_crash("StartError", Some(&db_secret()));
-    assert!(!finding.contains("correct") && finding.contains("cannot start: exit <redacted>"), "{finding}");
+    let summary = summarize_crash("StartError", VALUE, Some(db_secret(VALUE)));
+    assert!(!summary.contains("correct") && summary.contains("cannot start: exit <redacted>"), "{summary}");
 }
 
 #[test]
-fn log_is_withheld_if_secret_cannot_be_read_for_redaction() {
-    let finding = explain_crash("Error", None);
-    assert!(!finding.contains("correct") && finding.contains("<withheld"), "{finding}");
+fn log_is_withheld_if_secret_is_unreadable_or_deleted() {
+    for secrets in [None, Some(Vec::new())] {
+        let summary = summarize_crash("Error", VALUE, secrets);
+        assert!(!summary.contains(VALUE) && summary.contains("<withheld"), "{summary}");
+    }
 }
