@@ -20,16 +20,11 @@ use tokio::time::sleep;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Leaves out the components that these tests do not need.
-fn small(explorer: Explorer) -> Explorer {
+fn minimal(explorer: Explorer) -> Explorer {
     let cluster = |builder: kube_cluster::testing::TestBuilder| {
         builder.nodes(0).with(|cluster| cluster.without_controllers().without_scheduler())
     };
     explorer.cluster(cluster).settle_time(20 * SECOND)
-}
-
-/// Also leaves out the checks that most of these tests do not need.
-fn minimal(explorer: Explorer) -> Explorer {
-    small(explorer).quick()
 }
 
 async fn no_steps(_: &TestCluster) -> Result<(), Failure> {
@@ -70,11 +65,12 @@ fn crash_silences_spawned_tasks() {
 #[test]
 fn report_has_cause_timeline_and_working_replay_line() {
     let operator = async |client: Client| drop(create(&client, "token-").await);
-    let explorer = minimal(explore(operator, no_steps));
+    let kinds = [PerturbationKind::Crash, PerturbationKind::LostResponse];
+    let explorer = minimal(explore(operator, no_steps)).perturbations(kinds);
     let report = findings(&explorer);
     let text = report.to_string();
     for part in [
-        "explore: 1 finding in 2 of 2 perturbed runs (1 crash, 1 lost)",
+        "explore: 1 finding in 3 of 3 perturbed runs (2 crash, 1 lost)",
         "leaked object: secrets/token-*\n    secrets/token-*: 2 exist, but 1 after the clean run",
         "cause:  the operator crashes after write #1 (create secrets/token-",
         "replay: .replay(\"crash@1",
@@ -187,7 +183,7 @@ fn random_names_cause_no_finding() {
             let _retried = create(&client, &format!("token-{random}")).await;
         }
     };
-    assert_eq!(minimal(explore(operator, no_steps)).run().unwrap().runs(), 2);
+    assert_eq!(minimal(explore(operator, no_steps)).run().unwrap().runs(), 7);
 }
 
 #[test]

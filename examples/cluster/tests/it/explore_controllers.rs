@@ -41,7 +41,6 @@ fn explore_controllers(
         ControllerManager::new(client, config).run(shutdown).await.unwrap();
     };
     Explorer::new(operator, scenario)
-        .quick()
         .cluster(move |builder| builder.controllers([&others[..], &POD_PREREQUISITES].concat()))
         .settle_time(Duration::from_secs(30))
 }
@@ -180,10 +179,4 @@ fn full_sweep_of_jobs() {
 #[ignore = "takes minutes"]
 fn full_sweep_of_volumes() {
     sweep(volumes());
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn strict_sweep_of_stateful_sets() {
-    sweep(stateful_sets().strict());
 }

@@ -24,17 +24,14 @@ pub(super) fn summary(explorer: &Explorer) -> Vec<String> {
 }
 
 #[test]
-fn recreation_is_found_only_when_strict() {
+fn recreation_is_found() {
     let operator = async |client: Client| {
         while create(&client, "token").await.is_err() {
             let secrets = Api::<Secret>::default_namespaced(client.clone());
             let _missing = secrets.delete("token", &Default::default()).await;
         }
     };
-    let explorer = minimal(explore(operator, no_steps));
-    assert_eq!(explorer.run().unwrap().runs(), 2);
-
-    let explorer = explorer.strict().perturbations([PerturbationKind::Crash]);
+    let explorer = minimal(explore(operator, no_steps)).perturbations([PerturbationKind::Crash]);
     assert_eq!(summary(&explorer), ["crash@1: different history: deletions of secrets/token"]);
 }
 
@@ -59,7 +56,7 @@ fn swallowed_errors_are_found() {
     for part in ["1 fail, 1 refuse, 1 conflict", "fail@get:configmaps:1", "the smallest of 3"] {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
-    assert!(report.junit("a<b").contains(r#"<testsuite name="a&lt;b" tests="3" failures="1""#));
+    assert!(report.junit("a<b").contains(r#"<testsuite name="a&lt;b" tests="4" failures="1""#));
 }
 
 #[derive(Default)]
@@ -80,7 +77,29 @@ fn run_context_is_fresh_survives_crashes_and_is_compared() {
         let _exists = create(&client, "token").await;
     };
     let explorer = Explorer::with_context(async || Ok(FakeCloud::default()), operator, async |_, _| Ok(()));
-    assert_eq!(summary(&minimal(explorer)), ["crash@1: different end state: context/run state.buckets"]);
+    let explorer = minimal(explorer).perturbations([PerturbationKind::Crash]);
+    assert_eq!(summary(&explorer), ["crash@1: different end state: context/run state.buckets"]);
+}
+
+#[test]
+fn quick_exploration_samples_every_kind_and_says_that_it_is_partial() {
+    let operator = async |client: Client| {
+        for name in ["a", "b", "c", "d", "e"] {
+            while create(&client, name).await.is_err_and(|error| !error.to_string().contains("AlreadyExists"))
+            {
+            }
+        }
+    };
+    let quick = minimal(explore(operator, no_steps)).quick();
+    let report = quick.run().unwrap();
+
+    assert_eq!(report.runs(), 16, "{report}");
+    for part in ["crash", "lost", "refuse", "outage", "the exploration is partial"] {
+        assert!(report.to_string().contains(part), "{part:?} is not in:\n{report}");
+    }
+
+    let report = quick.strict().run().unwrap();
+    assert!(report.runs() == report.planned() && !report.to_string().contains("partial"), "{report}");
 }
 
 #[test]
@@ -138,10 +157,10 @@ fn failing_in(runs: &'static [usize]) -> Explorer {
 }
 
 #[test]
-fn clock_is_slowed_only_if_every_paused_run_fails() {
+fn clock_is_slowed_if_clean_runs_pass_only_then() {
     // Runs 3 and 4 are the throttled ones.
-    assert!(failing_in(&[1, 2, 5, 6]).run().unwrap().to_string().contains("the clock was slowed"));
-    assert!(findings(&failing_in(&[1, 2])).to_string().contains("fail only sometimes"));
+    assert!(failing_in(&[1, 2]).run().unwrap().to_string().contains("the clock was slowed"));
+    assert_eq!(summary(&failing_in(&[1, 2, 3, 4])).len(), 1);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests the strict checks: comparisons between steps, harm that passes, and the added perturbations.
+//! Tests comparisons between steps, harm that passes, and the perturbations that last.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{WatchEvent, WatchParams};
@@ -17,13 +17,13 @@ async fn create_and_tear_down(cluster: &TestCluster, name: &str) -> Result<(), F
 }
 
 #[test]
-fn strict_finds_a_leak_that_a_final_deletion_hides() {
+fn explore_finds_a_leak_that_a_final_deletion_hides() {
     let operator = async |client: Client| {
         while create(&client, "token-").await.is_err() {}
         let _exists = create(&client, "done").await;
     };
     let scenario = async |cluster: &TestCluster| create_and_tear_down(cluster, "done").await;
-    let explorer = || small(explore(operator, scenario)).replay("lost@1");
+    let explorer = || minimal(explore(operator, scenario)).replay("lost@1");
 
     let report = explorer().without_pauses().run().unwrap();
     assert!(report.to_string().contains("only the end is compared"), "{report}");
@@ -49,11 +49,10 @@ fn default_exploration_finds_a_rollout_that_only_reorders_a_list() {
         deployments.patch("web", &PatchParams::apply("operator"), &patch).await.unwrap();
     };
 
-    let explorer = small(explore(operator, no_steps)).perturbations([PerturbationKind::Crash]);
-    assert_eq!(summary(&explorer), ["crash@1: different history: rollouts of deployments/web"]);
-
-    let report = explorer.quick().run().unwrap();
-    assert!(report.to_string().contains("the exploration is quick"), "{report}");
+    let explorer = minimal(explore(operator, no_steps)).perturbations([PerturbationKind::Crash]);
+    let expected = ["crash@1: different history: rollouts of deployments/web"];
+    assert_eq!(summary(&explorer), expected);
+    assert_eq!(summary(&explorer.quick()), expected);
 }
 
 /// Mirrors like [`mirror`], but resumes its watch from the last version that it saw, even after 410.
@@ -82,11 +81,11 @@ fn expired_version_stays_gone() {
     assert_eq!(summary(&deaf), [format!("{line}: different end state: secrets/mirror")]);
 
     let correct = explore(|client| mirror(client, watcher::Config::default()), scenario);
-    minimal(correct).strict().replay(line).run().unwrap();
+    minimal(correct).replay(line).run().unwrap();
 }
 
 #[test]
-fn strict_finds_a_watch_that_is_not_reopened() {
+fn explore_finds_a_watch_that_is_not_reopened() {
     let watches_once = async |client: Client| {
         let sources = Api::<ConfigMap>::default_namespaced(client.clone());
         let mut events = sources.watch(&WatchParams::default(), "0").await.unwrap().boxed();
@@ -95,13 +94,13 @@ fn strict_finds_a_watch_that_is_not_reopened() {
         }
     };
 
-    let explorer = minimal(explore(watches_once, no_steps)).manifests(source_manifest("1")).strict();
+    let explorer = minimal(explore(watches_once, no_steps)).manifests(source_manifest("1"));
     let explorer = explorer.perturbations([PerturbationKind::Disconnect]);
     assert_eq!(summary(&explorer), ["disconnect@configmaps:1: different end state: secrets/mirror"]);
 }
 
 #[test]
-fn strict_passes_a_correct_operator() {
+fn explore_passes_a_correct_operator() {
     let scenario = async |cluster: &TestCluster| -> Result<(), Failure> {
         for version in ["1", "2"] {
             cluster.apply(&source_manifest(version)).await?;
@@ -111,13 +110,13 @@ fn strict_passes_a_correct_operator() {
     };
 
     let explorer = explore(|client| mirror(client, watcher::Config::default()), scenario);
-    let report = minimal(explorer).strict().run().unwrap();
+    let report = minimal(explorer).run().unwrap();
     assert_eq!(report.runs(), report.planned(), "{report}");
     assert!(report.to_string().contains("5 crash") && report.to_string().contains("1 outage"), "{report}");
 }
 
 #[test]
-fn strict_lets_a_step_overlap_an_outage_of_the_watch() {
+fn explore_lets_a_step_overlap_an_outage_of_the_watch() {
     let operator = async |client: Client| {
         let sources = watcher(Api::<ConfigMap>::default_namespaced(client.clone()), Default::default());
         let mut sources = sources.applied_objects().boxed();
@@ -135,12 +134,12 @@ fn strict_lets_a_step_overlap_an_outage_of_the_watch() {
     };
 
     let line = "coalesce@configmaps:1+10s";
-    let explorer = minimal(explore(operator, scenario)).strict().replay(line);
+    let explorer = minimal(explore(operator, scenario)).replay(line);
     assert_eq!(summary(&explorer), [format!("{line}: different end state: secrets/saw-1")]);
 }
 
 #[test]
-fn strict_finds_a_change_missed_while_down_and_names_the_field() {
+fn explore_finds_a_change_missed_while_down_and_names_the_field() {
     // After a restart, this operator takes the existing Secret for up to date.
     let operator = async |client: Client| {
         let secrets = Api::<Secret>::default_namespaced(client.clone());
@@ -157,20 +156,20 @@ fn strict_finds_a_change_missed_while_down_and_names_the_field() {
     };
 
     let explorer = minimal(explore(operator, scenario)).cluster(|cluster| cluster.timeout(10 * SECOND));
-    let text = findings(&explorer.strict().replay("crash@during:2")).to_string();
+    let text = findings(&explorer.replay("crash@during:2")).to_string();
     assert!(text.contains(r#"secrets/mirror metadata.labels.version is "1", but "2""#), "{text}");
     assert!(!text.contains("max_speedup"), "{text}");
 }
 
 #[test]
-fn strict_outage_outlasts_a_few_retries() {
+fn explore_outage_outlasts_a_few_retries() {
     let operator = async |client: Client| {
         for _ in 0..3 {
             let _retried = create(&client, "token").await;
         }
     };
 
-    let explorer = minimal(explore(operator, no_steps)).strict();
+    let explorer = minimal(explore(operator, no_steps));
     assert_eq!(
         summary(&explorer.replay("outage@create:secrets:1")),
         ["outage@create:secrets:1: different end state: secrets/token"]
@@ -178,7 +177,7 @@ fn strict_outage_outlasts_a_few_retries() {
 }
 
 #[test]
-fn strict_edit_is_lost_only_if_a_conflict_is_overridden() {
+fn explore_edit_is_lost_only_if_a_conflict_is_overridden() {
     let explorer = |overrides: bool| {
         let operator = move |client: Client| async move {
             let maps = Api::<ConfigMap>::default_namespaced(client);
@@ -192,7 +191,7 @@ fn strict_edit_is_lost_only_if_a_conflict_is_overridden() {
             }
         };
         let explorer = minimal(explore(operator, no_steps)).manifests(source_manifest("1"));
-        explorer.strict().perturbations([PerturbationKind::Edit])
+        explorer.perturbations([PerturbationKind::Edit])
     };
 
     assert_eq!(explorer(false).run().unwrap().runs(), 1);
@@ -200,13 +199,13 @@ fn strict_edit_is_lost_only_if_a_conflict_is_overridden() {
 }
 
 #[test]
-fn strict_compares_only_the_end_if_the_scenario_cannot_pause() {
+fn explore_compares_only_the_end_if_the_scenario_cannot_pause() {
     let scenario = async |cluster: &TestCluster| -> Result<(), Failure> {
         tokio::time::timeout(10 * SECOND, create_and_tear_down(cluster, "token")).await?
     };
 
     let explorer = minimal(explore(async |client| drop(create(&client, "token").await), scenario));
-    let report = explorer.strict().replay("lost@1").run().unwrap();
+    let report = explorer.replay("lost@1").run().unwrap();
     assert!(report.to_string().contains("only the end is compared"), "{report}");
 }
 

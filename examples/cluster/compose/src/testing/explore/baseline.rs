@@ -1,7 +1,7 @@
 //! Compares the end state and the history of a run with those of the clean run.
 
 #[cfg(test)]
-mod strict_tests;
+mod harm_tests;
 #[cfg(test)]
 mod tests;
 
@@ -40,7 +40,6 @@ pub(super) struct Baseline<'a> {
     /// The resource and the constant name prefix of objects that the operator names at random.
     random_prefixes: BTreeSet<(String, String)>,
     random_values: Option<RandomValues>,
-    is_strict: bool,
     /// The [locations](Difference::location) that differ between clean runs.
     pub(super) unstable: BTreeSet<String>,
 }
@@ -48,21 +47,7 @@ pub(super) struct Baseline<'a> {
 impl<'a> Baseline<'a> {
     pub(super) fn new(state: &'a State, rules: &'a IgnoreRules, written: BTreeSet<String>) -> Self {
         let (random_keys, random_prefixes, unstable) = Default::default();
-        Self {
-            state,
-            rules,
-            written,
-            random_keys,
-            random_prefixes,
-            random_values: None,
-            is_strict: false,
-            unstable,
-        }
-    }
-
-    /// Also reports needless disruptions and reverted settings.
-    pub(super) fn strict(self) -> Self {
-        Self { is_strict: true, ..self }
+        Self { state, rules, written, random_keys, random_prefixes, random_values: None, unstable }
     }
 
     /// Learns from the end state of another clean run which names and fields are random.
@@ -103,7 +88,6 @@ impl<'a> Baseline<'a> {
         differences
     }
 
-    /// Returns nothing unless the states have a log.
     fn history_differences(&self, actual: &State, caches: Caches) -> Vec<Difference> {
         let resources = self.compared_resources(actual);
         let expected = Lifecycles::new(self.state, &resources);
@@ -112,10 +96,8 @@ impl<'a> Baseline<'a> {
         if let Some(random_values) = &self.random_values {
             differences.extend(random_values.differences(&Strings::new(actual, &resources, self.rules)));
         }
-        if self.is_strict {
-            differences.extend(self.disruptions(actual));
-        }
-        if self.is_strict && caches != Caches::Rewound {
+        differences.extend(self.disruptions(actual));
+        if caches != Caches::Rewound {
             differences.extend(self.reverts(actual, resources));
         }
         differences

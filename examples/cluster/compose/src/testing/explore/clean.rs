@@ -28,11 +28,8 @@ pub(super) fn run_clean(runner: &mut Runner<'_>, report: &mut Report) -> Result<
 
     if pace == Pace::Real {
         report.add_not_recurring(failed);
-    } else if runner.explorer.is_strict || always_fails_paused(runner, &first)? {
-        report.add_note("the clock was slowed, because clean runs fail in paused time; see `max_speedup`");
     } else {
-        report.add_note("clean runs fail only sometimes; if the operator uses a socket, see `max_speedup`");
-        return Ok(first);
+        report.add_note("the clock was slowed, because clean runs fail in paused time; see `max_speedup`");
     }
     Ok(second)
 }
@@ -40,7 +37,7 @@ pub(super) fn run_clean(runner: &mut Runner<'_>, report: &mut Report) -> Result<
 /// Performs the clean runs that settle before each step. Returns none if the scenario has no steps to compare, or
 /// does not tolerate the pauses.
 pub(super) fn run_paused(runner: &Runner<'_>, clean: &Outcome, report: &mut Report) -> Result<Vec<Outcome>> {
-    if !clean.trace.steps.iter().flatten().any(|(_, step)| step.can_pause) {
+    if !clean.trace.steps.iter().any(|(_, step)| step.can_pause) {
         return Ok(Vec::new());
     }
     if !runner.explorer.has_pauses {
@@ -76,15 +73,6 @@ fn retry_pace(pace: Pace, symptom: Option<Symptom>) -> Option<Pace> {
         (Pace::Real, _) => Some(Pace::Real),
         _ => None,
     }
-}
-
-/// Runs in paused time again, because a flaky operator can also pass its retry.
-fn always_fails_paused(runner: &mut Runner<'_>, first: &[Outcome]) -> Result<bool> {
-    let pace = std::mem::replace(&mut runner.pace, Pace::Paused);
-    let control = runner.run_all(&CLEAN_RUNS, None)?;
-    runner.pace = pace;
-
-    Ok(first.iter().chain(&control).all(|outcome| retry_pace(Pace::Paused, outcome.symptom()).is_some()))
 }
 
 #[cfg(test)]

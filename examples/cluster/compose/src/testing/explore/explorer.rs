@@ -34,6 +34,9 @@ where
     Explorer::new(move |client, _| operator(client), scenario)
 }
 
+/// The perturbed runs of a quick exploration. The plan starts with one of each kind, which all fit.
+const QUICK_RUNS: usize = 16;
+
 /// Configures and runs an exploration; see [the module](mod@super).
 #[must_use = "nothing is explored until `run` is called"]
 pub struct Explorer {
@@ -43,15 +46,14 @@ pub struct Explorer {
     pub(super) user: User,
     pub(super) invariants: Vec<(String, InvariantFn)>,
     pub(super) ignored: IgnoreRules,
-    kinds: Option<Vec<PerturbationKind>>,
-    /// False if the exploration is quick.
-    pub(super) is_strict: bool,
+    pub(super) kinds: Vec<PerturbationKind>,
+    is_quick: bool,
     pub(super) has_pauses: bool,
     pub(super) pace: Pace,
     pub(super) jobs: Option<NonZeroUsize>,
     pub(super) on_progress: Box<dyn Fn(&Progress) + Send + Sync>,
     pub(super) shutdown: CancellationToken,
-    pub(super) budget: usize,
+    budget: usize,
     pub(super) settle_time: Duration,
     pub(super) scenario_timeout: Duration,
     pub(super) has_warm_standby: bool,
@@ -109,8 +111,8 @@ impl Explorer {
             user: User::admin(),
             invariants: Vec::new(),
             ignored: IgnoreRules::default(),
-            kinds: None,
-            is_strict: true,
+            kinds: PerturbationKind::ALL.to_vec(),
+            is_quick: false,
             has_pauses: true,
             pace: Pace::Paused,
             jobs: None,
@@ -125,22 +127,15 @@ impl Explorer {
         }
     }
 
-    /// Checks everything. This is the default, so it only undoes [`quick`](Self::quick).
-    ///
-    /// - A run is also compared between the steps of the scenario, which pauses until the states are equal. A step
-    ///   is a write of the scenario that follows a wait.
-    /// - A [different history](super::Symptom::DifferentHistory) and [inconsistent
-    ///   values](super::Symptom::InconsistentValue) are reported. That includes rollouts, pod deletions and Jobs that
-    ///   the clean run does not have, and settings that change and change back.
-    /// - The operator also restarts at each step, and gets every [kind of perturbation](PerturbationKind).
-    pub fn strict(self) -> Self {
-        Self { is_strict: true, ..self }
+    /// Makes at most 16 perturbed runs, with every kind of perturbation among them, for a first answer while you work.
+    /// Each run gets all checks, and the report says that the exploration is partial.
+    pub fn quick(self) -> Self {
+        Self { is_quick: true, ..self }
     }
 
-    /// Shortens the exploration to crashes, lost responses and stale caches, and compares only the end of each run.
-    /// It misses what only a [strict](Self::strict) exploration finds, and its report says so.
-    pub fn quick(self) -> Self {
-        Self { is_strict: false, ..self }
+    /// Uses the whole [budget](Self::budget), which is the default. It undoes [`quick`](Self::quick), for example in CI.
+    pub fn strict(self) -> Self {
+        Self { is_quick: false, ..self }
     }
 
     /// Never pauses the scenario, so that a step can interrupt the operator's work on the previous one. The states
@@ -214,24 +209,19 @@ impl Explorer {
         self
     }
 
-    /// Selects the kinds of perturbation. Default: all, or crashes, lost responses and stale caches if the exploration
-    /// is [quick](Self::quick).
+    /// Selects the kinds of perturbation. Default: all.
     pub fn perturbations(self, kinds: impl IntoIterator<Item = PerturbationKind>) -> Self {
-        Self { kinds: Some(kinds.into_iter().collect()), ..self }
-    }
-
-    pub(super) fn kinds(&self) -> &[PerturbationKind] {
-        match &self.kinds {
-            Some(kinds) => kinds,
-            None if self.is_strict => &PerturbationKind::ALL,
-            None => &PerturbationKind::QUICK,
-        }
+        Self { kinds: kinds.into_iter().collect(), ..self }
     }
 
     /// Limits the number of perturbed runs, which are divided evenly among the kinds of perturbation. Clean
     /// runs and the runs that minimize a finding are not counted. Default: 200.
     pub fn budget(self, runs: usize) -> Self {
         Self { budget: runs, ..self }
+    }
+
+    pub(super) fn max_runs(&self) -> usize {
+        if self.is_quick { self.budget.min(QUICK_RUNS) } else { self.budget }
     }
 
     /// Sets the simulated time without changes after which the cluster counts as settled. It must exceed the

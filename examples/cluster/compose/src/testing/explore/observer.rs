@@ -84,11 +84,8 @@ impl Observer<'_> {
             fields.add(&key.resource, object, &state.generated, rules);
             fields
         });
-        let is_hidden_rollout = || {
-            self.explorer.is_strict
-                && is_rollout(objects[0], objects[1])
-                && !rules.ignores_field(&key.resource, "spec.template")
-        };
+        let is_hidden_rollout =
+            || is_rollout(objects[0], objects[1]) && !rules.ignores_field(&key.resource, "spec.template");
         summarize_update(&old, &new)
             .or_else(|| is_hidden_rollout().then(|| "spec.template: another order or time".to_owned()))
     }

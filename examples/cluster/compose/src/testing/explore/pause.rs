@@ -63,9 +63,7 @@ impl Run<'_> {
             };
             remaining = remaining.saturating_sub(start.elapsed());
 
-            if self.explorer.is_strict
-                && let Err(violation) = self.begin_step(step).await
-            {
+            if let Err(violation) = self.begin_step(step).await {
                 return violation;
             }
             drop(release);
@@ -75,7 +73,7 @@ impl Run<'_> {
     /// Adds the differences from the clean run, because the waits of a function cannot name what they lack.
     pub(super) fn scenario_failure(&self, message: &str) -> Violation {
         let mut violation = Violation::new(Symptom::ScenarioFailed, message);
-        let reference = self.reference.filter(|_| self.explorer.is_strict && !self.proxy.is_program);
+        let reference = self.reference.filter(|_| !self.proxy.is_program);
 
         if let Some(reference) = reference {
             let state = self.current_state();

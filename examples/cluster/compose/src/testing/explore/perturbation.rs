@@ -22,8 +22,8 @@ pub(super) const END: usize = usize::MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum PerturbationKind {
-    /// The operator is killed right after one of its writes is committed, and restarts a second later. In a
-    /// [strict](super::Explorer::strict) exploration it is also killed while idle, at each step of the scenario.
+    /// The operator is killed right after one of its writes is committed, and restarts a second later. It is
+    /// also killed while idle, at each step of the scenario.
     Crash,
     /// A write is committed, but the operator gets a connection error instead of the response.
     LostResponse,
@@ -64,9 +64,6 @@ impl PerturbationKind {
         Self::Edit,
         Self::Disconnect,
     ];
-    /// The kinds of a [quick](super::Explorer::quick) exploration.
-    pub(super) const QUICK: [Self; 5] =
-        [Self::Crash, Self::LostResponse, Self::Lag, Self::Coalesce, Self::Rewind];
 
     pub(super) fn name(self) -> &'static str {
         match self {

@@ -57,12 +57,11 @@ fn candidates(clean: &Trace, kind: PerturbationKind) -> Vec<Candidate> {
     }
 }
 
-/// Returns the perturbations of the idle operator, which only a strict exploration has.
+/// Returns the perturbations of the idle operator.
 fn step_candidates(clean: &Trace, kind: PerturbationKind) -> Vec<Candidate> {
-    let Some(steps) = &clean.steps else { return Vec::new() };
     match kind {
-        PerturbationKind::Crash if clean.writes().next().is_some() => restarts(steps),
-        PerturbationKind::Rewind if clean.is_rewindable => rewinds_before_teardown(clean, steps),
+        PerturbationKind::Crash if clean.writes().next().is_some() => restarts(&clean.steps),
+        PerturbationKind::Rewind if clean.is_rewindable => rewinds_before_teardown(clean),
         _ => Vec::new(),
     }
 }
@@ -76,8 +75,8 @@ fn restarts(steps: &[(Duration, Step)]) -> Vec<Candidate> {
 }
 
 /// Returns the rewinds from before the deletions that end the scenario. After them nothing is left to harm.
-fn rewinds_before_teardown(clean: &Trace, steps: &[(Duration, Step)]) -> Vec<Candidate> {
-    let teardown = steps.iter().rev().take_while(|(_, step)| step.is_deletion);
+fn rewinds_before_teardown(clean: &Trace) -> Vec<Candidate> {
+    let teardown = clean.steps.iter().rev().take_while(|(_, step)| step.is_deletion);
     let Some((start, step)) = teardown.filter(|(_, step)| step.can_pause).last() else { return Vec::new() };
 
     let candidate = |write: WritePoint| {
@@ -220,19 +219,19 @@ mod tests {
             let plan = plan(&clean_trace(is_rewindable), kinds);
             assert_eq!(Vec::from_iter(plan.iter().map(ToString::to_string)).join(" "), expected);
         };
-        check(&[Lag, Crash, Rewind], false, "crash@1 lag@pods:1 crash@3 lag@pods:2 crash@2");
+        check(&[Lag, Crash, Rewind], false, "crash@1 crash@end lag@pods:1 crash@3 lag@pods:2 crash@2");
         check(&[Coalesce], false, "coalesce@pods:1+60s coalesce@pods:2+1s");
         check(&[Rewind], true, "rewind@end..1 rewind@end..3 rewind@2..1 rewind@end..2");
     }
 
     #[test]
-    fn strict_plan_restarts_at_steps_and_rewinds_before_teardown() {
+    fn plan_restarts_at_steps_and_rewinds_before_teardown() {
         let step = |number, seconds, is_deletion| {
             let step = Step { number, is_deletion, can_pause: number > 1, ..Step::default() };
             (Duration::from_secs(seconds), step)
         };
         let steps = vec![step(1, 0, false), step(3, 20, true), step(5, 40, true)];
-        let clean = Trace { steps: Some(steps), ..clean_trace(true) };
+        let clean = Trace { steps, ..clean_trace(true) };
 
         let lines = |kind| {
             let planned = round_robin(by_class(step_candidates(&clean, kind)));

@@ -78,7 +78,7 @@ impl Recorder {
 
     pub(super) fn record_step(&self, step: Step) {
         self.note(step.to_string());
-        self.trace().steps.get_or_insert_default().push((self.elapsed(), step));
+        self.trace().steps.push((self.elapsed(), step));
     }
 
     pub(super) fn note(&self, text: impl Into<String>) {

@@ -27,7 +27,7 @@ impl<'a> Reference<'a> {
     pub(super) fn new(explorer: &'a Explorer, clean: &'a Outcome, paused: Option<&'a Outcome>) -> Self {
         let expect = |trace: &'a Trace, state: &'a State| {
             let baseline = Baseline::new(state, &explorer.ignored, trace.written_resources());
-            Expectation { trace, baseline: if explorer.is_strict { baseline.strict() } else { baseline } }
+            Expectation { trace, baseline }
         };
 
         let mut steps = BTreeMap::new();

@@ -79,11 +79,11 @@ async fn perform(explorer: &Explorer, pace: Pace, spec: RunSpec<'_>) -> Result<O
     let test_case = (explorer.test_case)().await?;
     let mut cluster = start_cluster(explorer, spec.perturbation, test_case.setup()).await?;
     let (mut state, changes) = list_and_watch(cluster.store().as_ref()).await?;
-    state.log = explorer.is_strict.then(Vec::new);
+    state.log = Some(Vec::new());
 
     let proxy = Arc::new(new_proxy(explorer, pace, spec.perturbation, &cluster, &*test_case));
     let (gate, steps) = StepGate::new();
-    if explorer.is_strict && !proxy.is_program {
+    if !proxy.is_program {
         // The operator and the components already have their clients, so only the scenario passes the gate.
         cluster.cluster.transport = gate.clone().wrap_transport(cluster.cluster.transport.clone());
     }
@@ -136,8 +136,6 @@ fn new_proxy(
     test_case: &dyn TestCase,
 ) -> Proxy {
     let recorder = Recorder::new(pace);
-    recorder.trace().steps = explorer.is_strict.then(Vec::new);
-
     let is_program = test_case.is_program();
     let upstream = match is_program {
         true => Client::new(cluster.api().clone(), "default"),

@@ -46,11 +46,6 @@ pub(super) fn search(explorer: &Explorer) -> Result<Report> {
         return Ok(Report { findings: vec![finding], ..report });
     }
 
-    if !explorer.is_strict {
-        report.add_note(
-            "the exploration is quick: harm that passes, such as a needless restart, is not checked",
-        );
-    }
     for note in &clean[0].notes {
         report.add_note(note);
     }
@@ -65,7 +60,7 @@ pub(super) fn search(explorer: &Explorer) -> Result<Report> {
 /// Plans from the first clean run. In real time, the perturbations that another clean run lacks go last, because
 /// a run is unlikely to reach them.
 fn plan_reachable(explorer: &Explorer, clean: &[Outcome], reference: &Reference<'_>) -> Vec<Perturbation> {
-    let mut plans = clean.iter().map(|outcome| plan(&outcome.trace, explorer.kinds()));
+    let mut plans = clean.iter().map(|outcome| plan(&outcome.trace, &explorer.kinds));
     let mut planned = plans.next().unwrap_or_default();
     planned.retain(|perturbation| reference.allows(perturbation));
 
@@ -120,7 +115,14 @@ impl<'a> Search<'a> {
 
     fn sweep(&mut self, planned: &[Perturbation]) -> Result<()> {
         self.report.planned = planned.len();
-        let mut remaining = planned.len().min(self.explorer.budget);
+        let mut remaining = planned.len().min(self.explorer.max_runs());
+        if remaining < planned.len() {
+            let omitted = planned.len() - remaining;
+            self.report.add_note(&format!(
+                "the exploration is partial: it leaves out {omitted} of the planned runs"
+            ));
+        }
+
         for batch in planned[..remaining].chunks(BATCH_SIZE) {
             remaining -= batch.len();
             self.runner.expect_runs(remaining);
@@ -240,7 +242,7 @@ impl<'a> Search<'a> {
             [] => "nothing to perturb: the operator must use the client that it is given, and the scenario \
                    must make it act"
                 .to_owned(),
-            _ if self.explorer.budget == 0 => "the budget is zero".to_owned(),
+            _ if self.explorer.max_runs() == 0 => "the budget is zero".to_owned(),
             [first, ..] => {
                 let first = unreached.first().unwrap_or(first);
                 format!("the run never reached {first}: the operator or the scenario behaves differently")

@@ -20,7 +20,7 @@ use crate::testing::wait::split_object_name;
 #[derive(Debug, Default)]
 pub struct State {
     objects: BTreeMap<ObjectKey, Arc<StoredObject>>,
-    /// Every change since the operator first started, if the exploration is strict.
+    /// Every change since the operator first started, or `None` before that.
     pub(super) log: Option<Vec<LoggedChange>>,
     /// The UID of the CronJob for that of each Job that it has started, and of their dependents.
     scheduled: BTreeMap<String, String>,
@@ -30,7 +30,7 @@ pub struct State {
     pub(super) generated: GeneratedValues,
     /// The key and UID of every PVC that has been deleted.
     pub(super) deleted_claims: BTreeSet<(ObjectKey, String)>,
-    /// The latest step of the scenario, if the exploration is strict.
+    /// The latest step of the scenario.
     pub(super) step: StepMark,
 }
 

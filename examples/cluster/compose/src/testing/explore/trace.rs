@@ -28,8 +28,8 @@ pub(super) struct Trace {
     /// The perturbations of single requests that the run would have reached, with their time.
     pub(super) candidates: Vec<(Duration, Perturbation)>,
     pub(super) is_real_time: bool,
-    /// The steps of the scenario with their time, or `None` unless the exploration is strict.
-    pub(super) steps: Option<Vec<(Duration, Step)>>,
+    /// The steps of the scenario with their time.
+    pub(super) steps: Vec<(Duration, Step)>,
 }
 
 #[derive(Debug)]

@@ -24,7 +24,7 @@ pub enum Symptom {
     /// The operator's process exited in a clean run, or keeps exiting after its restarts.
     OperatorExited,
     /// The end state is right, but an object was deleted and created again, or a restart or another step was
-    /// skipped. A [strict](super::Explorer::strict) exploration also reports needless disruptions.
+    /// skipped, or pods were disrupted needlessly.
     DifferentHistory,
     /// A random value, such as a password, no longer matches its copy, or was replaced.
     InconsistentValue,

@@ -11,7 +11,7 @@ fn check(clean: &Changes, actual: &Changes, caches: Caches, expected: &[&str]) {
     let written = BTreeSet::from(["pods", "configmaps"].map(str::to_owned));
     let clean = state(clean);
 
-    let differences = Baseline::new(&clean, &rules, written).strict().differences(&state(actual), caches);
+    let differences = Baseline::new(&clean, &rules, written).differences(&state(actual), caches);
     assert_eq!(Vec::from_iter(differences.iter().map(Difference::describe)), expected);
 }
 
@@ -31,7 +31,7 @@ const C: &str = "pods/db-ccccc";
 const D: &str = "pods/db-ddddd";
 
 #[test]
-fn strict_counts_pod_deletions_but_not_a_surplus_that_never_ran() {
+fn baseline_counts_pod_deletions_but_not_a_surplus_that_never_ran() {
     let clean = vec![pod(A, "Running"), pod(B, "Running")];
     let with = |changes: Changes| [clean.clone(), changes].concat();
     let deleted = ["deletions of pods/db-*: 1, but 0 in the clean run"];
@@ -46,7 +46,7 @@ fn strict_counts_pod_deletions_but_not_a_surplus_that_never_ran() {
 }
 
 #[test]
-fn strict_finds_a_restart_that_takes_too_many_pods_down() {
+fn baseline_finds_a_restart_that_takes_too_many_pods_down() {
     let running = |key| pod(key, "Running");
     let one_by_one = vec![running(A), running(B), gone(A), running(C), gone(B), running(D)];
     let hasty = vec![running(A), running(B), gone(A), pod(C, "Pending"), gone(B), running(C), running(D)];
@@ -57,7 +57,7 @@ fn strict_finds_a_restart_that_takes_too_many_pods_down() {
 }
 
 #[test]
-fn strict_finds_a_job_that_runs_twice() {
+fn baseline_finds_a_job_that_runs_twice() {
     let key = "jobs.batch/migrate";
     let once = vec![(key, json!({"spec": {"template": {}}})), gone(key)];
     let twice = [once.clone(), once.clone()].concat();
@@ -65,7 +65,7 @@ fn strict_finds_a_job_that_runs_twice() {
 }
 
 #[test]
-fn strict_finds_a_reverted_setting_unless_it_is_a_lock_or_rewound() {
+fn baseline_finds_a_reverted_setting_unless_it_is_a_lock_or_rewound() {
     let changes = |field: &str, values: &[&str]| -> Changes {
         values.iter().map(|value| ("configmaps/db", json!({field: {"size": value}}))).collect()
     };
