@@ -77,8 +77,8 @@ pub(super) enum ForwardingEntry {
     TunnelRoute { to: IpNet },
     /// A route that makes this host answer for an address, without offering it as a source address.
     LocalRoute { to: IpNet },
-    /// A route to a node's pod CIDR, or to one address in it.
-    Route { to: IpNet, via: IpAddr, link: RouteDevice },
+    /// A route to a node's pod CIDR, or to one address in it. `source` is its preferred source address.
+    Route { to: IpNet, via: IpAddr, link: RouteDevice, source: Option<IpAddr> },
 }
 
 /// The key that uniquely identifies a route, neighbour entry or FDB entry in the kernel.
@@ -113,10 +113,10 @@ impl fmt::Display for ForwardingEntry {
             Self::Fdb { mac, to } => write!(f, "{mac} is on {to}"),
             Self::TunnelRoute { to } => write!(f, "{to} in the tunnel"),
             Self::LocalRoute { to } => write!(f, "{to} is local"),
-            Self::Route { to, via, link: RouteDevice::Index(link) } => {
+            Self::Route { to, via, link: RouteDevice::Index(link), .. } => {
                 write!(f, "{to} via {via} on link {link}")
             }
-            Self::Route { to, via, link: RouteDevice::Tunnel } => {
+            Self::Route { to, via, link: RouteDevice::Tunnel, .. } => {
                 write!(f, "{to} via {via} in the tunnel")
             }
         }

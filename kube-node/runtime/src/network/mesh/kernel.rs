@@ -80,12 +80,14 @@ impl RtnetlinkClient {
         self.socket.link(index).map_err(Error::io(format!("get interface {index}")))
     }
 
+    /// Returns the index of the interface that has this address.
+    pub(super) fn link_at(&self, address: IpAddr) -> Result<Option<u32>> {
+        Ok(self.addresses()?.into_iter().find(|(candidate, _)| *candidate == address).map(|(_, index)| index))
+    }
+
     /// Returns the MTU of the interface that has this address, or `None` if no interface or only loopback has it.
     pub(super) fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>> {
-        let addresses = self.addresses()?;
-        let Some((_, index)) = addresses.into_iter().find(|(candidate, _)| *candidate == address) else {
-            return Ok(None);
-        };
+        let Some(index) = self.link_at(address)? else { return Ok(None) };
         let link = self.link(index)?.filter(|link| !link.header.flags.contains(LinkFlags::Loopback));
         Ok(link.as_ref().and_then(message::mtu_of))
     }

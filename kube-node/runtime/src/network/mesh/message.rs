@@ -56,8 +56,8 @@ pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> (u16, Mess
             for_route(route(to, RouteType::Unicast, RouteScope::Link, tunnel))
         }
         ForwardingEntry::LocalRoute { to } => for_route(local_route(to)),
-        ForwardingEntry::Route { to, via, link } => {
-            for_route(gateway_route(to, via, interface_index(link, tunnel)))
+        ForwardingEntry::Route { to, via, link, source } => {
+            for_route(gateway_route(to, via, interface_index(link, tunnel), source))
         }
     };
     (flags.unwrap_or_default(), message)
@@ -93,11 +93,14 @@ fn route(to: IpNet, kind: RouteType, scope: RouteScope, interface: u32) -> Route
     message
 }
 
-fn gateway_route(to: IpNet, via: IpAddr, interface: u32) -> RouteMessage {
+fn gateway_route(to: IpNet, via: IpAddr, interface: u32, source: Option<IpAddr>) -> RouteMessage {
     let mut message = route(to, RouteType::Unicast, RouteScope::Universe, interface);
     // `onlink` treats the gateway as directly reachable, whatever the interface's own subnet is.
     message.header.flags = RouteFlags::OnLink;
     message.attributes.push(RouteAttribute::Gateway(via.into()));
+    if let Some(source) = source {
+        message.attributes.push(RouteAttribute::PrefSource(source.into()));
+    }
     message
 }
 
@@ -142,6 +145,13 @@ fn gateway_of(route: &RouteMessage) -> Option<IpAddr> {
     })
 }
 
+fn source_of(route: &RouteMessage) -> Option<IpAddr> {
+    route.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::PrefSource(source) => link::ip(source),
+        _ => None,
+    })
+}
+
 /// Returns a main-table route's destination, and whether it is a mesh route.
 pub(super) fn route_destination(route: &RouteMessage) -> Option<(IpNet, bool)> {
     let header = &route.header;
@@ -157,7 +167,9 @@ pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<F
     let link = if Some(index) == tunnel { RouteDevice::Tunnel } else { RouteDevice::Index(index) };
     match (route.header.table, gateway_of(route), link) {
         (LOCAL_TABLE, ..) => Some(ForwardingEntry::LocalRoute { to }),
-        (RouteHeader::RT_TABLE_MAIN, Some(via), _) => Some(ForwardingEntry::Route { to, via, link }),
+        (RouteHeader::RT_TABLE_MAIN, Some(via), _) => {
+            Some(ForwardingEntry::Route { to, via, link, source: source_of(route) })
+        }
         (RouteHeader::RT_TABLE_MAIN, None, RouteDevice::Tunnel) => Some(ForwardingEntry::TunnelRoute { to }),
         _ => None,
     }

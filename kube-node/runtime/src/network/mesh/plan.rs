@@ -38,6 +38,8 @@ pub(super) enum NodeIpReachability {
 pub(super) struct Observed {
     /// The MTU of the interface that has the node IP.
     pub(super) mtu: u32,
+    /// The index of that interface.
+    pub(super) link: Option<u32>,
     /// Whether a host firewall refuses to forward packets from the node network to pods, but trusts the tunnel.
     pub(super) filters_direct: bool,
     pub(super) health: HealthByNode,
@@ -154,7 +156,16 @@ impl Planner<'_> {
     }
 
     fn add_routes(&mut self, ranges: &[IpNet], via: IpAddr, link: RouteDevice) {
-        self.plan.entries.extend(ranges.iter().map(|to| ForwardingEntry::Route { to: *to, via, link }));
+        // NetworkPolicies know a node by its IP, but the kernel may prefer another address of the interface, such as a
+        // temporary one.
+        let has_node_ip = self.observed.link.map(RouteDevice::Index) == Some(link);
+        let source = has_node_ip.then_some(self.own.address);
+        self.plan.entries.extend(ranges.iter().map(|to| ForwardingEntry::Route {
+            to: *to,
+            via,
+            link,
+            source,
+        }));
     }
 
     /// Adds the entries that reach a node's VXLAN endpoint, and returns its IP.
@@ -275,7 +286,8 @@ impl Planner<'_> {
 
     fn health_of(&self, node: &RemoteNode<'_>) -> PeerHealth {
         let to = node.first_cidr;
-        let tunnelled = ForwardingEntry::Route { to, via: to.network(), link: RouteDevice::Tunnel };
+        let tunnelled =
+            ForwardingEntry::Route { to, via: to.network(), link: RouteDevice::Tunnel, source: None };
         match self.observed.health.get(node.name) {
             Some(health) => *health,
             None if self.config.mode == Mode::Auto && self.observed.entries.contains(&tunnelled) => {

@@ -66,13 +66,16 @@ impl<'a> Reconciler<'a> {
     }
 
     fn observe(&self, peers: &MeshPeers, health: HealthByNode) -> Result<Observed> {
-        let own = peers.get(&self.config.node_name).map(|own| self.kernel.mtu_at(own.address)).transpose()?;
+        let (mtu, link) = match peers.get(&self.config.node_name) {
+            Some(own) => (self.kernel.mtu_at(own.address)?, self.kernel.link_at(own.address)?),
+            None => (None, None),
+        };
         let vxlan = self.kernel.tunnel_index(&self.config.vxlan_name(self.family))?;
         let ranges = peers.values().flat_map(|peer| &peer.ranges).copied().collect();
         let (entries, foreign) = self.kernel.list_entries(vxlan, &ranges)?;
         let netfilter = || NetnsSocket::open(self.config.host_netns.as_deref(), NetlinkSubsystem::Netfilter);
         let filters_direct = peers.len() > 1 && netfilter().is_ok_and(|socket| has_firewalld(&socket));
-        Ok(Observed { mtu: own.flatten().unwrap_or(ETHERNET_MTU), filters_direct, health, entries, foreign })
+        Ok(Observed { mtu: mtu.unwrap_or(ETHERNET_MTU), link, filters_direct, health, entries, foreign })
     }
 
     fn plan(&self, peers: &MeshPeers, observed: &Observed) -> DesiredRoutes {

@@ -207,7 +207,12 @@ fn pod_cidr_containing_node_ip_is_rejected_without_cluster_cidr() {
 }
 
 fn route(to: &str, via: &str) -> ForwardingEntry {
-    ForwardingEntry::Route { to: to.parse().unwrap(), via: via.parse().unwrap(), link: RouteDevice::Index(2) }
+    ForwardingEntry::Route {
+        to: to.parse().unwrap(),
+        via: via.parse().unwrap(),
+        link: RouteDevice::Index(2),
+        source: None,
+    }
 }
 
 #[test]
