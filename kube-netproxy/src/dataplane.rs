@@ -121,7 +121,14 @@ pub trait Dataplane: Debug + Send + Sync {
         false
     }
 
-    /// Atomically replaces the network policy rules with `rules`. Established connections are not affected.
+    /// Whether the dataplane enforces `PolicyRules::ingress_proxy`. If not, policies treat the built-in ingress proxy
+    /// as its node. Default: false.
+    fn honours_ingress_proxy(&self) -> bool {
+        false
+    }
+
+    /// Atomically replaces the network policy rules with `rules`. Established connections are not affected,
+    /// except for the ingress proxy's.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if `rules` restrict traffic and the dataplane cannot enforce that, which is the default;

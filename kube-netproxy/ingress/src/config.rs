@@ -40,7 +40,7 @@ pub struct Config {
     pub announce: bool,
     /// Whether `ExternalName` Services and hand-written EndpointSlices reach the pods of another namespace only if
     /// their NetworkPolicies or a ReferenceGrant admit the requesting namespace, and `auth-url` only if the policies admit
-    /// that namespace or the proxy. Set it if the proxy runs in a node's network, which policies do not restrict. The
+    /// that namespace or the proxy. Set it if namespaces that do not trust each other share the proxy. The
     /// client then also needs permission to read NetworkPolicies and namespaces, and pods if a hand-written slice
     /// names one. Default: false.
     pub network_policies: bool,

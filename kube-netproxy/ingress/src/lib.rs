@@ -29,6 +29,7 @@
 //! The proxy implements ingress-nginx's common annotations. One that restricts access is either enforced, or the
 //! rules of its Ingress return 503 and an Event says why. If the proxy runs in a node's network, set
 //! [`Config::network_policies`] and [`Config::cluster_networks`], which restrict where tenants can make it connect.
+//! With `CAP_NET_ADMIN` it tags its connections, so that `kube-netproxy` applies NetworkPolicies to it as to a pod.
 //!
 //! # Gateways
 //! [`gateway_definitions`] returns the CRDs, for a cluster that lacks them. A Gateway is served if its class names
@@ -73,6 +74,7 @@ mod server;
 mod tests;
 
 pub use backends::backend::Backend;
+pub use backends::policy_check::PolicyCheck;
 pub use config::{Config, ForwardedPort, Identity, Peer, Peers};
 pub use controller::driver::IngressProxy;
 pub use error::Error;

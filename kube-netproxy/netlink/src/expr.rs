@@ -5,12 +5,14 @@ use crate::message::ProtocolFamily;
 
 pub const VERDICT_REGISTER: u32 = 0;
 /// Keys of the `meta` expression (`NFT_META_*`).
+pub const META_PRIORITY: u32 = 2;
 pub const META_MARK: u32 = 3;
 pub const META_IIFNAME: u32 = 6;
 pub const META_OIFNAME: u32 = 7;
 pub const META_L4PROTO: u32 = 16;
 /// Keys of the `ct` expression (`NFT_CT_*`).
 pub const CT_STATE: u32 = 0;
+pub const CT_DIRECTION: u32 = 1;
 pub const CT_STATUS: u32 = 2;
 
 // Attribute types (`NFTA_*`).
@@ -29,6 +31,9 @@ const PAYLOAD_DREG: u16 = 1;
 const PAYLOAD_BASE: u16 = 2;
 const PAYLOAD_OFFSET: u16 = 3;
 const PAYLOAD_LEN: u16 = 4;
+const PAYLOAD_SREG: u16 = 5;
+const PAYLOAD_CSUM_TYPE: u16 = 6;
+const PAYLOAD_CSUM_OFFSET: u16 = 7;
 
 // Attribute values (`NFT_*`).
 const FIB_F_SADDR: u32 = 1;
@@ -39,6 +44,12 @@ const NAT_SNAT: u32 = 0;
 const NAT_DNAT: u32 = 1;
 const NETWORK_HEADER: u32 = 1;
 const TRANSPORT_HEADER: u32 = 2;
+const PAYLOAD_CSUM_INET: u32 = 1;
+
+// Offsets in the network header.
+const IPV4_TTL: u32 = 8;
+const IPV4_CHECKSUM: u32 = 10;
+const IPV6_HOP_LIMIT: u32 = 7;
 
 /// Selects a packet's source or destination address.
 #[derive(Debug, Clone, Copy)]
@@ -113,6 +124,38 @@ pub fn address(out: &mut AttributeWriter<'_>, to: u32, family: ProtocolFamily, f
         (ProtocolFamily::Ipv6, AddressField::Source) => (8, 16),
         (ProtocolFamily::Ipv6, AddressField::Destination) => (24, 16),
     };
+    load_network_header(out, to, offset, length);
+}
+
+/// Loads the TTL or hop limit.
+pub fn ttl(out: &mut AttributeWriter<'_>, to: u32, family: ProtocolFamily) {
+    let offset = match family {
+        ProtocolFamily::Ipv4 => IPV4_TTL,
+        ProtocolFamily::Ipv6 => IPV6_HOP_LIMIT,
+    };
+    load_network_header(out, to, offset, 1);
+}
+
+/// Sets the TTL or hop limit. Overwrites the register `scratch`.
+pub fn set_ttl(out: &mut AttributeWriter<'_>, scratch: u32, family: ProtocolFamily, ttl: u8) {
+    let mut store = vec![(PAYLOAD_SREG, scratch), (PAYLOAD_BASE, NETWORK_HEADER)];
+    match family {
+        ProtocolFamily::Ipv4 => {
+            // The kernel updates the checksum only for whole 16-bit words, so the next byte is written back.
+            load_network_header(out, scratch, IPV4_TTL, 2);
+            bitwise(out, scratch, &[0, 0xff], &[ttl, 0]);
+            store.extend([(PAYLOAD_OFFSET, IPV4_TTL), (PAYLOAD_LEN, 2)]);
+            store.extend([(PAYLOAD_CSUM_TYPE, PAYLOAD_CSUM_INET), (PAYLOAD_CSUM_OFFSET, IPV4_CHECKSUM)]);
+        }
+        ProtocolFamily::Ipv6 => {
+            immediate(out, scratch, &[ttl]);
+            store.extend([(PAYLOAD_OFFSET, IPV6_HOP_LIMIT), (PAYLOAD_LEN, 1)]);
+        }
+    }
+    numeric(out, "payload", &store);
+}
+
+fn load_network_header(out: &mut AttributeWriter<'_>, to: u32, offset: u32, length: u32) {
     numeric(
         out,
         "payload",

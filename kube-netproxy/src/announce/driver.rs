@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::election::ElectionState;
 use super::frame::{self, MAX_ADDRESSES_PER_CLAIM, MacAddress};
-use super::link::{EthernetSubnet, VirtualIpSockets, links};
+use super::link::VirtualIpSockets;
+use crate::netlink::{EthernetSubnet, ethernet_subnets};
 use crate::{Error, Result};
 
 /// The interval for processing the virtual IP claim frames that other machines have sent.
@@ -51,7 +52,7 @@ pub async fn run_with_status(
     let mut last_error = None;
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         if links_refreshed.is_none_or(|at| at.elapsed() >= LINK_REFRESH_INTERVAL) {
-            interfaces = links().unwrap_or(interfaces);
+            interfaces = ethernet_subnets().unwrap_or(interfaces);
             links_refreshed = Some(Instant::now());
         }
         announcer.offer(&offered.borrow(), &interfaces);

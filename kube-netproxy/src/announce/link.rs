@@ -1,51 +1,22 @@
-//! Lists the machine's Ethernet interfaces, manages virtual IPs on them, and sends and receives raw frames.
+//! Manages virtual IPs on the machine's Ethernet interfaces, and sends and receives raw frames.
 
 use std::io;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::os::fd::{AsRawFd, OwnedFd};
 
-use ipnet::IpNet;
 use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
 use kube_netproxy_netlink::socket::{NetlinkSocket, NetlinkSubsystem};
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
-use nix::sys::socket::{LinkAddr, MsgFlags, SockaddrStorage, sendto};
+use nix::sys::socket::{MsgFlags, sendto};
 use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType};
 
-use super::frame::{CLAIM_ETHER_TYPE, MacAddress};
+use super::frame::CLAIM_ETHER_TYPE;
+use crate::netlink::EthernetSubnet;
 
-const ETHERNET: u16 = 1;
 /// The valid lifetime of a virtual IP, in seconds. The kernel removes the address unless it is renewed in time.
 const ADDRESS_LIFETIME_SECONDS: u32 = 3;
 const NEW_ADDRESS: u16 = 20;
 const DELETE_ADDRESS: u16 = 21;
-
-/// An Ethernet interface and one of its subnets.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct EthernetSubnet {
-    pub(super) network: IpNet,
-    pub(super) mac: MacAddress,
-    address: LinkAddr,
-}
-
-/// Lists the subnets of all Ethernet interfaces. Addresses with a full-length prefix, such as virtual IPs,
-/// are skipped.
-pub(super) fn links() -> io::Result<Vec<EthernetSubnet>> {
-    let all: Vec<_> = getifaddrs()?.collect();
-    let link = |one: &InterfaceAddress| {
-        let network = IpNet::with_netmask(ip(one.address?)?, ip(one.netmask?)?).ok()?;
-        let mut same = all.iter().filter(|other| other.interface_name == one.interface_name);
-        let address = same.find_map(|other| other.address?.as_link_addr().copied())?;
-        let is_usable = address.hatype() == ETHERNET && network.prefix_len() < network.max_prefix_len();
-        is_usable.then_some(EthernetSubnet { network, mac: address.addr()?, address })
-    };
-    Ok(all.iter().filter_map(link).collect())
-}
-
-fn ip(address: SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
-    v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
-}
 
 /// A non-blocking socket for the Ethernet frames of one type.
 #[derive(Debug)]

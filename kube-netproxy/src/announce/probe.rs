@@ -8,7 +8,8 @@ use std::{fmt, io};
 use tokio::time::sleep;
 
 use super::frame::{self, ARP_ETHER_TYPE, CLAIM_ETHER_TYPE, IPV6_ETHER_TYPE, MacAddress};
-use super::link::{PacketSocket, links};
+use super::link::PacketSocket;
+use crate::netlink::ethernet_subnets;
 use crate::{Error, Result};
 
 /// The rounds together outlast two claims of a holder.
@@ -46,7 +47,7 @@ pub async fn probe(addresses: &BTreeSet<IpAddr>) -> Result<Vec<ForeignHost>> {
 }
 
 async fn ask(addresses: &BTreeSet<IpAddr>, found: &mut Answers) -> io::Result<()> {
-    let links = links()?;
+    let links = ethernet_subnets()?;
     let link_of = |address: &IpAddr| links.iter().find(|link| link.network.contains(address));
     let questions =
         Vec::from_iter(addresses.iter().filter_map(|address| Some((link_of(address)?, *address))));

@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 
 use super::conntrack::{ConntrackSweeper, StaleConntrackEntries, delete_with_filters};
 use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTableChange};
+use super::ingress_proxy::HostNetwork;
 use super::object::{POLICY_TABLE, TABLE};
 use super::policy::PolicyTable;
-use crate::netlink::{NetfilterSocket, NftablesMonitor};
+use crate::netlink::{NetfilterSocket, NftablesMonitor, ethernet_subnets};
 use crate::ruleset::PolicyRules;
 use crate::{
     Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, SyncStats, Version,
@@ -66,6 +67,7 @@ struct NftablesState {
     state: CachedServiceTables,
     /// The network policy tables for IPv4 and IPv6.
     policies: [PolicyTable; 2],
+    host: HostNetwork,
 }
 
 /// The last known state of the Service tables in the kernel.
@@ -104,12 +106,18 @@ impl Nftables {
         let socket = NetfilterSocket::open()?;
         let monitor = Arc::new(NftablesMonitor::open()?);
         let port_id = socket.port_id()?;
+
+        // The subnets are read now, since later calls may run in another network namespace.
+        let subnets = ethernet_subnets().map_err(Error::io("list the network interfaces"))?;
+        let subnets = subnets.iter().map(|subnet| subnet.network).collect();
+
         let inner = NftablesState {
             socket,
             monitor: monitor.clone(),
             state: CachedServiceTables::new(&config),
             config,
             policies: Default::default(),
+            host: HostNetwork { subnets, may_set_ttl: true },
         };
         Ok(Self {
             inner: Arc::new(Mutex::new(inner)),
@@ -176,6 +184,10 @@ impl Dataplane for Nftables {
     }
 
     fn honours_egress_to_node(&self) -> bool {
+        true
+    }
+
+    fn honours_ingress_proxy(&self) -> bool {
         true
     }
 
@@ -319,7 +331,7 @@ impl NftablesState {
         let mut tables = std::mem::take(&mut self.policies);
         for (family, table) in FAMILIES.into_iter().zip(&mut tables) {
             applied.rebuilt |= !table.is_known();
-            let cost = table.write_changes(rules, family, &mut batch);
+            let cost = table.write_changes(rules, &self.host, family, &mut batch);
             applied.added += cost.added;
             applied.removed += cost.removed;
         }
@@ -327,6 +339,11 @@ impl NftablesState {
             self.monitor.set_subscribed(applied.added + applied.removed < MONITOR_PAUSE_THRESHOLD);
             let result = self.socket.execute(batch);
             self.monitor.set_subscribed(true);
+            if self.host.may_set_ttl && matches!(result, Err(Error::Denied { .. })) {
+                tracing::debug!("the kernel has refused the policy rules, retrying without setting the TTL");
+                self.host.may_set_ttl = false;
+                return self.apply_policies(rules);
+            }
             result?;
         }
         self.policies = tables;

@@ -38,6 +38,14 @@ pub(super) enum Expr {
     Mark(Register),
     /// Sets the packet mark from a register.
     SetMark(Register),
+    /// Loads the packet's priority, which comes from its socket's `SO_PRIORITY`.
+    Priority(Register),
+    /// Loads the TTL or hop limit.
+    Ttl(Register, Family),
+    /// Sets the TTL or hop limit. Overwrites the register.
+    SetTtl(Register, Family, u8),
+    /// Loads the packet's direction in its connection (`ct direction`).
+    CtDirection(Register),
     /// Loads the conntrack state (`ct state`).
     CtState(Register),
     /// Loads the conntrack status (`ct status`).
@@ -107,6 +115,10 @@ impl Expr {
             Self::Interface(to) => expr::numeric(out, "meta", &[(2, expr::META_IIFNAME), (1, wire(to))]),
             Self::Mark(to) => expr::numeric(out, "meta", &[(2, expr::META_MARK), (1, wire(to))]),
             Self::SetMark(from) => expr::numeric(out, "meta", &[(2, expr::META_MARK), (3, wire(from))]),
+            Self::Priority(to) => expr::numeric(out, "meta", &[(2, expr::META_PRIORITY), (1, wire(to))]),
+            Self::Ttl(to, family) => expr::ttl(out, wire(to), nfproto(*family)),
+            Self::SetTtl(scratch, family, ttl) => expr::set_ttl(out, wire(scratch), nfproto(*family), *ttl),
+            Self::CtDirection(to) => expr::numeric(out, "ct", &[(2, expr::CT_DIRECTION), (1, wire(to))]),
             Self::CtState(to) => expr::numeric(out, "ct", &[(2, expr::CT_STATE), (1, wire(to))]),
             Self::CtStatus(to) => expr::numeric(out, "ct", &[(2, expr::CT_STATUS), (1, wire(to))]),
             Self::AddressType(to, side) => expr::address_type(out, wire(to), *side),

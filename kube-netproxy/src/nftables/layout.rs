@@ -14,7 +14,7 @@ const RTN_LOCAL: u32 = 2;
 /// `IPS_SEEN_REPLY`: the packet is a reply, or the connection has seen one.
 const IPS_SEEN_REPLY: u32 = 1 << 1;
 /// `IPS_DST_NAT`: the connection was DNATed.
-const IPS_DST_NAT: u32 = 1 << 5;
+pub(super) const IPS_DST_NAT: u32 = 1 << 5;
 /// Maximum number of session affinity entries, across all Services.
 const AFFINITY_LIMIT: u32 = 1 << 18;
 
@@ -96,7 +96,7 @@ impl TableLayout {
         let hooked = |name, hook, rules| StaticChain { name, hook: Some(hook), rules };
         let jump = |chain: &str| vec![vec![Expr::Verdict(Verdict::Jump(chain.to_owned()))]];
         vec![
-            plain("refuse", self.reject_rules()),
+            plain("refuse", reject_rules(self.family)),
             plain("origin", self.origin_rules(false)),
             plain("origin-node", self.origin_rules(true)),
             plain("restrict", map::PROTOCOLS.map(|protocol| self.source_range_rule(protocol)).into()),
@@ -209,11 +209,6 @@ impl TableLayout {
         rules
     }
 
-    fn reject_rules(&self) -> Vec<Vec<Expr>> {
-        let tcp = vec![Expr::Protocol(0), Expr::Equal(0, vec![6]), Expr::Reset];
-        vec![tcp, vec![Expr::Unreachable(self.family)]]
-    }
-
     fn postrouting_rules(&self) -> Vec<Vec<Expr>> {
         let width = self.registers().width;
         let marked = vec![
@@ -302,6 +297,12 @@ impl TableLayout {
     fn match_cidr(&self, side: AddressField, net: &IpNet, is_member: bool) -> Vec<Expr> {
         match_cidr(self.family, side, net, is_member)
     }
+}
+
+/// Builds the rules that reject every packet, so that the sender fails at once.
+pub(super) fn reject_rules(family: Family) -> Vec<Vec<Expr>> {
+    let tcp = vec![Expr::Protocol(0), Expr::Equal(0, vec![6]), Expr::Reset];
+    vec![tcp, vec![Expr::Unreachable(family)]]
 }
 
 /// Matches if the address is in `net`, or, when `is_member` is false, if it is not.

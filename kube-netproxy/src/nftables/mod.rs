@@ -38,6 +38,7 @@ mod dataplane;
 mod diff;
 mod element;
 mod expr;
+mod ingress_proxy;
 mod layout;
 mod map;
 mod object;

@@ -38,6 +38,12 @@ pub(super) mod hooks {
     /// Hook for the egress policy on traffic from pods to their own node.
     pub(in crate::nftables) const INPUT: BaseChainHook =
         BaseChainHook { kind: "filter", number: 1, priority: 10 };
+    /// Hook for the ingress policy on traffic from this node's ingress proxy.
+    pub(in crate::nftables) const PROXY_OUTPUT: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 3, priority: 10 };
+    /// Hook for all packets that this node sends or forwards.
+    pub(in crate::nftables) const POSTROUTING_FILTER: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 4, priority: 10 };
 }
 
 /// The value type of a map; `None` for a set.

@@ -2,7 +2,8 @@
 //! isolated pods.
 //!
 //! Forwarded packets pass the chain `egress-check` for the sending pod, then `ingress-check` for the
-//! receiving pod. Packets from a pod to its node pass `node-check`; packets from the node are not checked.
+//! receiving pod. Packets from a pod to its node pass `node-check`; packets from the node are not checked,
+//! except for those of the ingress proxy, which `ingress_proxy` recognizes.
 //! Established connections and a pod's traffic to itself (the set `itself`) are accepted. The maps `senders`
 //! and `receivers` send a pod IP to a chain that has one rule per allowed peer and port range, and ends in a
 //! drop. Pods with the same policies share a chain. The `peers-…` sets hold the pods that rules select.
@@ -20,7 +21,8 @@ use kube_netproxy_netlink::message::NetlinkBatch;
 use super::diff::ElementChangeCount;
 use super::element::{EncodedElements, encode_address, encode_address_verdict, encode_hairpin};
 use super::expr::{AddressField, Expr, Verdict};
-use super::layout::{host_order_bytes, match_cidr};
+use super::ingress_proxy::{self, HostNetwork, PROXY_BACKENDS, REMOTE_BACKENDS};
+use super::layout::{host_order_bytes, match_cidr, reject_rules};
 use super::object::{MapSpec, NftMessageType, POLICY_TABLE, TableWriter, hooks};
 use crate::Family;
 use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange};
@@ -28,6 +30,9 @@ use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange};
 const RECEIVERS: &str = "receivers";
 const SENDERS: &str = "senders";
 const SELF_TRAFFIC_SET: &str = "itself";
+const INGRESS_CHECK: &str = "ingress-check";
+const PROXY_CHECK: &str = "proxy-check";
+const LOWER_TTL: &str = "lower-ttl";
 const NODE_CHECK: &str = "node-check";
 const ICMPV6: u8 = 58;
 /// Conntrack state mask for established and related connections (`NF_CT_STATE_BIT`).
@@ -45,11 +50,20 @@ pub(super) struct PolicyTable {
 
 #[derive(Debug, Default)]
 struct PolicyTableContents {
-    chains: BTreeMap<String, (AddressField, Arc<[AllowRule]>)>,
+    chains: BTreeMap<String, (ChainKind, Arc<[AllowRule]>)>,
     sets: BTreeMap<String, BTreeSet<IpAddr>>,
     senders: BTreeMap<IpAddr, String>,
     receivers: BTreeMap<IpAddr, String>,
+    proxy_backends: BTreeMap<IpAddr, String>,
     egress_to_node: bool,
+}
+
+/// The traffic that a pod's chain checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ChainKind {
+    Egress,
+    Ingress,
+    IngressProxy,
 }
 
 fn hashed_name(kind: &str, definition: &impl Hash) -> String {
@@ -59,20 +73,30 @@ fn hashed_name(kind: &str, definition: &impl Hash) -> String {
 }
 
 impl PolicyTableContents {
-    fn from_rules(rules: &PolicyRules, family: Family) -> Self {
+    fn from_rules(rules: &PolicyRules, host: &HostNetwork, family: Family) -> Self {
         let mut image = Self { egress_to_node: rules.egress_to_node, ..Self::default() };
-        for (pods, side, kind) in [
-            (&rules.egress, AddressField::Destination, "egress"),
-            (&rules.ingress, AddressField::Source, "ingress"),
+        for (pods, kind) in [
+            (&rules.egress, ChainKind::Egress),
+            (&rules.ingress, ChainKind::Ingress),
+            (&rules.ingress_proxy.allowed, ChainKind::IngressProxy),
         ] {
             for (address, allowances) in pods.iter().filter(|(address, _)| Family::of(**address) == family) {
-                let chain = hashed_name(kind, allowances);
-                let pod_map = if kind == "egress" { &mut image.senders } else { &mut image.receivers };
+                let (prefix, pod_map) = match kind {
+                    ChainKind::Egress => ("egress", &mut image.senders),
+                    ChainKind::Ingress => ("ingress", &mut image.receivers),
+                    ChainKind::IngressProxy => ("proxy", &mut image.proxy_backends),
+                };
+                let chain = hashed_name(prefix, allowances);
                 pod_map.insert(*address, chain.clone());
-                if image.chains.insert(chain, (side, allowances.clone())).is_none() {
+                if image.chains.insert(chain, (kind, allowances.clone())).is_none() {
                     image.add_peer_sets(allowances, rules, family);
                 }
             }
+        }
+
+        for (name, mut members) in ingress_proxy::sets(&rules.ingress_proxy, &host.subnets) {
+            members.retain(|address| Family::of(*address) == family);
+            image.sets.insert(name.to_owned(), members);
         }
         image
     }
@@ -88,7 +112,8 @@ impl PolicyTableContents {
     }
 
     fn is_empty(&self) -> bool {
-        self.senders.is_empty() && self.receivers.is_empty()
+        let has_remote_backends = self.sets.get(REMOTE_BACKENDS).is_some_and(|pods| !pods.is_empty());
+        self.senders.is_empty() && self.receivers.is_empty() && !has_remote_backends
     }
 
     /// Whether so much of this table is unused in `new` that it should be rebuilt. Rules count too, since each
@@ -112,10 +137,11 @@ impl PolicyTable {
     pub(super) fn write_changes(
         &mut self,
         rules: &PolicyRules,
+        host: &HostNetwork,
         family: Family,
         batch: &mut NetlinkBatch,
     ) -> ElementChangeCount {
-        let mut new = PolicyTableContents::from_rules(rules, family);
+        let mut new = PolicyTableContents::from_rules(rules, host, family);
         if new.is_empty() && self.snapshot.as_ref().is_some_and(PolicyTableContents::is_empty) {
             return ElementChangeCount::default();
         }
@@ -128,8 +154,11 @@ impl PolicyTable {
             // Delete any previous table, including one left by an earlier process, in the same transaction.
             writer.new_table();
             writer.delete_table();
-            let cost =
-                if new.is_empty() { ElementChangeCount::default() } else { create_table(&new, &mut writer) };
+            let cost = if new.is_empty() {
+                ElementChangeCount::default()
+            } else {
+                create_table(&new, host, &mut writer)
+            };
             self.snapshot = Some(new);
             return cost;
         };
@@ -159,24 +188,41 @@ impl PolicyTable {
 }
 
 /// Creates the table with its maps, base chains and contents.
-fn create_table(new: &PolicyTableContents, writer: &mut TableWriter<'_>) -> ElementChangeCount {
+fn create_table(
+    new: &PolicyTableContents,
+    host: &HostNetwork,
+    writer: &mut TableWriter<'_>,
+) -> ElementChangeCount {
     writer.new_table();
     for (id, shape) in (1..).zip([
         MapSpec::verdict_map(SENDERS, writer.family),
         MapSpec::verdict_map(RECEIVERS, writer.family),
+        MapSpec::verdict_map(PROXY_BACKENDS, writer.family),
         MapSpec::pairs(SELF_TRAFFIC_SET, writer.family),
     ]) {
         writer.map(&shape, id);
     }
+    // The base chains come last, because they refer to sets.
+    let cost = change(&PolicyTableContents::default(), new, writer);
+    create_base_chains(new, host, writer);
+    cost
+}
+
+fn create_base_chains(new: &PolicyTableContents, host: &HostNetwork, writer: &mut TableWriter<'_>) {
+    let family = writer.family;
     let forwarded = [
         ("egress-check", hooks::EGRESS, AddressField::Source, SENDERS),
-        ("ingress-check", hooks::INGRESS, AddressField::Destination, RECEIVERS),
+        (INGRESS_CHECK, hooks::INGRESS, AddressField::Destination, RECEIVERS),
     ];
     let local = new.egress_to_node.then_some((NODE_CHECK, hooks::INPUT, AddressField::Source, SENDERS));
     for (chain, hook, side, pod_map) in forwarded.into_iter().chain(local) {
-        let family = writer.family;
         let width = if family == Family::V4 { 1 } else { 4 };
         writer.chain(chain, Some(hook));
+        if chain == INGRESS_CHECK {
+            for rule in ingress_proxy::remote_proxy_rules(family) {
+                writer.rule(chain, &rule);
+            }
+        }
         let established = [
             Expr::CtState(0),
             Expr::Bitwise(0, host_order_bytes(ESTABLISHED_OR_RELATED), host_order_bytes(0)),
@@ -201,7 +247,13 @@ fn create_table(new: &PolicyTableContents, writer: &mut TableWriter<'_>) -> Elem
         }
         writer.rule(chain, &[Expr::Address(0, family, side), Expr::VerdictMap(0, pod_map)]);
     }
-    change(&PolicyTableContents::default(), new, writer)
+
+    writer.chain(PROXY_CHECK, Some(hooks::PROXY_OUTPUT));
+    writer.rule(PROXY_CHECK, &ingress_proxy::local_proxy_rule(family));
+    writer.chain(LOWER_TTL, Some(hooks::POSTROUTING_FILTER));
+    for rule in ingress_proxy::lower_ttl_rules(family, host) {
+        writer.rule(LOWER_TTL, &rule);
+    }
 }
 
 /// Writes the difference between the old and new contents of the policy table. Removals come first, because
@@ -214,9 +266,11 @@ fn change(
 ) -> ElementChangeCount {
     let mut removed = ElementsBySet::default();
     let mut added = ElementsBySet::default();
-    for (map, old, new) in
-        [(SENDERS, &old.senders, &new.senders), (RECEIVERS, &old.receivers, &new.receivers)]
-    {
+    for (map, old, new) in [
+        (SENDERS, &old.senders, &new.senders),
+        (RECEIVERS, &old.receivers, &new.receivers),
+        (PROXY_BACKENDS, &old.proxy_backends, &new.proxy_backends),
+    ] {
         for (address, _) in old.iter().filter(|(address, chain)| new.get(*address) != Some(chain)) {
             removed.for_set(map).push(|out| encode_address(*address, out));
         }
@@ -245,17 +299,29 @@ fn change(
     for (id, name) in (100..).zip(fresh) {
         writer.map(&MapSpec::addresses(name, writer.family), id);
     }
-    for (name, (side, allowances)) in new.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)) {
-        writer.chain(name, None);
-        for allowance in allowances.iter() {
-            if let Some(rule) = allow_rule(allowance, *side, writer.family) {
-                writer.rule_with_comment(name, &rule, &allowance.policy);
-            }
-        }
-        writer.rule(name, &[Expr::Verdict(Verdict::Drop)]);
+    for (name, (kind, allowances)) in new.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)) {
+        create_pod_chain(name, *kind, allowances, writer);
     }
     added.write(NftMessageType::NewElements, writer);
     ElementChangeCount { added: added.count(), removed: removed.count() }
+}
+
+fn create_pod_chain(name: &str, kind: ChainKind, allowances: &[AllowRule], writer: &mut TableWriter<'_>) {
+    writer.chain(name, None);
+    let peer = if kind == ChainKind::Egress { AddressField::Destination } else { AddressField::Source };
+    for allowance in allowances {
+        if let Some(rule) = allow_rule(allowance, peer, writer.family) {
+            writer.rule_with_comment(name, &rule, &allowance.policy);
+        }
+    }
+
+    if kind == ChainKind::IngressProxy {
+        for rule in reject_rules(writer.family) {
+            writer.rule(name, &rule);
+        }
+    } else {
+        writer.rule(name, &[Expr::Verdict(Verdict::Drop)]);
+    }
 }
 
 /// Builds the nftables rule for an allow rule. Returns `None` for an `ipBlock` of the other IP family.
@@ -311,7 +377,7 @@ mod tests {
     fn table(chains: &[(&str, usize)]) -> PolicyTableContents {
         let rule = AllowRule { policy: "p".into(), peers: Peers::Anybody, ports: None };
         let chain = |(name, rules): &(&str, usize)| {
-            (name.to_string(), (AddressField::Source, vec![rule.clone(); *rules].into()))
+            (name.to_string(), (ChainKind::Ingress, vec![rule.clone(); *rules].into()))
         };
         PolicyTableContents { chains: chains.iter().map(chain).collect(), ..Default::default() }
     }

@@ -1,5 +1,5 @@
-//! The built-in cluster DNS and ingress proxy. They run as node processes, but egress policies treat them as
-//! pods in `kube-system`.
+//! The built-in cluster DNS and ingress proxy. They run as node processes, but policies treat them as pods
+//! in `kube-system`.
 
 use kube_ctrl_informer::Field;
 use std::collections::BTreeSet;
@@ -14,18 +14,15 @@ pub(super) const NAMESPACE: &str = "kube-system";
 /// The label of the EndpointSlices that publish the built-in components' addresses and ports.
 pub(super) const MANAGED_BY: (&str, &str) = ("endpointslice.kubernetes.io/managed-by", "cluster");
 
-/// For each built-in Service, the labels that its pods conventionally have.
-const POD_LABELS: [(&str, &[(&str, &str)]); 2] = [
-    ("kube-dns", &[("k8s-app", "kube-dns")]),
-    (
-        "cluster-ingress",
-        &[
-            ("k8s-app", "ingress"),
-            ("app.kubernetes.io/name", "ingress-nginx"),
-            ("app.kubernetes.io/component", "controller"),
-        ],
-    ),
+/// The labels of the ingress proxy: its own, and those that policies written for ingress-nginx select.
+pub(super) const INGRESS_LABELS: &[(&str, &str)] = &[
+    ("k8s-app", "ingress"),
+    ("app.kubernetes.io/name", "ingress-nginx"),
+    ("app.kubernetes.io/component", "controller"),
 ];
+/// For each built-in Service, the labels that its pods conventionally have.
+const POD_LABELS: [(&str, &[(&str, &str)]); 2] =
+    [("kube-dns", &[("k8s-app", "kube-dns")]), ("cluster-ingress", INGRESS_LABELS)];
 /// Pod port numbers by port name. A port named `port-N-…` has the number N.
 const NAMED_PORTS: [(&str, u16); 4] = [("dns", 53), ("dns-tcp", 53), ("http", 80), ("https", 443)];
 
@@ -59,13 +56,11 @@ impl BuiltinComponent {
         let named: Vec<(String, PortMapping)> =
             slice.ports.iter().flatten().filter_map(PortMapping::from_endpoint_port).collect();
         let pod = PodInfo {
-            namespace: NAMESPACE.to_owned(),
-            labels: labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
             ports: named
                 .iter()
                 .map(|(name, socket)| ((name.clone(), socket.protocol), socket.pod_port))
                 .collect(),
-            ..PodInfo::default()
+            ..builtin_pod(labels)
         };
         let addresses =
             slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
@@ -74,6 +69,15 @@ impl BuiltinComponent {
             addresses: addresses.collect(),
             port_mappings: named.into_iter().map(|(_, socket)| socket).collect(),
         })
+    }
+}
+
+/// Returns the synthetic pod of a built-in component, without ports.
+pub(super) fn builtin_pod(labels: &[(&str, &str)]) -> PodInfo {
+    PodInfo {
+        namespace: NAMESPACE.to_owned(),
+        labels: labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+        ..PodInfo::default()
     }
 }
 

@@ -21,6 +21,7 @@ impl Policies {
             return rules;
         }
         rules.egress_to_node = self.egress_to_node;
+        rules.ingress_proxy = self.ingress_proxy_rules(node);
         // Replicas have the same rules, which are compiled once.
         let mut compiled = HashMap::new();
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
@@ -59,7 +60,7 @@ impl Policies {
     }
 
     /// Expands a policy rule of `pod` into every pair of peers and ports that it allows.
-    fn expand_rule(
+    pub(super) fn expand_rule(
         &self,
         rule: &ParsedRule,
         pod: &PodInfo,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, select_all};
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use futures::stream::{self, BoxStream, select_all};
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -54,8 +54,8 @@ impl Default for EnforcerConfig {
 /// Capacity of the queue of new pods that wait for their NetworkPolicies to be enforced. Further callers
 /// block until there is space.
 const ADMISSION_QUEUE_SIZE: usize = 256;
-/// How long the initial sync waits for EndpointSlices, which the client may lack permission to list.
-const SLICE_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the initial sync waits for EndpointSlices and Nodes, which the client may lack permission to list.
+const OPTIONAL_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest interval between two syncs that sustained changes cause.
 const MAX_SYNC_PAUSE: Duration = Duration::from_secs(1);
 
@@ -67,6 +67,7 @@ pub struct Enforcer {
     gate: PodStartGate,
     admissions: mpsc::Receiver<PolicyEnforcementRequest>,
     ready: watch::Sender<bool>,
+    policies: watch::Sender<Policies>,
 }
 
 impl fmt::Debug for Enforcer {
@@ -81,6 +82,7 @@ enum ResourceKind {
     Namespace,
     Policy,
     Slice,
+    Node,
 }
 
 enum WatchedObject {
@@ -88,6 +90,7 @@ enum WatchedObject {
     Namespace(Box<Namespace>),
     Policy(Box<NetworkPolicy>),
     Slice(Box<EndpointSlice>),
+    Node(Box<Node>),
 }
 
 impl WatchedObject {
@@ -97,6 +100,7 @@ impl WatchedObject {
             Self::Namespace(namespace) => &namespace.metadata,
             Self::Policy(policy) => &policy.metadata,
             Self::Slice(slice) => &slice.metadata,
+            Self::Node(node) => &node.metadata,
         }
     }
 }
@@ -110,12 +114,20 @@ impl Versioned for WatchedObject {
 impl Enforcer {
     /// Creates an enforcer, which does nothing until it is run. The client needs cluster-wide permission to read Pods,
     /// Namespaces and NetworkPolicies, and for [built-in DNS and ingress](Policies::set_endpoint_slice) the
-    /// EndpointSlices in `kube-system`.
+    /// Nodes and the EndpointSlices in `kube-system`.
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
         let (sender, admissions) = mpsc::channel(ADMISSION_QUEUE_SIZE);
         let gate = PodStartGate { admissions: sender, admission_timeout: config.patience };
-        Self { client, dataplane, config, gate, admissions, ready: watch::Sender::default() }
+        let ready = watch::Sender::default();
+        Self { client, dataplane, config, gate, admissions, ready, policies: watch::Sender::default() }
+    }
+
+    /// Keeps the watched objects in `policies`, so that its receivers can explain what is enforced. They are notified
+    /// of changes to policies, and to the pods, namespaces and nodes that these depend on.
+    #[must_use]
+    pub fn with_shared_policies(self, policies: watch::Sender<Policies>) -> Self {
+        Self { policies, ..self }
     }
 
     /// Returns the gate that blocks the node's new pods until their policies are enforced.
@@ -140,17 +152,23 @@ impl Enforcer {
 
     async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
         let mut events = self.events();
-        let mut state = EnforcerState::default();
+        let mut state = EnforcerState { policies: self.policies.clone(), ..EnforcerState::default() };
         let mut dirty = true;
         let mut next_sync = Instant::now();
         let dataplane = self.dataplane.clone();
         let mut pacer = Pacer::new(MAX_SYNC_PAUSE);
         match dataplane.honours_egress_to_node() {
-            true => state.policies.restrict_egress_to_node(),
+            true => state.policies.send_modify(Policies::restrict_egress_to_node),
             false => tracing::warn!(
                 "dataplane does not enforce egress policies on traffic from pods to their node"
             ),
         }
+        if !dataplane.honours_ingress_proxy() {
+            tracing::warn!(
+                "dataplane does not tell the ingress proxy from its node, so it passes policies there"
+            );
+        }
+
         loop {
             let synced = state.has_synced();
             tokio::select! {
@@ -164,13 +182,21 @@ impl Enforcer {
                     next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause };
                 }
                 Some((pod, done)) = self.admissions.recv() => {
-                    state.policies.admit(pod, &self.config.node_name);
+                    // No Service leads to the pod yet, so the receivers are not notified.
+                    state.policies.send_if_modified(|policies| {
+                        policies.admit(pod, &self.config.node_name);
+                        false
+                    });
                     state.waiting.push(done);
                     // A new pod should not wait out the retry delay of an earlier failed sync.
                     (dirty, next_sync) = (true, next_sync.min(Instant::now() + self.config.min_sync_period));
                 }
                 Some((kind, event)) = events.next() => {
-                    state.handle_event(kind, event);
+                    self.policies.send_if_modified(|policies| {
+                        let is_relevant = concerns_policies(&event, kind, policies);
+                        state.handle_event(kind, event, policies);
+                        is_relevant
+                    });
                     dirty = true;
                 }
                 () = dataplane.disturbed(), if !dirty => {
@@ -198,14 +224,19 @@ impl Enforcer {
             .labels(format!("{}={}", MANAGED_BY.0, MANAGED_BY.1))
             .events(|text| Ok(WatchedObject::Slice(decode(text)?)))
             .map(|event| (ResourceKind::Slice, event));
-        let slice_timeout = futures::stream::once(tokio::time::sleep(SLICE_SYNC_TIMEOUT))
-            .map(|()| (ResourceKind::Slice, Event::Absent));
+        let nodes = Source::all::<Node>(client.clone(), seed ^ 7)
+            .events(|text| Ok(WatchedObject::Node(decode(text)?)))
+            .map(|event| (ResourceKind::Node, event));
+        let timeouts = stream::once(tokio::time::sleep(OPTIONAL_SYNC_TIMEOUT))
+            .flat_map(|()| stream::iter([ResourceKind::Slice, ResourceKind::Node]))
+            .map(|kind| (kind, Event::Absent));
         select_all([
             pods.boxed(),
             namespaces.boxed(),
             policies.boxed(),
             slices.boxed(),
-            slice_timeout.boxed(),
+            nodes.boxed(),
+            timeouts.boxed(),
         ])
         .boxed()
     }
@@ -213,7 +244,7 @@ impl Enforcer {
     /// Applies the current policy rules, and unblocks the new pods that were waiting for them. Returns
     /// whether the sync succeeded.
     async fn apply(&self, state: &mut EnforcerState) -> Result<bool> {
-        let rules = state.policies.rules_for(&self.config.node_name);
+        let rules = state.policies.borrow().rules_for(&self.config.node_name);
         match self.dataplane.apply_policies(&rules).await {
             Ok(_) => {
                 state.outage.recovered();
@@ -239,9 +270,9 @@ impl Enforcer {
             let namespace = name.split_once('/').map_or("", |(namespace, _)| namespace);
             match timeout(self.config.retry_period, namespaces.get_metadata_opt(namespace)).await {
                 Ok(Ok(Some(object))) if object.metadata.deletion_timestamp.is_none() => {
-                    state.policies.remove_policy(&name);
+                    state.policies.send_modify(|policies| policies.remove_policy(&name));
                 }
-                Ok(Ok(_)) => state.policies.retire_policy(&name),
+                Ok(Ok(_)) => state.policies.send_modify(|policies| policies.retire_policy(&name)),
                 Ok(Err(_)) | Err(_) => _ = state.deleted.insert(name),
             }
         }
@@ -251,12 +282,12 @@ impl Enforcer {
 /// The enforcer's cached objects, and the pods that wait for the next sync.
 #[derive(Default)]
 struct EnforcerState {
-    policies: Policies,
+    policies: watch::Sender<Policies>,
     /// Deleted policies that stay enforced until their namespace has been checked.
     deleted: BTreeSet<String>,
     waiting: Vec<oneshot::Sender<()>>,
     /// Per resource kind: the keys seen so far in the list in progress, and whether the initial list has completed.
-    lists: [(Option<BTreeSet<String>>, bool); 4],
+    lists: [(Option<BTreeSet<String>>, bool); 5],
     outage: kube_store_diagnostics::Outage,
 }
 
@@ -265,10 +296,10 @@ impl EnforcerState {
         self.lists.iter().all(|(_, complete)| *complete)
     }
 
-    fn handle_event(&mut self, kind: ResourceKind, event: Event<WatchedObject>) {
+    fn handle_event(&mut self, kind: ResourceKind, event: Event<WatchedObject>, policies: &mut Policies) {
         let (names, complete) = &mut self.lists[kind as usize];
         let name_of = |metadata: &ObjectMeta| match kind {
-            ResourceKind::Namespace => metadata.name.clone().unwrap_or_default(),
+            ResourceKind::Namespace | ResourceKind::Node => metadata.name.clone().unwrap_or_default(),
             ResourceKind::Pod | ResourceKind::Policy | ResourceKind::Slice => key(metadata),
         };
         match event {
@@ -277,12 +308,13 @@ impl EnforcerState {
                 let name = name_of(object.metadata());
                 names.iter_mut().for_each(|names| _ = names.insert(name.clone()));
                 match object {
-                    WatchedObject::Pod(pod) => self.policies.set_pod(&pod),
-                    WatchedObject::Namespace(namespace) => self.policies.set_namespace(&namespace),
-                    WatchedObject::Slice(slice) => self.policies.set_endpoint_slice(&slice),
+                    WatchedObject::Pod(pod) => policies.set_pod(&pod),
+                    WatchedObject::Namespace(namespace) => policies.set_namespace(&namespace),
+                    WatchedObject::Slice(slice) => policies.set_endpoint_slice(&slice),
+                    WatchedObject::Node(node) => policies.set_node(&node),
                     WatchedObject::Policy(policy) => {
                         self.deleted.remove(&name);
-                        self.policies.set_policy(&policy);
+                        policies.set_policy(&policy);
                     }
                 }
             }
@@ -290,24 +322,39 @@ impl EnforcerState {
                 names.iter_mut().for_each(|names| _ = names.insert(name_of(&object.metadata)));
             }
             Event::Deleted(metadata) => match kind {
-                ResourceKind::Pod => self.policies.remove_pod(&name_of(&metadata)),
-                ResourceKind::Namespace => self.policies.remove_namespace(&name_of(&metadata)),
-                ResourceKind::Slice => self.policies.remove_endpoint_slice(&name_of(&metadata)),
+                ResourceKind::Pod => policies.remove_pod(&name_of(&metadata)),
+                ResourceKind::Namespace => policies.remove_namespace(&name_of(&metadata)),
+                ResourceKind::Slice => policies.remove_endpoint_slice(&name_of(&metadata)),
+                ResourceKind::Node => policies.remove_node(&name_of(&metadata)),
                 ResourceKind::Policy => _ = self.deleted.insert(name_of(&metadata)),
             },
             Event::Listed(_) => {
                 let names = names.take().unwrap_or_default();
                 *complete = true;
                 match kind {
-                    ResourceKind::Pod => self.policies.retain_pods(&names),
-                    ResourceKind::Namespace => self.policies.retain_namespaces(&names),
-                    ResourceKind::Slice => self.policies.builtins.retain(|name, _| names.contains(name)),
-                    ResourceKind::Policy => self.deleted.extend(self.policies.policies_not_in(&names)),
+                    ResourceKind::Pod => policies.retain_pods(&names),
+                    ResourceKind::Namespace => policies.retain_namespaces(&names),
+                    ResourceKind::Slice => policies.builtins.retain(|name, _| names.contains(name)),
+                    ResourceKind::Node => policies.nodes.retain(|name, _| names.contains(name)),
+                    ResourceKind::Policy => self.deleted.extend(policies.policies_not_in(&names)),
                 }
             }
             // The API server does not serve this kind, so treat it as synced and empty.
             Event::Absent => *complete = true,
             _ => {}
         }
+    }
+}
+
+/// Whether an event can change the verdict for a pod that exists. Most pods change in namespaces without policies.
+fn concerns_policies(event: &Event<WatchedObject>, kind: ResourceKind, policies: &Policies) -> bool {
+    match (kind, event) {
+        (ResourceKind::Policy, _) => true,
+        (ResourceKind::Pod, Event::Applied(pod)) => {
+            let namespace = pod.metadata().namespace.as_deref().unwrap_or_default();
+            policies.policies_in_namespace(namespace).next().is_some()
+        }
+        (ResourceKind::Pod, _) => false,
+        _ => !policies.policies.is_empty(),
     }
 }

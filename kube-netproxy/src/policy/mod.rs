@@ -36,6 +36,8 @@
 //!   can reach its node.
 //! - Where cluster DNS and the ingress proxy run as node processes, egress rules treat them as pods in `kube-system`:
 //!   see [`Policies::set_endpoint_slice`].
+//! - Ingress rules treat the ingress proxy as such a pod too, even on its own node and for established connections. An
+//!   `ipBlock` with an address of any node admits the proxies of all nodes. See [`IngressProxyRules`].
 //! - `hostNetwork` pods count as their node: policies do not select them, and no pod selector matches them.
 //! - Established connections survive policy changes if conntrack is active, as it is wherever Services are proxied.
 //! - A policy that is deleted with its namespace stays enforced until the namespace's last pod is gone.
@@ -46,6 +48,7 @@ mod builtin;
 mod compile;
 mod enforcer;
 mod gate;
+mod ingress_proxy;
 mod pod_info;
 mod policies;
 mod rule;
@@ -55,10 +58,11 @@ mod verdict;
 
 pub use enforcer::{Enforcer, EnforcerConfig};
 pub use gate::{NewPod, PodStartGate};
+pub use ingress_proxy::IngressProxyDenial;
 pub use policies::Policies;
 pub use verdict::{Decision, Verdict};
 
-pub use crate::ruleset::{AllowRule, Flow, Peers, PolicyRules, PortRange};
+pub use crate::ruleset::{AllowRule, Flow, IngressProxyRules, Peers, PolicyRules, PortRange};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AllowRule`")]

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 
 use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::gate::NewPod;
+use super::ingress_proxy::NodeAddresses;
 use super::pod_info::PodInfo;
 use super::rule::{Labels, ParsedPolicy, ParsedRule};
 use super::verdict::{Decision, Verdict};
@@ -29,6 +30,7 @@ pub struct Policies {
     pub(super) pods: BTreeMap<String, PodInfo>,
     pub(super) policies: BTreeMap<Arc<str>, ParsedPolicy>,
     namespaces: HashMap<String, Labels>,
+    pub(super) nodes: BTreeMap<String, NodeAddresses>,
     /// Maps each pod IP to the `namespace/name` of the pod that owns it.
     ip_owners: HashMap<IpAddr, String>,
     /// Deleted policies that stay enforced because their namespace still has pods.
@@ -138,6 +140,16 @@ impl Policies {
         self.namespaces.remove(name);
     }
 
+    /// Adds or updates a node, whose addresses an `ipBlock` may list to admit the built-in ingress proxy.
+    pub fn set_node(&mut self, node: &Node) {
+        self.nodes.insert(node.metadata.name.clone().unwrap_or_default(), NodeAddresses::from_node(node));
+    }
+
+    /// Removes a node.
+    pub fn remove_node(&mut self, name: &str) {
+        self.nodes.remove(name);
+    }
+
     /// Adds or updates a NetworkPolicy.
     pub fn set_policy(&mut self, policy: &NetworkPolicy) {
         let policy = ParsedPolicy::from_network_policy(policy);
@@ -185,6 +197,20 @@ impl Policies {
         pods.take_while(move |(name, _)| name.starts_with(&prefix))
     }
 
+    pub(super) fn policies_in_namespace(
+        &self,
+        namespace: &str,
+    ) -> impl Iterator<Item = &ParsedPolicy> + use<'_> {
+        let prefix = format!("{namespace}/");
+        let policies = self.policies.range(Arc::<str>::from(prefix.as_str())..);
+        policies.take_while(move |(name, _)| name.starts_with(&prefix)).map(|(_, policy)| policy)
+    }
+
+    /// Returns the pod that has this IP, with its `namespace/name`.
+    pub(super) fn pod_with_ip(&self, ip: IpAddr) -> Option<(&String, &PodInfo)> {
+        self.pods.get_key_value(self.ip_owners.get(&ip)?)
+    }
+
     pub(super) fn labels_of(&self, namespace: &str) -> &Labels {
         self.namespaces.get(namespace).unwrap_or(&NO_LABELS)
     }
@@ -205,11 +231,7 @@ impl Policies {
         pod: &PodInfo,
         direction: PolicyDirection,
     ) -> Vec<(&ParsedPolicy, &Vec<ParsedRule>)> {
-        let prefix = format!("{}/", pod.namespace);
-        let in_namespace = self.policies.range(Arc::<str>::from(prefix.as_str())..);
-        let in_namespace =
-            in_namespace.take_while(|(name, _)| name.starts_with(&prefix)).map(|(_, policy)| policy);
-        let with_rules = in_namespace.filter_map(|policy| {
+        let with_rules = self.policies_in_namespace(&pod.namespace).filter_map(|policy| {
             let rules = match direction {
                 PolicyDirection::Ingress => &policy.ingress,
                 PolicyDirection::Egress => &policy.egress,
@@ -222,9 +244,8 @@ impl Policies {
     /// Evaluates whether a connection is allowed, and by which policies.
     #[must_use]
     pub fn decide(&self, flow: &Flow) -> Verdict {
-        let pod_by_ip = |ip: &IpAddr| self.ip_owners.get(ip).and_then(|name| self.pods.get_key_value(name));
-        let sender = pod_by_ip(&flow.from);
-        let receiver = pod_by_ip(&flow.to);
+        let sender = self.pod_with_ip(flow.from);
+        let receiver = self.pod_with_ip(flow.to);
         let name = |pod: Option<(&String, &PodInfo)>| pod.map(|(name, _)| name.clone());
         Verdict {
             egress: self.decide_direction(

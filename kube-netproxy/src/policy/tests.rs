@@ -268,3 +268,71 @@ fn egress_policy_matches_builtin_dns_as_pod_and_node_by_ip_block() {
         [false, false, false, true],
     );
 }
+
+/// Asserts whether these ingress rules admit the built-in ingress proxy to port 8002 of `shop/db`, which runs on `here`.
+#[track_caller]
+fn assert_proxy(ingress: Value, expected: bool) {
+    let mut state = cluster_with(&[policy("shop", "p", json!({"podSelector": {}, "ingress": ingress}))]);
+    let system = json!({"name": "kube-system", "labels": {"kubernetes.io/metadata.name": "kube-system"}});
+    state.set_namespace(&serde_json::from_value(json!({"metadata": system})).unwrap());
+    for (name, host) in [("here", 1), ("there", 2)] {
+        let node = json!({"metadata": {"name": name}, "spec": {"podCIDRs": [format!("10.{host}.0.0/24")]},
+            "status": {"addresses": [{"type": "InternalIP", "address": format!("192.168.0.{host}")}]}});
+        state.set_node(&serde_json::from_value(node).unwrap());
+    }
+
+    let db = flow(1, 2, 8002).to;
+    assert_eq!(state.ingress_proxy_denial((db, 8002).into(), Protocol::Tcp).is_none(), expected);
+
+    let compiled =
+        PolicyRules { ingress: state.rules_for("here").ingress_proxy.allowed, ..Default::default() };
+    assert_eq!(compiled.allows(&flow(9, 2, 8002)), expected, "as compiled");
+    assert!(!expected || state.rules_for("there").ingress_proxy.remote_pods.contains(&db));
+}
+
+#[test]
+fn ingress_proxy_is_a_pod_of_kube_system_with_the_addresses_of_all_nodes() {
+    let from = |peer: Value| json!([{"from": [peer]}]);
+    let labelled = |labels: Value| json!({"namespaceSelector": {}, "podSelector": {"matchLabels": labels}});
+    let block = |cidr: &str| from(json!({"ipBlock": {"cidr": cidr}}));
+
+    assert_proxy(json!([]), false);
+    assert_proxy(json!([{}]), true);
+    assert_proxy(from(json!({"namespaceSelector": {}})), true);
+    assert_proxy(from(json!({"namespaceSelector": {"matchLabels": {"team": "a"}}})), false);
+    assert_proxy(from(json!({"podSelector": {}})), false);
+    assert_proxy(from(labelled(json!({"app.kubernetes.io/name": "ingress-nginx"}))), true);
+    assert_proxy(from(labelled(json!({"k8s-app": "kube-dns"}))), false);
+
+    assert_proxy(block("192.168.0.1/32"), true);
+    assert_proxy(block("192.168.0.2/32"), true);
+    assert_proxy(block("10.2.0.0/32"), true);
+    assert_proxy(block("192.168.0.3/32"), false);
+    assert_proxy(from(json!({"ipBlock": {"cidr": "192.168.0.0/24", "except": ["192.168.0.0/30"]}})), false);
+
+    assert_proxy(json!([{"ports": [{"port": "http"}]}]), true);
+    assert_proxy(json!([{"ports": [{"port": 80}]}]), false);
+    assert_proxy(json!([{"ports": [{"port": 8002, "protocol": "UDP"}]}]), false);
+}
+
+#[test]
+fn rule_of_ingress_proxy_denial_admits_the_proxy() {
+    let state = cluster_with(&[policy("shop", "p", json!({"podSelector": {}}))]);
+    let denial = state.ingress_proxy_denial(([10, 0, 0, 2], 8002).into(), Protocol::Tcp).unwrap();
+    assert_eq!(&*denial.policy, "shop/p");
+
+    let rule: Value = denial.rule_to_add.parse().unwrap();
+    assert_proxy(json!([rule]), true);
+    assert_ingress(json!([rule]), 8002, [false, true, false]);
+}
+
+#[test]
+fn pod_at_first_address_of_pod_cidr_is_not_the_ingress_proxy() {
+    let mut state = cluster_with(&[policy("shop", "p", json!({"podSelector": {}}))]);
+    let node = json!({"metadata": {"name": "here"}, "spec": {"podCIDRs": ["10.0.0.0/24"]}});
+    state.set_node(&serde_json::from_value(node).unwrap());
+    assert_eq!(state.rules_for("here").ingress_proxy.tunnel_ips.len(), 1);
+
+    state.set_pod(&pod("other", "first", 0, json!({})));
+    assert!(state.rules_for("here").ingress_proxy.tunnel_ips.is_empty());
+}

@@ -3,6 +3,7 @@
 mod changes;
 mod flow;
 mod frontend;
+mod ingress_proxy_rules;
 mod policy_rules;
 mod set;
 mod source_ranges;
@@ -12,6 +13,7 @@ pub use flow::Flow;
 pub use frontend::{
     Backend, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol,
 };
+pub use ingress_proxy_rules::IngressProxyRules;
 pub use policy_rules::{AllowRule, Peers, PolicyRules, PortRange};
 pub use set::{Ruleset, ServiceRules};
 pub use source_ranges::SourceRangeFilter;

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::{Flow, Protocol};
+use super::{Flow, IngressProxyRules, Protocol};
 
 /// The compiled network policy rules for the pods of one node. A pod without an entry is non-isolated in that
 /// direction.
 ///
-/// Traffic from a pod to itself, traffic from its node, and established connections are always allowed.
+/// Traffic from a pod to itself, traffic from its node, and established connections are always allowed, except for
+/// those of the built-in ingress proxy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PolicyRules {
@@ -24,6 +25,8 @@ pub struct PolicyRules {
     pub egress_to_node: bool,
     /// The addresses of each [`Peers::Group`].
     pub groups: BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
+    /// The rules that replace `ingress` for the traffic of the built-in ingress proxy.
+    pub ingress_proxy: IngressProxyRules,
 }
 
 /// One allow rule: the peers and ports that a policy permits.

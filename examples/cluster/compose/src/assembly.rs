@@ -8,6 +8,7 @@ use kube_api::{Clock, User};
 use tokio::sync::watch;
 
 use crate::clients::{self, ClientFactory};
+use crate::policies::SharedPolicies;
 use crate::{Failure, TaskSupervisor, rbac};
 
 /// Starts nodes, cluster DNS and the ingress controller against an in-process or remote API server. Cheap to clone.
@@ -18,19 +19,24 @@ pub struct ComponentAssembler {
     pub(crate) clients: ClientFactory,
     pub(crate) supervisor: TaskSupervisor,
     pub(crate) clock: Clock,
+    pub(crate) policies: SharedPolicies,
 }
 
 impl ComponentAssembler {
+    pub(crate) fn new(clients: ClientFactory, supervisor: TaskSupervisor, clock: Clock) -> Self {
+        Self { clients, supervisor, clock, policies: SharedPolicies::default() }
+    }
+
     /// Creates an assembler for a control plane node whose API server is a separate process. `admin`
     /// impersonates each component's user.
     pub fn impersonating(admin: Client, supervisor: TaskSupervisor) -> Self {
-        Self { clients: ClientFactory::Impersonating(admin), supervisor, clock: Clock::system() }
+        Self::new(ClientFactory::Impersonating(admin), supervisor, Clock::system())
     }
 
     /// Creates an assembler for a worker node. Every component uses the node's client, and no component
     /// installs API objects.
     pub fn as_node(client: Client, supervisor: TaskSupervisor) -> Self {
-        Self { clients: ClientFactory::Node(client), supervisor, clock: Clock::system() }
+        Self::new(ClientFactory::Node(client), supervisor, Clock::system())
     }
 
     /// Returns the supervisor of the components' tasks.

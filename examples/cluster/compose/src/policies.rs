@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{FutureExt, TryFutureExt};
 use kube_netproxy::Dataplane;
-use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate};
+use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate, Policies};
 use kube_node::seam::NetworkPlugin;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +61,12 @@ impl NetworkPolicyEnforcer {
         stop: CancellationToken,
     ) -> NetworkComponent {
         let config = EnforcerConfig { node_name: node.into(), ..EnforcerConfig::default() };
-        let enforcer = Enforcer::new(assembly.addon_client(rbac::POLICIES), self.dataplane, config);
+        let knows_proxy = self.dataplane.honours_ingress_proxy();
+        let mut enforcer = Enforcer::new(assembly.addon_client(rbac::POLICIES), self.dataplane, config);
+        if knows_proxy && !assembly.policies.has_writer.swap(true, Ordering::Relaxed) {
+            enforcer = enforcer.with_shared_policies(assembly.policies.sender.clone());
+        }
+
         self.gate.send_replace(Some(enforcer.gate()));
         NetworkComponent {
             name: "network policies",
@@ -68,6 +74,13 @@ impl NetworkPolicyEnforcer {
             run: enforcer.run(stop).err_into().boxed(),
         }
     }
+}
+
+/// The cache of an assembler's first enforcer, which its ingress controller reads. Either may start first.
+#[derive(Clone, Default)]
+pub(crate) struct SharedPolicies {
+    pub(crate) sender: watch::Sender<Policies>,
+    has_writer: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for NetworkPolicyEnforcer {

@@ -75,14 +75,15 @@ pub async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
 /// The ServiceAccount in `kube-system` of the NetworkPolicy enforcer.
 pub const POLICIES: &str = "network-policies";
 
-/// Allows the NetworkPolicy enforcer to watch pods, namespaces, NetworkPolicies, and the EndpointSlices that
-/// locate built-in DNS and ingress.
+/// Allows the NetworkPolicy enforcer to watch pods, namespaces, NetworkPolicies, and the Nodes and
+/// EndpointSlices that locate built-in DNS and ingress.
 ///
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
 pub async fn grant_policies(admin: &Client) -> Result<(), Failure> {
     let rules = [
         rule(&LIST_WATCH, "", &["pods"]),
+        rule(&LIST_WATCH, "", &["nodes"]),
         rule(&["get", "list", "watch"], "", &["namespaces"]),
         rule(&LIST_WATCH, "networking.k8s.io", &["networkpolicies"]),
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),

@@ -72,6 +72,10 @@ impl Dataplane for PolicyDataplane {
         true
     }
 
+    fn honours_ingress_proxy(&self) -> bool {
+        true
+    }
+
     async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<SyncStats> {
         self.has_rules.store(!rules.is_empty(), Ordering::Relaxed);
         Ok(SyncStats::default())
@@ -99,6 +103,40 @@ async fn network_policies_reach_node_dataplane() -> Result<()> {
     cluster.apply("{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}}}").await?;
     tokio::time::sleep(TIMEOUT).await;
     assert!(dataplane.has_rules.load(Ordering::Relaxed));
+    Ok(())
+}
+
+#[cfg(feature = "ingress")]
+#[tokio::test(start_paused = true)]
+async fn ingress_reports_network_policy_that_rejects_the_proxy() -> Result<()> {
+    use kube_cluster::k8s_openapi::api::core::v1::Event;
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ingress = kube_cluster::IngressController::new(Some(listener), None);
+    let cluster =
+        TestCluster::builder().with(|cluster| cluster.network_policies().ingress(ingress)).start().await?;
+    let runtime = kube_cluster::kube_node::runtime::fake::FakeRuntime::new(cluster.clock(), Vec::new());
+    let dataplane = Arc::new(PolicyDataplane::default());
+    cluster
+        .add_node(Node::simulated("enforcing", Arc::new(runtime)).dataplane(dataplane, Default::default()))
+        .await?;
+
+    for manifest in [
+        "{apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}},
+            spec: {nodeName: node-1, containers: [{name: c, image: app}]}}",
+        "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}",
+        "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web},
+            spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}}",
+        "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}}}",
+    ] {
+        cluster.apply(manifest).await?;
+    }
+    tokio::time::sleep(TIMEOUT).await;
+
+    let denials = kube::api::ListParams::default().fields("reason=DeniedByNetworkPolicy");
+    let events = kube::Api::<Event>::all(cluster.admin()).list(&denials).await?.items;
+    assert_eq!(events.len(), 1);
+    assert!(events[0].message.as_ref().unwrap().contains("NetworkPolicy default/deny does not admit"));
     Ok(())
 }
 

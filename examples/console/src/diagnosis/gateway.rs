@@ -35,8 +35,10 @@ pub(super) fn trace(object: &Value, options: &TraceOptions, observed: &Observed)
             });
         }
 
-        let request =
-            TracedRequest { has_client: backend["weight"] != 0, ..TracedRequest::new(options, Source::Any) };
+        let request = TracedRequest {
+            has_client: backend["weight"] != 0,
+            ..TracedRequest::new(options, Source::built_in_proxy(object, observed).unwrap_or(Source::Any))
+        };
         let scope = backend["namespace"].as_str().unwrap_or(namespace(object));
         let link = Link::new(SERVICE, scope, text(&backend["name"]));
         let title = format!("{}:{}", link.name, backend["port"]);

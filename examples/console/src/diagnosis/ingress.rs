@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::kind::{INGRESS_CLASS, SERVICE};
 use super::object::{explanation, is_before, last_seen, name, namespace, plain};
-use super::policy::Source;
+use super::policy::{PROXY_DENIED, Source};
 use super::probe::Scheme;
 use super::request::RuleRequest;
 use super::trace::{Step, TracedRequest, unreadable};
@@ -141,10 +141,12 @@ fn follow_rule(
     };
     let link = Link::new(SERVICE, namespace(ingress), text(&backend["name"]));
     let port = backend["port"].get("number").unwrap_or(&backend["port"]["name"]);
+    let proxy =
+        Source::built_in_proxy(ingress, observed).unwrap_or(Source::Proxy(service::addresses(ingress)));
     let request = TracedRequest {
         scheme: backend_scheme(ingress, observed),
         has_client: annotation(ingress, "canary-weight") != Some("0"),
-        ..TracedRequest::new(options, Source::Proxy(service::addresses(ingress)))
+        ..TracedRequest::new(options, proxy)
     };
     follow_service(route, &link, port, &request, observed)
 }
@@ -361,9 +363,11 @@ fn controller(ingress: &Value, observed: &Observed) -> Finding {
     let edits = items(&ingress["metadata"]["managedFields"]).iter().filter(|it| it["subresource"].is_null());
     let edited = edits.map(|it| text(&it["time"])).max().unwrap_or_default();
     let is_current_warning = |it: &&Value| it["type"] == "Warning" && !is_before(last_seen(it), edited);
-    // Events outlive their cause, so Services and TLS Secrets are judged by their own steps.
-    let is_checked =
-        |it: &Value| it["reason"] == "ServiceNotFound" || text(&it["message"]).contains(tls::SECRET_TYPE);
+    // Events outlive their cause, so Services, NetworkPolicies and TLS Secrets are judged by their own steps.
+    let is_checked = |it: &Value| {
+        matches!(text(&it["reason"]), "ServiceNotFound" | PROXY_DENIED)
+            || text(&it["message"]).contains(tls::SECRET_TYPE)
+    };
     let events = observed.events(ingress).into_iter().filter(is_current_warning).filter(|it| !is_checked(it));
     let reports = events.map(|event| {
         let severity =

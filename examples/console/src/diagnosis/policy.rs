@@ -7,12 +7,15 @@ use kube_netproxy::Protocol;
 use kube_netproxy::policy::{Decision, Flow, Policies};
 use serde_json::{Value, json};
 
-use super::kind::{NAMESPACE, NETWORK_POLICY, POD};
+use super::kind::{NAMESPACE, NETWORK_POLICY, NODE, POD};
 use super::object::{decode, name, namespace};
 use super::service::declared_ports;
 use super::trace::unreadable;
 use super::{Finding, Link, Lookup, Observed, Severity};
 use crate::target::{items, text};
+
+/// The reason of the built-in ingress controller's Event for a backend whose NetworkPolicies reject it.
+pub(super) const PROXY_DENIED: &str = "DeniedByNetworkPolicy";
 
 #[derive(Clone)]
 pub(super) enum Source<'a> {
@@ -21,11 +24,19 @@ pub(super) enum Source<'a> {
     Named(&'a str),
     /// An ingress controller that publishes these addresses.
     Proxy(Vec<&'a str>),
+    /// The built-in ingress proxy, where policies treat it as a pod in `kube-system`.
+    BuiltInProxy,
 }
 
 impl<'a> Source<'a> {
     pub(super) fn named(name: &'a str) -> Option<Self> {
         Some(name.trim()).filter(|name| !name.is_empty()).map(Self::Named)
+    }
+
+    /// Returns the built-in proxy if it has reported a denial for this Ingress or route. Nothing else in the API shows
+    /// that the built-in enforcer runs, and a CNI plugin's does not know the proxy's labels.
+    pub(super) fn built_in_proxy(route: &Value, observed: &Observed) -> Option<Self> {
+        observed.last_event(route, &[PROXY_DENIED]).map(|_| Self::BuiltInProxy)
     }
 
     pub(super) fn pod<'o>(&self, namespace: &str, observed: &'o Observed) -> Option<&'o Value> {
@@ -84,6 +95,10 @@ pub(super) fn check(
             Ok(from) => backends.iter().map(|backend| model.for_client(name, &from, backend)).collect(),
             Err(finding) => return *finding,
         },
+        Source::BuiltInProxy => {
+            model.load_built_in_proxy();
+            backends.iter().map(|backend| model.for_built_in_proxy(backend)).collect()
+        }
         _ => backends.iter().map(|backend| model.for_any_client(policies, backend, client)).collect(),
     };
     let is_partial = findings.iter().any(|it| it.severity != Severity::Error);
@@ -125,6 +140,36 @@ impl<'a> PolicyModel<'a> {
         if let Some(pod) = decode(pod) {
             self.policies.set_pod(&pod);
         }
+    }
+
+    /// Loads what rules can select the proxy by: the labels of its namespace, and the nodes' addresses.
+    fn load_built_in_proxy(&mut self) {
+        self.load_namespace("kube-system");
+        for node in self.observed.list(NODE, "").unwrap_or_default().iter().filter_map(decode) {
+            self.policies.set_node(&node);
+        }
+    }
+
+    fn for_built_in_proxy(&self, backend: &Backend<'_>) -> Finding {
+        let protocol = Protocol::parse(Some(backend.protocol)).unwrap_or(Protocol::Tcp);
+        let denial_at = |ip| self.policies.ingress_proxy_denial((ip, backend.port).into(), protocol);
+        let Some(denial) = pod_ips(backend.pod).into_iter().find_map(denial_at) else {
+            return Finding::ok(format!(
+                "NetworkPolicies allow the ingress proxy to reach port {}",
+                backend.port
+            ));
+        };
+
+        let text = format!(
+            "NetworkPolicy {} does not admit the ingress proxy to {}: it lacks {} in spec.ingress",
+            denial.policy,
+            backend.describe(),
+            denial.rule_to_add
+        );
+        about_policy(
+            Finding::error(text).remedy("Add that rule, which admits only the proxy."),
+            &[denial.policy],
+        )
     }
 
     /// Returns the client's addresses, or why they are unknown.

@@ -5,6 +5,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `policy_check` | the seam that explains why NetworkPolicies reject the proxy |
 //! | `destinations` | restrictions on the addresses that a namespace can make the proxy connect to |
 //! | `lookups` | the lookups that resolving needs |
 //! | `retry`, `validation` | a backend's retry policy, and the requirements on its certificates |
@@ -16,5 +17,6 @@ pub(crate) mod destinations;
 pub(crate) mod external_name;
 pub(crate) mod lookups;
 pub(crate) mod named;
+pub(crate) mod policy_check;
 pub(crate) mod retry;
 pub(crate) mod validation;

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::cluster_state::IngressInformers;
+use crate::backends::policy_check::PolicyCheck;
 use crate::config::{Config, ForwardedPort, Peers};
 use crate::error::Error;
 use crate::metrics::Metrics;
@@ -71,6 +72,7 @@ pub struct IngressProxy {
     runtimes: Vec<Handle>,
     peers: Option<watch::Receiver<Peers>>,
     forwarded_ports: Option<watch::Receiver<BTreeSet<ForwardedPort>>>,
+    policy_check: Option<Arc<dyn PolicyCheck>>,
     confirmed_listeners: watch::Sender<BTreeSet<String>>,
     secrets: watch::Sender<BTreeSet<Key>>,
     config_maps: watch::Sender<BTreeSet<Key>>,
@@ -104,6 +106,7 @@ impl IngressProxy {
             runtimes: Vec::new(),
             peers: None,
             forwarded_ports: None,
+            policy_check: None,
             confirmed_listeners: watch::Sender::default(),
             secrets: watch::Sender::default(),
             config_maps: watch::Sender::default(),
@@ -144,6 +147,13 @@ impl IngressProxy {
     #[must_use]
     pub fn with_forwarded_ports(mut self, ports: watch::Receiver<BTreeSet<ForwardedPort>>) -> Self {
         self.forwarded_ports = Some(ports);
+        self
+    }
+
+    /// Gives an Ingress or route a warning Event while `check` denies one of its endpoints.
+    #[must_use]
+    pub fn with_policy_check(mut self, check: Arc<dyn PolicyCheck>) -> Self {
+        self.policy_check = Some(check);
         self
     }
 

@@ -22,6 +22,10 @@ impl WarningEvent {
         Self { reason, message }
     }
 
+    pub(crate) fn denied_by_policy(backend: &str, cause: &str) -> Self {
+        Self::new("DeniedByNetworkPolicy", format!("Service {backend}: {cause}"))
+    }
+
     pub(crate) fn unsupported_backend() -> Self {
         Self::new("UnsupportedBackend", "only Service backends are supported".to_owned())
     }

@@ -59,7 +59,7 @@ impl StartingCluster {
         let has_roles = api.kinds().find_any_version("rbac.authorization.k8s.io", "clusterroles").is_some();
         let privileged = builder.privileged || !has_roles;
         let clients = ClientFactory::InProcess { transport: transport.clone(), privileged };
-        let assembly = ComponentAssembler { clients, supervisor, clock };
+        let assembly = ComponentAssembler::new(clients, supervisor, clock);
         let node_defaults = node_defaults(&mut builder);
         let cluster = Cluster {
             api,

@@ -4,10 +4,12 @@
 mod classes;
 mod gateway_api;
 mod peers;
+mod policy_check;
 mod rbac;
 
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use futures::FutureExt;
 use kube_netproxy_ingress::Peers;
@@ -18,6 +20,7 @@ use crate::assembly::CustomizeFn;
 use crate::cores::PerCoreRuntimes;
 use crate::{ComponentAssembler, Error, Result};
 use peers::{Confirmations, IngressNodeTracker, publish_node};
+use policy_check::EnforcedPolicies;
 
 pub use kube_netproxy_ingress::{Config, ForwardedPort, Identity, IngressProxy};
 #[doc(hidden)]
@@ -57,7 +60,7 @@ pub struct IngressController {
     /// The listener for HTTPS.
     pub https: Option<TcpListener>,
     /// The proxy's configuration. By default the proxy also serves Gateways and Ingresses without a class,
-    /// and writes their statuses.
+    /// writes their statuses, and keeps a namespace from reaching past another's NetworkPolicies.
     pub config: Config,
     /// Additional IngressClasses to create and serve.
     pub classes: Vec<String>,
@@ -80,7 +83,13 @@ pub struct IngressController {
 impl IngressController {
     /// Creates an ingress controller that serves on the given listeners.
     pub fn new(http: Option<TcpListener>, https: Option<TcpListener>) -> Self {
-        let config = Config { classless: true, gateways: true, announce: true, ..Config::default() };
+        let config = Config {
+            classless: true,
+            gateways: true,
+            announce: true,
+            network_policies: true,
+            ..Config::default()
+        };
         let classes = Vec::new();
         let changes = Vec::new();
         Self {
@@ -176,7 +185,7 @@ impl ComponentAssembler {
             return Ok(None);
         }
         let config = Config { secrets_by_name: is_worker, ..ingress.config.clone() };
-        let proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
+        let mut proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
             .map_err(Error::for_component("ingress"))?;
         let has_gateway_sockets = ingress.config.gateways && ingress.config.gateway_endpoint.is_some();
         let confirmed = has_gateway_sockets
@@ -185,6 +194,7 @@ impl ComponentAssembler {
             .spawn_until_shutdown("ingress", publish_node(self.admin(), node.to_owned(), true, confirmed));
         if !is_worker {
             ingress.install(self).await;
+            proxy = proxy.with_policy_check(Arc::new(EnforcedPolicies(self.policies.sender.subscribe())));
         }
         let proxy = ingress.track_peers(self, proxy, node, addresses);
         let IngressController { http, https, threads, customizers: changes, .. } = ingress;

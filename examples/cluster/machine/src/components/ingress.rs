@@ -78,7 +78,6 @@ fn with_common_config(
 ) -> Result<IngressController, Failure> {
     // Gateways get their own addresses only on nodes where load balancers work.
     let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && spec.node.ip_is_primary();
-    ingress.config.network_policies = true;
     ingress.config.cluster_networks =
         [spec.node.ranges.cluster_cidrs(), spec.node.ranges.service_cidrs()].concat();
     ingress.config.gateway_endpoint = Some(spec.node.ip).filter(is_endpoint);

@@ -88,6 +88,8 @@ fn ingress_trace_names_first_broken_link() {
     let closed = policy("podSelector: {}, policyTypes: [Ingress]");
     let on_same_node =
         format!("{closed}, Ingress/web: {{status: {{loadBalancer: {{ingress: [{{ip: 192.0.2.1}}]}}}}}}");
+    let from_all_namespaces = policy("podSelector: {}, ingress: [{from: [{namespaceSelector: {}}]}]");
+    let denied = "events: [[Ingress/web, DeniedByNetworkPolicy, earlier]]";
     for (patch, expected) in [
         ("", HOLDS),
         (
@@ -113,6 +115,11 @@ fn ingress_trace_names_first_broken_link() {
         ("Pod/web: null, Deployment/web: {spec: {replicas: 0}, status: null}", "Error: selector app=web"),
         (&closed, "Error: NetworkPolicy shop/p allows no client"),
         (&on_same_node, HOLDS),
+        (
+            &format!("{on_same_node}, {denied}"),
+            "Error: NetworkPolicy shop/p does not admit the ingress proxy to port 8080/TCP",
+        ),
+        (&format!("{from_all_namespaces}, {denied}"), HOLDS),
     ] {
         check("Ingress/web", patch, expected);
     }

@@ -38,7 +38,8 @@ impl ExternalAuthServer {
         let Some((mut backend, refused)) = fixed else {
             return Self::Resolved { namespace: server.namespace, destinations };
         };
-        problems.extend(refused.map(|cause| {
+        let denial = || destinations.policy_denial(&backend.endpoints, "TCP");
+        problems.extend(refused.map(|cause| cause.to_string()).or_else(denial).map(|cause| {
             WarningEvent::new(
                 "DestinationRefused",
                 format!("{NGINX_PREFIX}auth-url: {} is not called: {cause}", server.host),

@@ -16,12 +16,13 @@ use super::address::{is_forbidden_endpoint, is_local, is_special};
 use super::index::{ServicesByIp, cluster_ips, endpoint_ip, endpoint_ips, follows_selector, has_selector};
 use super::pods::{host_port_targets, policy_target};
 use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
+use crate::backends::policy_check::PolicyCheck;
 use crate::config::Config;
 use crate::protocol::listener_key::SharedListenerPorts;
 use crate::resources::events::WarningEvent;
 use crate::resources::service::ServiceWithSlices;
 
-/// The namespace and labels that NetworkPolicies use to select the proxy, as in egress rules.
+/// The namespace and labels that NetworkPolicies use to select the proxy.
 const PROXY_NAMESPACE: &str = "kube-system";
 const PROXY_LABELS: [(&str, &str); 3] = [
     ("k8s-app", "ingress"),
@@ -66,20 +67,22 @@ pub(crate) struct BackendAddressAuthorizer {
     checks_policies: bool,
     cluster_networks: Vec<IpNet>,
     cluster_domain: String,
-    own_addresses: Vec<IpAddr>,
+    /// The addresses of all replicas, so that an `ipBlock` gives each of them the same answer.
+    proxy_addresses: Vec<IpAddr>,
     own_ports: SharedListenerPorts,
     nodes: Arc<HashSet<IpAddr>>,
     cluster_ips: Arc<HashSet<IpAddr>>,
     /// The index of Services by IP address. It is built on first use, since most clusters have no address to check.
     index: Arc<OnceLock<ServicesByIp>>,
+    policy_check: Option<Arc<dyn PolicyCheck>>,
     /// One refused endpoint of each Service.
     refusals: Arc<Mutex<BTreeMap<Key, (ObjectReference, WarningEvent)>>>,
 }
 
 impl BackendAddressAuthorizer {
     pub(crate) fn new(caches: DestinationInformers, config: &Config, own_ports: SharedListenerPorts) -> Self {
-        let own_addresses: Vec<_> = config.addresses.iter().copied().chain(config.gateway_endpoint).collect();
         let nodes = caches.node_ips(config);
+        let proxy_addresses = config.addresses.iter().chain(&nodes).copied().collect();
         let checks_policies = config.network_policies;
         let cluster_networks = config.cluster_networks.clone();
         Self {
@@ -90,11 +93,21 @@ impl BackendAddressAuthorizer {
             checks_policies,
             cluster_networks,
             cluster_domain: config.cluster_domain.trim_end_matches('.').to_ascii_lowercase(),
-            own_addresses,
+            proxy_addresses,
             own_ports,
             nodes: Arc::new(nodes),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn with_policy_check(self, policy_check: Option<Arc<dyn PolicyCheck>>) -> Self {
+        Self { policy_check, ..self }
+    }
+
+    /// Returns why NetworkPolicies reject the proxy itself at one of these endpoints.
+    pub(crate) fn policy_denial(&self, endpoints: &[SocketAddr], protocol: &str) -> Option<String> {
+        let check = self.policy_check.as_ref()?;
+        endpoints.iter().find_map(|endpoint| check.denial(*endpoint, protocol))
     }
 
     /// Returns an authorizer with the more permissive rule for `auth-url`.
@@ -325,7 +338,7 @@ impl BackendAddressAuthorizer {
         match self.purpose {
             Purpose::Authentication => admits(NetworkPolicySource {
                 labels: Some(PROXY_LABELS.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
-                addresses: &self.own_addresses,
+                addresses: &self.proxy_addresses,
                 ..self.policy_client(PROXY_NAMESPACE)
             }),
             Purpose::Backend => {

@@ -1,7 +1,7 @@
 //! Restricts the addresses that a namespace's objects can make the proxy connect to.
 //!
-//! The proxy runs in the node's network, and a node can reach its pods regardless of NetworkPolicies. The
-//! proxy therefore evaluates the policies itself for tenant-chosen addresses, in `auth-url`, in `ExternalName`
+//! All namespaces share the proxy, so a NetworkPolicy that admits it would admit each of them. The proxy
+//! therefore evaluates the policies itself for tenant-chosen addresses, in `auth-url`, in `ExternalName`
 //! Services and in manually managed EndpointSlices.
 //!
 //! A backend or mirror reaches a pod of another namespace only if that pod's policies, or a ReferenceGrant,

@@ -6,6 +6,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
@@ -79,6 +80,7 @@ impl IngressProxy {
         let mut this = RouteReconciler::new(self, state, server, ports);
         let mut forwarded_rx = self.forwarded_ports.clone();
         let mut peers_rx = self.peers.clone();
+        let mut policy_changes = self.policy_check.as_ref().map(|check| check.changes().fuse());
         let mut pacer = Pacer::new(MAX_PAUSE);
         loop {
             let started = self.ready.borrow().then(Instant::now);
@@ -114,6 +116,7 @@ impl IngressProxy {
                 () = changed.notified() => {}
                 Some(Ok(())) = OptionFuture::from(peers_rx.as_mut().map(|peers| peers.changed())) => {}
                 Some(Ok(())) = OptionFuture::from(forwarded_rx.as_mut().map(|ports| ports.changed())) => {}
+                Some(Some(())) = OptionFuture::from(policy_changes.as_mut().map(StreamExt::next)) => {}
                 () = tokio::time::sleep(if succeeded { REPORT_INTERVAL } else { RETRY_DELAY }) => {}
             }
             tokio::time::sleep_until(next_rebuild.max(Instant::now() + DEBOUNCE)).await;
@@ -206,7 +209,8 @@ impl<'r> RouteReconciler<'r> {
         self.awaits_secrets =
             std::mem::replace(&mut self.tls_secret_keys, requested) != self.tls_secret_keys && by_name;
         let problems = problems_by_object(ingresses, problems).chain(owners.conflicts()).chain(closed_routes);
-        (plan, problems.chain(destinations.take_refusals()).collect())
+        let denials = denied_routes(&plan, &destinations);
+        (plan, problems.chain(destinations.take_refusals()).chain(denials).collect())
     }
 
     /// Records the pending listeners that this proxy now serves: for its next rebuild if it leads, or else for the leader.
@@ -246,6 +250,7 @@ impl<'r> RouteReconciler<'r> {
             self.pod_watch = Some(watch);
         }
         BackendAddressAuthorizer::new(caches, &self.proxy.config, self.ports)
+            .with_policy_check(self.proxy.policy_check.clone())
     }
 
     async fn watch_ca_bundles(&mut self, changed: &Arc<Notify>) {
@@ -291,6 +296,22 @@ fn auth_secrets(ingresses: &[Arc<Ingress>]) -> BTreeSet<Key> {
         .filter(|ingress| !is_canary(ingress))
         .flat_map(|ingress| auth_secret(ingress).into_iter().chain(ca_secret(ingress)))
         .collect()
+}
+
+/// Returns an Event for each backend of a route whose NetworkPolicies reject the proxy.
+fn denied_routes(
+    plan: &GatewayDesiredState,
+    destinations: &BackendAddressAuthorizer,
+) -> Vec<(ObjectReference, WarningEvent)> {
+    let mut events = Vec::new();
+    for used in &plan.route_backends {
+        for backend in &used.backends {
+            if let Some(cause) = destinations.policy_denial(&backend.endpoints, used.transport) {
+                events.push((used.route.clone(), WarningEvent::denied_by_policy(&backend.name, &cause)));
+            }
+        }
+    }
+    events
 }
 
 fn problems_by_object(

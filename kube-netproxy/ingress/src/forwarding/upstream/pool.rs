@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use http::Request;
 use hyper::body::Incoming;
-use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -18,6 +17,7 @@ use tokio::time::timeout;
 use super::http1::Http1Connection;
 use super::http2::Http2Connection;
 use super::limiter::{SocketLimiter, SocketPermit};
+use super::socket::connect_tcp;
 use super::upload::UploadProgress;
 use super::{BoxError, ResponseBody, UpstreamBody, UpstreamSendResult, tls};
 use crate::backends::backend::Backend;
@@ -212,7 +212,7 @@ impl ConnectionPool {
 }
 
 pub(super) async fn dial(endpoint: SocketAddr, limit: Duration) -> Result<TcpStream, BoxError> {
-    let stream = timeout(limit, host_network::run_for(endpoint.ip(), TcpStream::connect(endpoint))).await??;
+    let stream = timeout(limit, connect_tcp(endpoint)).await??;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

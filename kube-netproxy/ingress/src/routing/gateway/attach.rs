@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::backend_tls::BackendTlsPolicies;
 use super::compiled::CompiledRoute;
-use super::desired_state::GatewayDesiredState;
+use super::desired_state::{GatewayDesiredState, RouteBackends};
 use super::input::GatewayReconcileInput;
 use super::listener::ValidatedListener;
 use super::listener_set::{UNSUPPORTED, has_managed_parent};
@@ -45,6 +45,11 @@ pub(super) fn attach_route(
         };
         if let Some(gateway) = key.filter(|_| attachment.is_true) {
             policies.add_ancestor(&gateway, &compiled.services);
+            plan.route_backends.push(RouteBackends {
+                route: route.reference(),
+                transport: route.transport(),
+                backends: compiled.backends.clone(),
+            });
         }
         let accepted = compiled.accepted.clone().unwrap_or(attachment);
         let conditions =

@@ -16,7 +16,7 @@ use super::service::GatewayService;
 use super::status::Condition;
 use crate::annotations::classify::{find_access_annotation, find_service_access_annotation};
 use crate::backends::backend::Backend;
-use crate::resources::gateway_api::{BackendRef, GatewayApiSpec, HttpMatch, UdpRouteSpec};
+use crate::resources::gateway_api::{BackendRef, HttpMatch};
 use crate::resources::grants::{ReferenceSource, is_reference_permitted};
 use crate::resources::service::find_port_for;
 
@@ -29,6 +29,7 @@ pub(super) struct CompiledRoute {
     pub(super) partially_invalid: Option<Condition>,
     /// The Services that the route may send traffic to.
     pub(super) services: BTreeSet<Key>,
+    pub(super) backends: Vec<Arc<Backend>>,
 }
 
 impl CompiledRoute {
@@ -43,13 +44,14 @@ impl CompiledRoute {
         let mut dropped = Vec::new();
         let mut resolved = None::<Condition>;
         let mut services = BTreeSet::new();
+        let mut backends = Vec::new();
         for (index, rule_spec) in route.rules.iter().enumerate() {
             let mut resolve = |reference: &BackendRef| {
                 let found = resolve_backend(route, reference, policies, own_sockets, input);
                 let (service, backend) =
                     found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()?;
                 services.insert(service);
-                Some(Arc::new(backend))
+                Some(backends.push_mut(Arc::new(backend)).clone())
             };
             let action = match find_access_annotation(&route.metadata) {
                 Some(key) => Err(format!("annotation {key} is not supported")),
@@ -80,7 +82,7 @@ impl CompiledRoute {
         });
         let accepted = all_dropped.then(|| Condition::new_false("Accepted", "UnsupportedValue", message));
         let resolved = resolved.unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
-        Self { rules, accepted, resolved, partially_invalid: partial, services }
+        Self { rules, accepted, resolved, partially_invalid: partial, services, backends }
     }
 }
 
@@ -116,7 +118,7 @@ fn resolve_backend(
         let message = format!("Service {key} has the unsupported access annotation {annotation}");
         return Err(unresolved("UnsupportedAnnotation", message));
     }
-    let protocol = if route.kind == UdpRouteSpec::KIND { "UDP" } else { "TCP" };
+    let protocol = route.transport();
     let port = ServiceBackendPort { number: reference.port, name: None };
     let service_backend = IngressServiceBackend { name: name.to_owned(), port: Some(port) };
     let port = find_port_for(protocol, &service, &service_backend);

@@ -1,9 +1,14 @@
 //! The result of compiling the Gateway API objects.
 
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::ObjectReference;
+
 use super::readiness::PendingListener;
 use super::service::GatewayService;
 use super::status::StatusUpdate;
 use super::table::GatewayRoutingTables;
+use crate::backends::backend::Backend;
 use crate::routing::ownership::{HostClaim, HostClaimCertificate};
 
 /// The state computed from the Gateway API objects: routing tables, claims on host names, certificates,
@@ -18,4 +23,13 @@ pub(crate) struct GatewayDesiredState {
     pub(crate) statuses: Vec<StatusUpdate>,
     pub(crate) services: Vec<GatewayService>,
     pub(crate) pending: Vec<PendingListener>,
+    pub(crate) route_backends: Vec<RouteBackends>,
+}
+
+/// The backends and mirrors of a route that a Gateway has accepted.
+#[derive(Debug)]
+pub(crate) struct RouteBackends {
+    pub(crate) route: ObjectReference,
+    pub(crate) transport: &'static str,
+    pub(crate) backends: Vec<Arc<Backend>>,
 }

@@ -47,6 +47,11 @@ impl GatewayRoute {
         }
     }
 
+    /// Returns the protocol of the connections to the route's backends.
+    pub(super) fn transport(&self) -> &'static str {
+        if self.kind == UdpRouteSpec::KIND { "UDP" } else { "TCP" }
+    }
+
     pub(super) fn is_grpc(&self) -> bool {
         self.kind == GrpcRouteSpec::KIND
     }

@@ -45,11 +45,15 @@ impl ServiceResolver<'_> {
             service.as_ref().and_then(|service| external_name_backend(service, reference, self.lookups))
         {
             let name = std::mem::replace(&mut backend, external).name;
-            let describe = |cause| format!("the external name of Service {name} is not called: {cause}");
-            self.problems
-                .extend(refused.map(|cause| WarningEvent::new("DestinationRefused", describe(cause))));
+            let denial = || self.lookups.destinations.policy_denial(&backend.endpoints, "TCP");
+            if let Some(cause) = refused.map(|cause| cause.to_string()).or_else(denial) {
+                let message = format!("the external name of Service {name} is not called: {cause}");
+                self.problems.push(WarningEvent::new("DestinationRefused", message));
+            }
             backend.name = name;
             cause = "its external name is no Service with that TCP port";
+        } else if let Some(cause) = self.lookups.destinations.policy_denial(&backend.endpoints, "TCP") {
+            self.problems.push(WarningEvent::denied_by_policy(&backend.name, &cause));
         }
         if !backend.has_port {
             let message = match service {

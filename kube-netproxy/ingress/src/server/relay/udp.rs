@@ -2,11 +2,10 @@
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api_dial::host_network;
 use tokio::net::UdpSocket;
 use tokio::time::interval;
 use tokio_util::task::AbortOnDropHandle;
@@ -14,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::RelayLimits;
 use super::activity::LastActivity;
 use super::limits::RelayPermit;
-use crate::forwarding::upstream::BoxError;
+use crate::forwarding::upstream::{BoxError, connect_udp};
 use crate::protocol::listener_key::ListenerKey;
 use crate::routing::gateway::{StreamRoute, StreamRule};
 use crate::server::forward::RequestForwarder;
@@ -92,7 +91,7 @@ impl UdpRelay {
             self.limits.try_acquire()
         });
         let permit = permit.ok_or("too many UDP flows")?;
-        let upstream = Arc::new(host_network::run_for(endpoint.ip(), connect(endpoint)).await?);
+        let upstream = Arc::new(connect_udp(endpoint).await?);
         let activity = Arc::new(LastActivity::now());
         let idle_timeout = self.forwarder.config.udp_idle_timeout;
         let from = upstream.clone();
@@ -115,14 +114,6 @@ impl UdpRelay {
             self.flows.remove(client);
         }
     }
-}
-
-async fn connect(endpoint: SocketAddr) -> std::io::Result<UdpSocket> {
-    let any: IpAddr =
-        if endpoint.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(endpoint).await?;
-    Ok(socket)
 }
 
 /// Sends an endpoint's datagrams to the client, until receiving fails.
