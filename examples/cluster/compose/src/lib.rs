@@ -20,7 +20,7 @@
 //! | `error`, `objects`, `clients`, `client_metrics`, `rbac`, `certificates`, `wrap` | Errors, API access, and the components' identities and permissions |
 //! | `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
 //! | `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: store compaction, the path to kubelets, and local volumes |
-//! | `endpoint_address`, `gated_network`, `policies`, `dns`, `node`, `ingress` | A node and its add-ons |
+//! | `endpoint_address`, `policy_gate`, `policies`, `dns`, `node`, `ingress` | A node and its add-ons |
 //! | `cluster`, `serve`, `builder` | The running cluster, its TLS listener, and its startup |
 //! | `testing` | The test cluster |
 
@@ -38,7 +38,6 @@ pub mod cores;
 mod dns;
 mod endpoint_address;
 mod error;
-pub mod gated_network;
 #[cfg(feature = "ingress")]
 pub mod ingress;
 pub mod kubelets;
@@ -46,6 +45,7 @@ mod node;
 #[doc(hidden)]
 pub mod objects;
 mod policies;
+mod policy_gate;
 pub mod rbac;
 mod serve;
 mod supervisor;

@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{FutureExt, TryFutureExt};
 use kube_netproxy::Dataplane;
 use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate, Policies};
-use kube_node::seam::NetworkPlugin;
+use kube_node::seam::{NetworkPlugin, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::NetworkComponent;
-use crate::gated_network::GatedNetwork;
+use crate::policy_gate::{GatedNetwork, GatedRuntime, PolicyGate};
+use crate::wrap::WrapperAdapter;
 use crate::{ComponentAssembler, rbac};
 
 /// A node's NetworkPolicy enforcer. Pass it to [`Node::network_policies`](crate::Node::network_policies).
@@ -48,10 +49,19 @@ impl NetworkPolicyEnforcer {
         Self { dataplane, gate: watch::Sender::default() }
     }
 
-    /// Wraps the runtime's network plugin so that a new pod starts only once its policies are enforced.
-    /// Otherwise a pod is unrestricted until its IP appears in its status.
+    /// Wraps the runtime's network plugin, so that a new pod waits for its policies while its network is set up.
+    /// Otherwise each of its containers waits, which does not cover the packets of chained CNI plugins.
     pub fn guard(&self, network: Arc<dyn NetworkPlugin>) -> Arc<dyn NetworkPlugin> {
-        Arc::new(GatedNetwork::deferred(network, self.gate.subscribe()))
+        Arc::new(GatedNetwork { network, gate: PolicyGate(self.gate.subscribe()) })
+    }
+
+    /// Makes containers wait for their pod's policies, unless the pod's network does already.
+    pub(crate) fn guard_runtime(&self, runtime: Arc<dyn Runtime>) -> Arc<dyn Runtime> {
+        let is_network_guarded = self.gate.receiver_count() > 0;
+        if is_network_guarded {
+            return runtime;
+        }
+        Arc::new(WrapperAdapter(GatedRuntime { runtime, gate: PolicyGate(self.gate.subscribe()) }))
     }
 
     pub(crate) fn component(

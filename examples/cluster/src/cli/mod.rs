@@ -5,7 +5,7 @@
 
 pub mod cluster;
 
-pub use kube_cluster_compose::{Failure, cores, gated_network, kubelets, rbac, volumes};
+pub use kube_cluster_compose::{Failure, cores, kubelets, rbac, volumes};
 #[doc(hidden)]
 pub use kube_cluster_programs::install_tls_provider;
 pub use kube_cluster_programs::{

@@ -11,6 +11,7 @@ mod history;
 mod lag;
 mod layers;
 mod lifecycle;
+mod network_policies;
 mod nodes;
 mod operator;
 mod pods;

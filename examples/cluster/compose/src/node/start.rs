@@ -39,6 +39,9 @@ impl ComponentAssembler {
     /// Returns an error if the node's configuration is invalid, in which case no component has started.
     pub fn start_node(&self, mut node: Node) -> Result<RunningNode> {
         let stop = self.supervisor.shutdown().child_token();
+        if let Some(policies) = &node.policies {
+            node.runtime = policies.guard_runtime(node.runtime);
+        }
         let components = node.network_components(self, &stop)?;
         let Node { runtime, config, storage, listener, hooks, .. } = node;
         let hooks = hooks.into_inner();
