@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kube_cluster_compose::wrap::WrapperAdapter;
 use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
 use kube_cluster_programs::node_role::open_cri;
 use kube_cluster_programs::progress::Progress;
@@ -11,6 +12,7 @@ use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime as Seam, SandboxFilter};
 
+use super::bridge_check::BridgeCheck;
 use super::pod_network;
 use crate::config::backends::OpenedRuntime;
 use crate::config::{Runtime, RuntimeKind};
@@ -33,10 +35,13 @@ pub(crate) async fn open_runtime(
     let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
     let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
 
-    let runtime = match &spec.opened {
+    let mut runtime = match &spec.opened {
         Some(opened) => attach_custom(spec, opened, supervisor, progress)?,
         None => spec.wrappers.apply(open_built_in(spec, policies.as_ref(), supervisor, progress).await?),
     };
+    if is_enforced && !spec.network.is_built_in() {
+        runtime = Arc::new(WrapperAdapter(BridgeCheck(runtime)));
+    }
     Ok(NodeRuntime { runtime, policies })
 }
 
