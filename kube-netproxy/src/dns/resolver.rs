@@ -106,6 +106,15 @@ impl Lookup<'_> {
     fn resolve(self, query: Query) -> QueryResolution {
         let forwarder = self.forwarder;
         let block = forwarder.custom.block(&query.name);
+        if block.is_closed(&query.name) {
+            // The cluster's names stay resolvable, but without the block's `rewrite` and `hosts`.
+            let answer = self.resolver.records.read().lookup(&query.name, query.query_type);
+            if block.is_below_cluster_domain || matches!(answer, Answer::Foreign) {
+                return self.refusal();
+            }
+            return self.resolve_rewritten(&ServerBlock::default(), query);
+        }
+
         let Some(target) = block.rewrite(&query.name) else {
             return match block.is_below_cluster_domain {
                 true => self.resolve_external(block, query),
@@ -146,6 +155,11 @@ impl Lookup<'_> {
 
     /// Resolves a name that the cluster's records do not cover.
     fn resolve_external(self, block: &ServerBlock, query: Query) -> QueryResolution {
+        // A `rewrite` can lead into a closed zone.
+        if block.is_closed(&query.name) {
+            return self.refusal();
+        }
+
         let rule = block.forward_rule(&query.name).cloned();
         match block.lookup_hosts(&query) {
             Some(HostsAnswer::Records(answers)) => return self.hosts_response(answers),
@@ -227,6 +241,10 @@ impl Lookup<'_> {
         response.metadata.authoritative = true;
         response.insert_answers(answers);
         QueryResolution::Ready(response)
+    }
+
+    fn refusal(&self) -> QueryResolution {
+        QueryResolution::Ready(empty_response(&self.request, ResponseCode::Refused))
     }
 
     fn server_failure(&self) -> QueryResolution {

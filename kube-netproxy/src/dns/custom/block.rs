@@ -10,7 +10,7 @@ use hickory_proto::rr::Name;
 use super::hosts::Hosts;
 use super::rewrite::RewriteRule;
 use super::syntax::Directive;
-use super::{ConfigMapData, ForwardRule, HostsAnswer};
+use super::{ConfigMapData, ForwardRule, HostsAnswer, is_in_zones, parse_zones};
 
 /// The directory in which CoreDNS would find the ConfigMap's keys as files.
 const MOUNT_DIR: &str = "/etc/coredns/custom/";
@@ -25,6 +25,8 @@ pub(in crate::dns) struct ServerBlock {
     rewrites: Vec<RewriteRule>,
     hosts: Vec<Hosts>,
     forwards: Vec<Arc<ForwardRule>>,
+    /// The zones for which a directive asks for a restriction that the server cannot enforce.
+    closed_zones: Vec<Name>,
 }
 
 impl ServerBlock {
@@ -38,6 +40,11 @@ impl ServerBlock {
 
     pub(in crate::dns) fn is_default(&self) -> bool {
         self.zone_labels == 0
+    }
+
+    /// Whether queries for `name` fail, unless the cluster's records cover it.
+    pub(in crate::dns) fn is_closed(&self, name: &Name) -> bool {
+        is_in_zones(&self.closed_zones, name)
     }
 
     /// Returns the name to look up instead of `name`, if a rule matches.
@@ -65,6 +72,7 @@ impl ServerBlock {
     /// Whether the block may change the response to `query`.
     pub(in crate::dns) fn affects(&self, query: &Query) -> bool {
         !self.is_default()
+            || self.is_closed(&query.name)
             || self.rewrite(&query.name).is_some()
             || self.lookup_hosts(query).is_some()
             || self.forward_rule(&query.name).is_some()
@@ -92,7 +100,14 @@ impl<'a> BlockParser<'a> {
 
     pub(super) fn extend(&mut self, block: &mut ServerBlock, directives: &[Directive]) {
         for directive in directives {
-            if let Err(cause) = self.add(block, directive) {
+            if let Some(zones) = restricted_zones(directive) {
+                block.closed_zones.extend(zones);
+                let name = directive.name();
+                self.report(
+                    directive.line,
+                    format!("{name} cannot be enforced, so its outside names are refused"),
+                );
+            } else if let Err(cause) = self.add(block, directive) {
                 self.report(directive.line, format!("{} is ignored: {cause}", directive.name()));
             }
         }
@@ -143,4 +158,19 @@ impl<'a> BlockParser<'a> {
         self.problems.extend(self.data.keys().filter(is_unused).map(describe));
         self.problems
     }
+}
+
+/// Returns the zones of a directive that restricts who gets answers, or that asks for encryption. Skipping it would
+/// answer everybody, or send the queries in clear to other nameservers.
+fn restricted_zones(directive: &Directive) -> Option<Vec<Name>> {
+    let arguments = directive.arguments();
+    let zones = match (directive.name(), &arguments[..]) {
+        ("acl", zones) => zones,
+        ("view", _) => &[],
+        ("forward", [zone, servers @ ..]) if servers.iter().any(|server| server.starts_with("tls://")) => {
+            std::slice::from_ref(zone)
+        }
+        _ => return None,
+    };
+    Some(parse_zones(zones).unwrap_or_else(|_| vec![Name::root()]))
 }

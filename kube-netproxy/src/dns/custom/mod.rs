@@ -67,9 +67,6 @@ impl CustomRules {
         if server.block.is_empty() {
             return Err("expected ZONE { DIRECTIVES }".into());
         }
-        if let Some(guard) = server.block.iter().find(|inner| matches!(inner.name(), "acl" | "view")) {
-            return Err(format!("{} is not supported, and restricts who gets its answers", guard.name()));
-        }
         let parse = |address: &str| {
             let address = address.trim_prefix("dns://");
             match parse_name(address.trim_suffix(":53")) {

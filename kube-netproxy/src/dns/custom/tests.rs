@@ -95,7 +95,6 @@ fn coredns_custom_reports_everything_without_effect() {
         ("a.override", "cache 300", "up to 30 s"),
         ("a.override", "rewrite type ANY HINFO", "expected [continue|stop] name"),
         ("a.override", "rewrite name regex ( b", "unclosed group"),
-        ("a.override", "forward . tls://192.0.2.1", "must be IP or IP:port"),
         ("a.override", "forward . /etc/shadow", "must be IP or IP:port"),
         ("a.override", "hosts /etc/shadow { fallthrough }", "/etc/shadow is not read"),
         ("a.override", "hosts { a.test 192.0.2.1 }", "neither an IP address"),
@@ -104,12 +103,33 @@ fn coredns_custom_reports_everything_without_effect() {
         ("a.server", "forward . 192.0.2.1", "expected ZONE {"),
         ("a.server", "a.test:5353 { forward . 192.0.2.1 }", "port 53"),
         ("a.server", "cluster.local { forward . 192.0.2.1 }", "the default block serves"),
-        ("a.server", "a.test {\n acl { block }\n forward . 192.0.2.1\n}", "acl is not supported"),
         ("Corefile", ".:53 { log }", "Corefile is ignored"),
     ] {
         let (rules, problems) = parse(&[(key, text)]);
         assert!(matches!(&problems[..], [only] if only.contains(expected)), "{text}: {problems:?}");
         let query = Query::query(name("a.test"), RecordType::A);
         assert!(!rules.block(&query.name).affects(&query), "{text}");
+    }
+}
+
+#[test]
+fn coredns_custom_closes_zones_whose_restriction_cannot_be_enforced() {
+    for (key, text, closed, open) in [
+        ("a.override", "forward . tls://192.0.2.1", "a.test", None),
+        ("a.override", "forward a.test 192.0.2.1 tls://192.0.2.2", "x.a.test", Some("b.test")),
+        ("a.override", "acl a.test {\n block\n}", "a.test", Some("b.test")),
+        ("a.override", "acl * {\n block\n}", "b.test", None),
+        ("a.server", "a.test {\n acl { block }\n forward . 192.0.2.1\n}", "x.a.test", Some("b.test")),
+        ("a.server", "a.test {\n view lan {\n expr true\n }\n}", "a.test", Some("b.test")),
+    ] {
+        let (rules, problems) = parse(&[(key, text)]);
+        let is_closed = |queried| rules.block(&name(queried)).is_closed(&name(queried));
+
+        assert!(
+            matches!(&problems[..], [only] if only.contains("cannot be enforced")),
+            "{text}: {problems:?}"
+        );
+        assert!(is_closed(closed), "{text}");
+        assert!(!open.is_some_and(is_closed), "{text}");
     }
 }

@@ -46,3 +46,20 @@ async fn coredns_custom_forward_block_uses_its_own_nameservers() {
     let other = lookup(server.udp, "other.test.", RecordType::A).await;
     assert_eq!(other.metadata.response_code, ResponseCode::Refused);
 }
+
+#[tokio::test]
+async fn coredns_custom_acl_refuses_outside_names_and_spares_cluster_names() {
+    let server = start_with(Config::default(), with_custom).await;
+    let hosts = "hosts {\n 192.0.2.7 secret.test open.test\n}";
+    server.send_config_map("ADDED", json!({"a.override": hosts}));
+    server.wait_for_answer("secret.test.", &["192.0.2.7"]).await;
+
+    let acl = "acl secret.test cluster.local {\n block\n}";
+    server.send_config_map("MODIFIED", json!({"a.override": hosts, "b.override": acl}));
+
+    server.wait_for_answer("secret.test.", &[]).await;
+    let closed = lookup(server.udp, "secret.test.", RecordType::A).await;
+    assert_eq!(closed.metadata.response_code, ResponseCode::Refused);
+    server.wait_for_answer("open.test.", &["192.0.2.7"]).await;
+    server.wait_for_answer(WEB, &["10.96.0.10"]).await;
+}
