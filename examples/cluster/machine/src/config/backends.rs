@@ -154,7 +154,6 @@ impl CustomBackends {
             ("--cni-bin-dir", !node.cni.cni_bin_dir.is_empty()),
             ("--cni-timeout", node.cni.cni_timeout.is_some()),
             ("--cni-chaining", node.cni.is_chaining()),
-            ("--cni-private-netns", node.cni.cni_private_netns.is_some()),
             ("`wrap_network`", !self.network.is_empty()),
         ];
         match options.into_iter().find(|(_, is_set)| *is_set && self.has_runtime()) {

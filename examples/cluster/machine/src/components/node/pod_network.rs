@@ -32,9 +32,6 @@ pub(crate) async fn select_network(spec: &PodNetworkSpec, progress: &Progress) -
         RuntimeKind::Cri(_) if spec.cni.cni_timeout.is_some() => {
             Err(ErrorKind::InvalidConfig.because("--cni-timeout is for the embedded runtime"))
         }
-        RuntimeKind::Cri(_) if spec.cni.cni_private_netns.is_some() => {
-            Err(ErrorKind::InvalidConfig.because("--cni-private-netns is for the embedded runtime"))
-        }
         RuntimeKind::Cri(_) if spec.cni.is_chaining() && spec.cni.is_on() => {
             spec.cni.check().with_kind(ErrorKind::InvalidConfig)
         }

@@ -46,10 +46,6 @@ pub struct CniFlags {
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cni_chaining: Option<bool>,
-    /// Give CNI plugins a pod's network namespace by its path in the data directory, and mount none in /run/netns.
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cni_private_netns: Option<bool>,
 }
 
 impl CniFlags {
@@ -78,7 +74,6 @@ impl CniFlags {
             },
             cni_timeout: self.cni_timeout.or(earlier.cni_timeout),
             cni_chaining: self.cni_chaining.or(earlier.cni_chaining),
-            cni_private_netns: self.cni_private_netns.or(earlier.cni_private_netns),
         }
     }
 
@@ -178,7 +173,7 @@ impl CniFlags {
 /// Returns the directory in which plugins get the network namespaces of the pods in `dir`, unless that is `dir`.
 pub(super) fn netns_dir(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     let flags = json_file::read::<CniFlags>(&dir.join(SAVED_FLAGS_FILE))?;
-    Ok(flags.filter(|flags| flags.cni_private_netns != Some(true)).map(|_| NETNS_DIR.into()))
+    Ok(flags.map(|_| NETNS_DIR.into()))
 }
 
 /// Returns the network that the pods in `dir` are attached to, regardless of the current flags.

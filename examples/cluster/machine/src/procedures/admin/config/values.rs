@@ -47,7 +47,6 @@ fn node_values(machine: &MachineConfig) -> Value {
         "local-storage-path": VolumeDirs::of(machine).current.to_string_lossy(),
         "cni": node.cni.is_on(),
         "cni-chaining": node.cni.is_chaining(),
-        "cni-private-netns": node.cni.cni_private_netns == Some(true),
         "private-registry": registries.to_string_lossy(),
     })
 }

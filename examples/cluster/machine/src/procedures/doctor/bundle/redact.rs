@@ -5,7 +5,7 @@ use kube_cluster_redact::{REDACTED, Redactor};
 /// The settings whose values are shown. A setting that is added later is hidden until it is listed here.
 const PUBLIC_SETTINGS: &str = "addons-dir advertise-address authorization-mode backup-dir backup-interval \
     backup-retention cgroup-driver cluster-cidr cluster-domain cni config data-dir disable emulated-version eviction-hard \
-    cni-chaining cni-private-netns dns-pods \
+    cni-chaining dns-pods \
     feature-gates gateway-api image-gc-high-threshold image-gc-low-threshold ingress-class ingress-http-port \
     ingress-https-port kubeconfig kubelet-port local-storage-path load-balancer-on-nodes metrics-bind-address \
     load-balancer-cidr load-balancer-range log-format log-level maintenance-metrics-address no-firewall-rules node-ip \
