@@ -256,8 +256,8 @@ async fn link_device(device: PathBuf, dirs: &PodDirs, bound: &BoundClaim) -> Res
     blocking(move || host::ensure_symlink(&device, &link)).await
 }
 
-/// Honours a `hostPath` PV's mount option `ro`, and warns of the others. They would need a bind mount, which hides
-/// the mounts below the path.
+/// Honours a `hostPath` PV's mount option `ro`, refuses other restrictions, and warns of the rest. They would need a
+/// bind mount, which hides the mounts below the path.
 async fn apply_host_path_options(
     pod_volume: VolumeSetupContext<'_>,
     path: PathBuf,
@@ -266,6 +266,15 @@ async fn apply_host_path_options(
     let is_new = pod_volume.is_new;
     let options = bound.mount_options().iter().flat_map(|list| list.split(','));
     let (access, ignored): (Vec<_>, Vec<_>) = options.partition(|option| matches!(*option, "ro" | "rw"));
+
+    let restriction =
+        ignored.iter().find(|option| matches!(**option, "noexec" | "nosuid" | "nodev" | "nosymfollow"));
+    if is_new && let Some(option) = restriction {
+        return Err(Error::Invalid(format!(
+            "hostPath volume {:?} cannot enforce the mount option {option}: use a local volume",
+            bound.name
+        )));
+    }
 
     // A pod that started with write access has no marker, and keeps that access.
     let marker = pod_volume.dirs.root().join("read-only-volumes").join(pod_volume.name);

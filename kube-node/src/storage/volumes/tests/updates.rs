@@ -144,8 +144,8 @@ async fn host_path_mount_options_apply_only_to_new_pods() {
     for (name, options, read_only, warnings) in [
         ("old", "rw", false, 0),
         ("old", "ro,noexec", false, 0),
-        ("new", "ro,noexec", true, 1),
-        ("new", "ro,noexec", true, 0),
+        ("new", "ro,noatime", true, 1),
+        ("new", "ro,noatime", true, 0),
     ] {
         node.claim(
             "data",
@@ -157,5 +157,22 @@ async fn host_path_mount_options_apply_only_to_new_pods() {
         let mounts =
             resolve_mounts(&node, &pod, &mounted, json!([{"name": "data", "mountPath": "/d"}])).unwrap();
         assert_eq!((mounts[0].read_only, mounted.events.len()), (read_only, warnings), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn host_path_refuses_mount_options_that_restrict() {
+    let node = VolumeFixture::new();
+    for option in ["noexec", "nosuid", "nodev", "nosymfollow"] {
+        let options = format!("noatime,{option}");
+        node.claim(
+            "data",
+            json!({"hostPath": {"path": node.dir.path().join("host")}, "mountOptions": [options]}),
+        );
+
+        let result = mount(&node.volumes(Vec::new()), &persistent::pod_with_pvc(option, "data")).await;
+
+        let error = result.map(drop).unwrap_err().to_string();
+        assert!(error.contains(&format!("cannot enforce the mount option {option}")), "{error}");
     }
 }
