@@ -53,6 +53,9 @@ pub struct Config {
     /// The TLS key exchange mechanisms that the kubelet's API allows, by IANA number. The caller, who builds the TLS
     /// configuration, applies them. Default: empty, which allows all.
     pub tls_curves: Vec<u16>,
+    /// The TLS 1.2 cipher suites that the kubelet's API allows, by IANA name. The caller applies them too. Default:
+    /// empty, which allows all secure ones.
+    pub tls_cipher_suites: Vec<String>,
     /// The size in bytes above which a container's log is rotated. Default: 10 MiB.
     pub container_log_max_size: u64,
     /// The maximum number of log files per container, including the current one. Must be at least 2. Default: 5.
@@ -238,6 +241,7 @@ impl Default for Config {
             system_log_dir: None,
             system_log_query: false,
             tls_curves: Vec::new(),
+            tls_cipher_suites: Vec::new(),
             container_log_max_size: 10 << 20,
             container_log_max_files: 5,
             container_log_check: Duration::from_secs(10),

@@ -98,6 +98,7 @@ pub(super) struct KubeletConfiguration {
     pub(super) sync_frequency: DurationField,
     pub(super) system_reserved: StringMap,
     pub(super) tls_cert_file: String,
+    pub(super) tls_cipher_suites: Vec<String>,
     pub(super) tls_curve_preferences: Vec<u16>,
     pub(super) tls_private_key_file: String,
     pub(super) topology_manager_policy: String,

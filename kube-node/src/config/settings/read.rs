@@ -33,6 +33,7 @@ impl Settings {
         self.agent.kubelet_port = port;
         self.tls_cert_file = non_empty_path(&document.tls_cert_file);
         self.tls_private_key_file = non_empty_path(&document.tls_private_key_file);
+        self.agent.tls_cipher_suites.clone_from(&document.tls_cipher_suites);
         self.agent.tls_curves.clone_from(&document.tls_curve_preferences);
         self.client_ca_file = non_empty_path(&document.authentication.x509.client_ca_file);
         self.agent.webhook_auth = document.authentication.webhook.enabled.unwrap_or(true)

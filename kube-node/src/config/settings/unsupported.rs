@@ -42,7 +42,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("staticPodURLHeader", "static pods are read only from a directory"),
     ("streamingConnectionIdleTimeout", "streaming connections have no idle timeout"),
     ("systemCgroups", PROCESS),
-    ("tlsCipherSuites", "TLS is 1.2 and 1.3 with rustls' ciphers"),
     ("volumePluginDir", "only CSI, API-backed and local volumes are supported"),
     ("volumeStatsAggPeriod", "volume stats are collected at most once a minute"),
 ];

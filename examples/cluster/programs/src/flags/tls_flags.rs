@@ -39,6 +39,7 @@ impl TlsFlags {
 pub fn kubelet_limits(config: &kube_node::Config) -> TlsLimits {
     let mut limits = TlsLimits::default();
     limits.curves.clone_from(&config.tls_curves);
+    limits.cipher_suites.clone_from(&config.tls_cipher_suites);
     limits
 }
 
@@ -66,6 +67,23 @@ mod tests {
     struct Flags {
         #[command(flatten)]
         tls: TlsFlags,
+    }
+
+    #[test]
+    fn kubelet_offers_only_the_configured_tls_cipher_suites() {
+        let suite = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
+        let document = format!(
+            "{{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, tlsCipherSuites: [{suite}]}}"
+        );
+        let settings = kube_node::Settings::from_yaml(&document).unwrap();
+        let endpoint =
+            crate::network::health::Endpoint { address: ([127, 0, 0, 1], 1).into(), identity: None };
+        let (identity, ca) = endpoint.identity().unwrap();
+
+        let config = kubelet_limits(&settings.agent).config(&identity, &ca).unwrap();
+
+        let tls12 = config.crypto_provider().cipher_suites.iter().filter(|suite| suite.tls13().is_none());
+        assert_eq!(Vec::from_iter(tls12.map(|suite| format!("{:?}", suite.suite()))), [suite]);
     }
 
     #[test]

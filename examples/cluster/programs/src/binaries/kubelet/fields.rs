@@ -242,7 +242,12 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ),
     ("system-reserved-cgroup", "systemReservedCgroup", Text, ""),
     ("tls-cert-file", "tlsCertFile", Text, "The serving certificate, PEM."),
-    ("tls-cipher-suites", "tlsCipherSuites", List, ""),
+    (
+        "tls-cipher-suites",
+        "tlsCipherSuites",
+        List,
+        "The allowed cipher suites for TLS 1.2 [default: all secure cipher suites].",
+    ),
     ("tls-min-version", "tlsMinVersion", Text, ""),
     ("tls-private-key-file", "tlsPrivateKeyFile", Text, "The private key for --tls-cert-file, PKCS#8 PEM."),
     (
