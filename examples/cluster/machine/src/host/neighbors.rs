@@ -138,28 +138,16 @@ pub fn refuse_copy_of_running(dir: &Path) -> Result<(), Failure> {
     )).into())
 }
 
-/// Refuses the first start of an embedded runtime beside another, because they would overwrite each other's routes
-/// and nftables rules. A restart or a CRI runtime may have a setup that works, and gets only a warning.
+/// Refuses to run real containers beside another cluster, because they would overwrite each other's routes and
+/// nftables rules.
 pub(crate) fn refuse_second_runtime(machine: &MachineConfig) -> Result<(), Refusal> {
     let Some(other) = other_runtime_dir(machine) else { return Ok(()) };
-    let is_refused = is_second_runtime_refused(machine, &other);
 
     let other = shell::quote(&other);
-    if is_refused {
-        return Err(Refusal::Final(format!(
-            "{other} already runs containers in this host's network; nothing was changed: use `cluster create NAME` \
-             for clusters side by side, or stop that one and run `cluster --clean --data-dir {other}`"
-        )));
-    }
-
-    tracing::warn!("{other} already runs containers in this host's network; routes and rules may conflict");
-    Ok(())
-}
-
-pub(crate) fn is_second_runtime_refused(machine: &MachineConfig, other: &Path) -> bool {
-    is_simulated(&machine.data_dir)
-        && machine.runtime() == Runtime::Embedded
-        && LastRuntime::read(other) == Some(LastRuntime::Known(Runtime::Embedded))
+    Err(Refusal::Final(format!(
+        "{other} already runs containers in this host's network; nothing was changed: use `cluster create NAME` for \
+         clusters side by side, or stop that one and run `cluster --clean --data-dir {other}`"
+    )))
 }
 
 /// Returns another data directory that runs real containers in the network namespace where this machine would.

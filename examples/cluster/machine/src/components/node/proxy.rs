@@ -1,6 +1,7 @@
 //! The kube-proxy that runs on this node.
 
 mod host_ports;
+mod yielding;
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Proxy, Settings, U
 use prometheus_client::registry::Registry;
 use serde_json::json;
 
+use self::yielding::YieldingDataplane;
 use crate::components::gateway_forwarding::GatewayForwarding;
 use crate::components::host_setup;
 use crate::config::cidrs;
@@ -33,10 +35,7 @@ pub(crate) fn add(
     }
 
     let (config, settings) = proxy_config(spec).with_kind(ErrorKind::InvalidConfig)?;
-    let dataplane: Arc<dyn Dataplane> = match spec.node.owns_nftables() {
-        true => Arc::new(Nftables::new(config.clone())?),
-        false => Arc::new(Userspace::new(UserspaceConfig::default())),
-    };
+    let dataplane = dataplane(&spec.node, &config)?;
 
     let ports = HealthPorts::new(spec.node.ips(), settings.sync_period * 2);
     let spared = host_setup::watch_overlapping_networks(&spec.node.ranges);
@@ -54,6 +53,18 @@ pub(crate) fn add(
         let proxy = host_ports.into_iter().fold(proxy, Proxy::with_node_load_balancers);
         proxy.with_excluded_networks(spared).with_health_checks(ports).on_sync(sync_handler)
     }))
+}
+
+fn dataplane(node: &LocalNode, config: &Config) -> Result<Arc<dyn Dataplane>, Failure> {
+    if !node.owns_nftables() {
+        return Ok(Arc::new(Userspace::new(UserspaceConfig::default())));
+    }
+
+    let nftables = Nftables::new(config.clone())?;
+    if node.runs_pods() {
+        return Ok(Arc::new(nftables));
+    }
+    Ok(Arc::new(YieldingDataplane::new(nftables, node.data_dir.clone())))
 }
 
 fn proxy_config(spec: &ProxySpec) -> Result<(Config, Settings), Failure> {

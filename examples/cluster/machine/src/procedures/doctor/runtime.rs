@@ -34,13 +34,9 @@ pub(super) async fn check(machine: &MachineConfig, options: &DoctorOptions) -> V
 
 fn check_neighbors(machine: &MachineConfig) -> Option<PreflightCheckResult> {
     let other = neighbors::other_runtime_dir(machine)?;
-    let finding = match neighbors::is_second_runtime_refused(machine, &other) {
-        true => PreflightCheckResult::failure,
-        false => PreflightCheckResult::warning,
-    };
 
     let other = shell::quote(&other);
-    Some(finding(
+    Some(PreflightCheckResult::failure(
         format!("{other} already runs containers in this host's network"),
         format!("pass `--data-dir {other}` to check that cluster, or use `cluster create NAME` for another"),
     ))
