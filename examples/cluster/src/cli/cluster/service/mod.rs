@@ -13,6 +13,7 @@ use std::path::Path;
 use clap::Subcommand;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{MachineConfig, has_joined};
+use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::kubeconfig::export_hint;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{home, host, json_file, kubeconfig, state_dir, systemd};
@@ -115,6 +116,8 @@ async fn install(args: Vec<String>, installed: Option<String>) -> Result<(), Fai
     }
     let (arguments, config) = unit_arguments(args)?;
     check_data_dir_not_in_use(&config.data_dir).await?;
+    // The unit does not start without it.
+    DataDir::inspect(&config.data_dir)?.make_private()?;
     install_binary()?;
     let environment = Vec::from_iter(std::env::vars().filter(|(name, _)| unit::is_inherited_variable(name)));
     let text = unit::render(BINARY_PATH, &arguments, &std::env::current_dir()?, &config.data_dir);

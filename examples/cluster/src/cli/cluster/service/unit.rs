@@ -10,12 +10,15 @@ pub(super) const GENERATED_HEADER: &str =
 pub(super) fn render(program: &str, arguments: &[String], working_dir: &Path, data_dir: &Path) -> String {
     let words: Vec<_> = arguments.iter().map(|word| format!(" {}", quote(word).replace('$', "$$"))).collect();
     let working_dir = working_dir.display().to_string().replace('%', "%%");
+    let existing_dir = data_dir.display().to_string().replace('%', "%%");
     format!(
         "{GENERATED_HEADER}[Unit]
 Description=Kubernetes
 Wants=network-online.target
 After=network-online.target ufw.service firewalld.service nftables.service containerd.service crio.service
 {}
+# After the directory has moved, a start would create an empty cluster here.
+AssertPathIsDirectory={existing_dir}/
 StartLimitIntervalSec=0
 
 [Service]
@@ -126,6 +129,7 @@ mod tests {
         let expected =
             r#"ExecStart=/bin/cluster --data-dir "/srv/my $$tate" "--eviction-hard=nodefs.available<5%%""#;
         assert!(unit.lines().any(|line| line == expected), "{unit}");
+        assert!(unit.lines().any(|line| line == "AssertPathIsDirectory=/srv/my $tate/"), "{unit}");
         assert!(
             uses_data_dir(&unit, Path::new("/srv/my $tate")) && !uses_data_dir(&unit, Path::new("/srv/my"))
         );
