@@ -1,14 +1,16 @@
 //! The context for starting components: API clients for each identity, and a task supervisor.
 
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures::future::BoxFuture;
 use kube::Client;
 use kube_api::{Clock, User};
+use kube_netproxy::policy::Policies;
 use tokio::sync::watch;
 
 use crate::clients::{self, ClientFactory};
-use crate::policies::SharedPolicies;
 use crate::{Failure, TaskSupervisor, rbac};
 
 /// Starts nodes, cluster DNS and the ingress controller against an in-process or remote API server. Cheap to clone.
@@ -100,6 +102,13 @@ impl fmt::Debug for ComponentAssembler {
             .field("is_control_plane", &self.is_control_plane())
             .finish_non_exhaustive()
     }
+}
+
+/// The cache of an assembler's first NetworkPolicy enforcer, which its ingress controller reads. Either may start first.
+#[derive(Clone, Default)]
+pub(crate) struct SharedPolicies {
+    pub(crate) sender: watch::Sender<Policies>,
+    pub(crate) has_writer: Arc<AtomicBool>,
 }
 
 /// A caller's change to a component, applied before the component runs.

@@ -2,11 +2,11 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use futures::{FutureExt, TryFutureExt};
 use kube_netproxy::Dataplane;
-use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate, Policies};
+use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate};
 use kube_node::seam::{NetworkPlugin, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -84,13 +84,6 @@ impl NetworkPolicyEnforcer {
             run: enforcer.run(stop).err_into().boxed(),
         }
     }
-}
-
-/// The cache of an assembler's first enforcer, which its ingress controller reads. Either may start first.
-#[derive(Clone, Default)]
-pub(crate) struct SharedPolicies {
-    pub(crate) sender: watch::Sender<Policies>,
-    has_writer: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for NetworkPolicyEnforcer {
