@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, select_all};
+use futures::stream::{BoxStream, select_all};
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -171,6 +171,7 @@ impl Enforcer {
 
         loop {
             let synced = state.has_synced();
+            let optional_deadline = state.optional_deadline();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return Ok(()),
@@ -192,12 +193,10 @@ impl Enforcer {
                     (dirty, next_sync) = (true, next_sync.min(Instant::now() + self.config.min_sync_period));
                 }
                 Some((kind, event)) = events.next() => {
-                    self.policies.send_if_modified(|policies| {
-                        let is_relevant = concerns_policies(&event, kind, policies);
-                        state.handle_event(kind, event, policies);
-                        is_relevant
-                    });
-                    dirty = true;
+                    dirty |= state.receive(kind, event);
+                }
+                () = tokio::time::sleep_until(optional_deadline.unwrap_or(next_sync)), if optional_deadline.is_some() => {
+                    state.give_up_optional_lists();
                 }
                 () = dataplane.disturbed(), if !dirty => {
                     tracing::warn!("NetworkPolicy rules were modified externally, restoring them");
@@ -227,18 +226,8 @@ impl Enforcer {
         let nodes = Source::all::<Node>(client.clone(), seed ^ 7)
             .events(|text| Ok(WatchedObject::Node(decode(text)?)))
             .map(|event| (ResourceKind::Node, event));
-        let timeouts = stream::once(tokio::time::sleep(OPTIONAL_SYNC_TIMEOUT))
-            .flat_map(|()| stream::iter([ResourceKind::Slice, ResourceKind::Node]))
-            .map(|kind| (kind, Event::Absent));
-        select_all([
-            pods.boxed(),
-            namespaces.boxed(),
-            policies.boxed(),
-            slices.boxed(),
-            nodes.boxed(),
-            timeouts.boxed(),
-        ])
-        .boxed()
+        select_all([pods.boxed(), namespaces.boxed(), policies.boxed(), slices.boxed(), nodes.boxed()])
+            .boxed()
     }
 
     /// Applies the current policy rules, and unblocks the new pods that were waiting for them. Returns
@@ -286,18 +275,59 @@ struct EnforcerState {
     /// Deleted policies that stay enforced until their namespace has been checked.
     deleted: BTreeSet<String>,
     waiting: Vec<oneshot::Sender<()>>,
-    /// Per resource kind: the keys seen so far in the list in progress, and whether the initial list has completed.
-    lists: [(Option<BTreeSet<String>>, bool); 5],
+    /// Indexed by [`ResourceKind`].
+    lists: [ListProgress; 5],
+    /// When pods, namespaces and policies were all listed for the first time.
+    required_listed_at: Option<Instant>,
     outage: kube_store_diagnostics::Outage,
+}
+
+#[derive(Default)]
+struct ListProgress {
+    /// The keys seen so far in the list in progress.
+    names: Option<BTreeSet<String>>,
+    /// Whether the initial list has completed.
+    complete: bool,
 }
 
 impl EnforcerState {
     fn has_synced(&self) -> bool {
-        self.lists.iter().all(|(_, complete)| *complete)
+        self.lists.iter().all(|list| list.complete)
+    }
+
+    /// Returns when to stop waiting for EndpointSlices and Nodes. The time runs only once the API server has answered,
+    /// or a start during an outage would replace the rules of the last process by ones without any node.
+    fn optional_deadline(&self) -> Option<Instant> {
+        if self.has_synced() {
+            return None;
+        }
+        Some(self.required_listed_at? + OPTIONAL_SYNC_TIMEOUT)
+    }
+
+    fn give_up_optional_lists(&mut self) {
+        for kind in [ResourceKind::Slice, ResourceKind::Node] {
+            self.lists[kind as usize].complete = true;
+        }
+    }
+
+    /// Applies an event to the cache, and returns whether the rules may have changed.
+    fn receive(&mut self, kind: ResourceKind, event: Event<WatchedObject>) -> bool {
+        let is_change = !is_cached(&event, &self.policies.borrow());
+        self.policies.clone().send_if_modified(|policies| {
+            let is_relevant = is_change && concerns_policies(&event, kind, policies);
+            self.handle_event(kind, event, policies);
+            is_relevant
+        });
+
+        let required = [ResourceKind::Pod, ResourceKind::Namespace, ResourceKind::Policy];
+        if required.into_iter().all(|kind| self.lists[kind as usize].complete) {
+            self.required_listed_at.get_or_insert_with(Instant::now);
+        }
+        is_change
     }
 
     fn handle_event(&mut self, kind: ResourceKind, event: Event<WatchedObject>, policies: &mut Policies) {
-        let (names, complete) = &mut self.lists[kind as usize];
+        let ListProgress { names, complete } = &mut self.lists[kind as usize];
         let name_of = |metadata: &ObjectMeta| match kind {
             ResourceKind::Namespace | ResourceKind::Node => metadata.name.clone().unwrap_or_default(),
             ResourceKind::Pod | ResourceKind::Policy | ResourceKind::Slice => key(metadata),
@@ -346,6 +376,16 @@ impl EnforcerState {
     }
 }
 
+/// Whether an event changes nothing that policies depend on, like most updates of a pod's or a node's status.
+fn is_cached(event: &Event<WatchedObject>, policies: &Policies) -> bool {
+    match event {
+        Event::Applied(WatchedObject::Pod(pod)) => policies.has_pod(pod),
+        Event::Applied(WatchedObject::Namespace(namespace)) => policies.has_namespace(namespace),
+        Event::Applied(WatchedObject::Node(node)) => policies.has_node(node),
+        _ => false,
+    }
+}
+
 /// Whether an event can change the verdict for a pod that exists. Most pods change in namespaces without policies.
 fn concerns_policies(event: &Event<WatchedObject>, kind: ResourceKind, policies: &Policies) -> bool {
     match (kind, event) {
@@ -356,5 +396,55 @@ fn concerns_policies(event: &Event<WatchedObject>, kind: ResourceKind, policies:
         }
         (ResourceKind::Pod, _) => false,
         _ => !policies.policies.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn receive(state: &mut EnforcerState, kind: ResourceKind, object: &Value) -> bool {
+        let text = object.to_string();
+        let object = match kind {
+            ResourceKind::Pod => WatchedObject::Pod(serde_json::from_str(&text).unwrap()),
+            ResourceKind::Node => WatchedObject::Node(serde_json::from_str(&text).unwrap()),
+            _ => WatchedObject::Namespace(serde_json::from_str(&text).unwrap()),
+        };
+        state.receive(kind, Event::Applied(object))
+    }
+
+    #[test]
+    fn policy_rules_are_compiled_only_for_changes_that_they_depend_on() {
+        let address = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]});
+        for (kind, field, relevant) in [
+            (ResourceKind::Pod, "status", json!({"podIP": "10.244.0.2"})),
+            (ResourceKind::Node, "status", address),
+            (ResourceKind::Namespace, "metadata", json!({"name": "a", "labels": {"team": "b"}})),
+        ] {
+            let mut state = EnforcerState::default();
+            let mut object = json!({"metadata": {"name": "a"}});
+            assert!(receive(&mut state, kind, &object), "{kind:?}");
+
+            object["metadata"]["annotations"] = json!({"note": "b"});
+            assert!(!receive(&mut state, kind, &object), "{kind:?}");
+
+            object[field] = relevant;
+            assert!(receive(&mut state, kind, &object), "{kind:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn enforcer_waits_for_nodes_from_when_the_api_server_answers() {
+        let mut state = EnforcerState::default();
+        tokio::time::sleep(OPTIONAL_SYNC_TIMEOUT * 10).await;
+
+        for kind in [ResourceKind::Pod, ResourceKind::Namespace, ResourceKind::Policy] {
+            assert_eq!(state.optional_deadline(), None);
+            state.receive(kind, Event::Absent);
+        }
+
+        assert_eq!(state.optional_deadline(), Some(Instant::now() + OPTIONAL_SYNC_TIMEOUT));
     }
 }

@@ -83,6 +83,27 @@ impl Policies {
         self.insert_pod(name, member);
     }
 
+    /// Whether [`set_pod`](Self::set_pod) would change nothing.
+    pub(super) fn has_pod(&self, pod: &Pod) -> bool {
+        let name = key(&pod.metadata);
+        let cached = self.pods.get(&name);
+        let owns_its_ips =
+            cached.is_none_or(|cached| self.addresses_of(&name, cached).count() == cached.ips.len());
+        owns_its_ips && cached == PodInfo::from_pod(pod).as_ref()
+    }
+
+    /// Whether [`set_namespace`](Self::set_namespace) would change nothing.
+    pub(super) fn has_namespace(&self, namespace: &Namespace) -> bool {
+        let name = namespace.metadata.name.as_deref().unwrap_or_default();
+        self.namespaces.get(name) == Some(namespace.metadata.labels.as_ref().unwrap_or(&NO_LABELS))
+    }
+
+    /// Whether [`set_node`](Self::set_node) would change nothing.
+    pub(super) fn has_node(&self, node: &Node) -> bool {
+        let name = node.metadata.name.as_deref().unwrap_or_default();
+        self.nodes.get(name) == Some(&NodeAddresses::from_node(node))
+    }
+
     /// Registers a pod of this node whose network is being set up.
     pub(super) fn admit(&mut self, pod: NewPod, node: &str) {
         let name = format!("{}/{}", pod.namespace, pod.name);
