@@ -37,6 +37,16 @@ pub(super) struct DesiredTable {
     pub(super) zones: Option<ZoneRules>,
 }
 
+impl DesiredTable {
+    fn families(&self) -> Vec<IpFamily> {
+        // firewalld trusts an interface in both families, and every pod has a link-local IPv6 address.
+        if self.zones.is_some() {
+            return IpFamily::BOTH.into();
+        }
+        self.config.families().collect()
+    }
+}
+
 /// The properties that change when a table is flushed, or loaded from a saved ruleset.
 #[derive(Debug, PartialEq, Eq)]
 struct TableIdentity {
@@ -100,7 +110,7 @@ impl MarkTable {
     /// Writes each table that is outdated, or that somebody else has changed.
     pub(super) fn repair(&mut self) -> Result<()> {
         let Some(desired) = &self.desired else { return Ok(()) };
-        for family in desired.config.families() {
+        for family in desired.families() {
             if self.written.get(&family) == Some(&identity(family)?) {
                 continue;
             }
@@ -199,5 +209,19 @@ fn write_elements(
 
     for (set, keys) in keys_by_set {
         nft::write_elements(table, operation, set, &keys);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn firewalld_guard_covers_ipv6_in_an_ipv4_cluster() {
+        let mut desired = DesiredTable { config: FirewallConfig::new("kube"), zones: None };
+        assert_eq!(desired.families().len(), 1);
+
+        desired.zones = Some(ZoneRules::default());
+        assert_eq!(desired.families(), IpFamily::BOTH);
     }
 }
