@@ -10,6 +10,8 @@ pub(super) struct VolumeFacts {
     pub(super) has_own_entry: bool,
     /// Whether the recorded path was the machine's own at a start of this release or a later one.
     pub(super) was_own: bool,
+    /// Whether the recorded path is in a copy of this data directory, as after a copy of a worker has run.
+    pub(super) is_in_own_copy: bool,
     pub(super) origin: Origin,
 }
 
@@ -45,7 +47,7 @@ pub(super) fn choose(facts: VolumeFacts) -> Choice {
         (Own | Unavailable, _) | (Unowned | Vacated, false) => Choice::Recorded,
         (Vacated, true) => Choice::Own,
         (OfOtherDataDir | Unowned, true) if facts.was_own => Choice::Own,
-        (OfOtherDataDir, true) if facts.origin == Origin::Creation => Choice::Own,
+        (OfOtherDataDir, true) if facts.origin == Origin::Creation || facts.is_in_own_copy => Choice::Own,
 
         // An earlier release has used the recorded path, so either may have the newer data.
         (OfOtherDataDir, _) if facts.origin == Origin::UpgradeInPlace && !facts.was_own => {

@@ -6,7 +6,7 @@ use kube_cluster_programs::data_dir::DataDirRecord;
 use kube_node::{Error, VolumeGuard};
 
 use super::choice::{Choice, RecordedPath, VolumeFacts, choose};
-use super::owner::{is_same_file, other_owner};
+use super::owner::{is_marked, is_same_file, other_owner};
 use super::record::{VolumeConflict, VolumeDirsRecord};
 use super::{VolumeDirs, external};
 use crate::config::local_storage::data_dir_of;
@@ -55,8 +55,14 @@ impl VolumeDirs {
             recorded: self.classify(recorded, dir),
             has_own_entry: own.is_some(),
             was_own: was_own(dir) || dir.canonicalize().is_ok_and(|real| was_own(&real)),
+            is_in_own_copy: other_owner(dir, &self.data_dir).is_some_and(|other| self.is_original_of(&other)),
             origin: history.origin,
         }
+    }
+
+    fn is_original_of(&self, other: &Path) -> bool {
+        let history = DataDirRecord::read(other).unwrap_or_default().history;
+        self.data_dir.canonicalize().is_ok_and(|own| history.contains(&own))
     }
 
     fn classify(&self, recorded: &Path, dir: &Path) -> RecordedPath {
@@ -66,7 +72,10 @@ impl VolumeDirs {
             Ok(true) if is_own_dir => RecordedPath::Own,
             Ok(true) if other_owner(dir, &self.data_dir).is_some() => RecordedPath::OfOtherDataDir,
             Ok(true) => RecordedPath::Unowned,
-            Ok(false) if is_own_dir => RecordedPath::Vacated,
+            // The mount point of a missing disk is empty too, but lacks the marker.
+            Ok(false) if is_own_dir && (is_marked(dir) || !external(&self.data_dir).contains(dir)) => {
+                RecordedPath::Vacated
+            }
             Ok(false) if data_dir_of(dir).is_some() && !external(&self.data_dir).contains(dir) => {
                 RecordedPath::Vacated
             }

@@ -129,7 +129,10 @@ impl VolumeDirs {
         }
 
         for dir in own.iter().filter(|dir| other_owner(dir, data_dir).is_none()) {
-            owner::mark(dir, data_dir);
+            // A known directory that is empty may be the mount point of a missing disk.
+            if !recorded.contains(dir) || owner::is_marked(dir) || !entries(dir, is_generated).is_empty() {
+                owner::mark(dir, data_dir);
+            }
         }
         Ok(())
     }

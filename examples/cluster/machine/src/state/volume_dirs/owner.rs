@@ -46,6 +46,10 @@ pub(super) fn mark(dir: &Path, data_dir: &Path) {
     }
 }
 
+pub(super) fn is_marked(dir: &Path) -> bool {
+    dir.join(MARKER).exists()
+}
+
 /// Returns the path from which a data directory was last moved or copied, even if it has not started since.
 pub(crate) fn previous_path(data_dir: &Path) -> Option<PathBuf> {
     let record = DataDirRecord::read(data_dir)?;

@@ -141,6 +141,30 @@ async fn volume_on_missing_disk_is_not_replaced_by_stale_copy() {
 }
 
 #[tokio::test]
+async fn volume_below_empty_mount_point_is_not_replaced_by_stale_copy() {
+    let host = Host::new();
+    host.start("a", Some("disk")).unwrap();
+    host.add_volume("a/volumes");
+    host.run("mv disk unmounted && mkdir disk");
+
+    let dirs = host.start("a", Some("disk")).unwrap();
+    assert_eq!(host.resolve(&dirs, "disk").await.unwrap(), "disk");
+}
+
+#[tokio::test]
+async fn original_takes_its_volume_back_after_its_copy_has_run() {
+    let host = Host::new();
+    host.start_earlier_release("a");
+    host.start("a", None).unwrap();
+    host.add_volume("a/volumes");
+    host.run("cp -a a b");
+    host.start("b", None).unwrap();
+
+    let dirs = host.start("a", None).unwrap();
+    assert_eq!(host.resolve(&dirs, "b/volumes").await.unwrap(), "a/volumes");
+}
+
+#[tokio::test]
 async fn volume_follows_copy_of_data_dir_behind_symlink() {
     let host = Host::new();
     host.run("mkdir a && ln -s a link");
