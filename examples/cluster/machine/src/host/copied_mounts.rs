@@ -1,15 +1,14 @@
 //! Empties the pods' mount points in a new copy of a data directory.
 //!
 //! A copy that was made while pods ran has their volumes' files in place of the mounts. The kubelet deletes nothing in
-//! a mount point, so those pods could neither start nor terminate. A move keeps such files, because `mv` has deleted
-//! them from the volumes.
+//! a mount point, so those pods could neither start nor terminate. The files are set aside rather than deleted: an
+//! interrupted `mv` looks like a copy, and has removed them from the volumes.
 
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use kube_cluster_compose::Failure;
 use kube_node_host::mount_table;
-use kube_node_host::safe_dir::SafeDir;
 
 use super::neighbors::recorded_original;
 
@@ -22,6 +21,9 @@ const MOUNT_POINTS: [&str; 6] = [
     "pods/*/volumes/kubernetes.io~local-volume/*",
     "pods/*/volumes/kubernetes.io~nfs/*",
 ];
+
+/// The directory below the kubelet's that gets the files.
+const SET_ASIDE: &str = "copied-mounts";
 
 /// Does nothing unless `data_dir` is a copy that has not started yet, and its original still exists. A failure affects
 /// only some pods, whose events name the files.
@@ -41,11 +43,30 @@ fn clear_unless_mounted(kubelet_dir: &Path) -> Result<(), Failure> {
 
     for pattern in MOUNT_POINTS {
         for mount_point in matching_dirs(&root, pattern)? {
-            for entry in mount_point.read_dir()? {
-                SafeDir::remove_path(&entry?.path())?;
+            if mount_point.read_dir()?.next().is_some() {
+                set_aside(&root, &mount_point)?;
             }
         }
     }
+    Ok(())
+}
+
+/// Replaces a mount point by an empty directory.
+fn set_aside(root: &Path, mount_point: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(root.join(SET_ASIDE))?;
+    // A copy of a copy has earlier ones, which must not be replaced.
+    let target = tempfile::Builder::new().prefix("").tempdir_in(root.join(SET_ASIDE))?.keep();
+
+    let permissions = mount_point.metadata()?.permissions();
+    fs::rename(mount_point, &target)?;
+    fs::create_dir(mount_point)?;
+    fs::set_permissions(mount_point, permissions)?;
+
+    tracing::warn!(
+        "moved the files that were copied from the mount {} to {}",
+        mount_point.display(),
+        target.display()
+    );
     Ok(())
 }
 
@@ -91,6 +112,8 @@ mod tests {
 
             clear(&root.path().join("b"));
             assert_eq!(exists(&format!("b/{volumes}local-volume/bound/data")), is_kept, "{change}");
+            let set_aside = matching_dirs(&root.path().join("b/kubelet"), "copied-mounts/*/data").unwrap();
+            assert_eq!(set_aside.is_empty(), is_kept, "{change}");
             assert!(exists(&format!("b/{volumes}empty-dir/v/data")) && exists("disk/data"));
         }
     }
