@@ -1,8 +1,7 @@
 //! Updates PersistentVolumes after their node's data directory has been moved or copied.
 //!
 //! Pods do not wait for this, since the kubelet resolves the path itself. But users, backups and an earlier release
-//! read it from the PersistentVolume. Every control plane node runs the updates without an election: each deletes
-//! only the object that it has just saved, so a race costs one of them an error.
+//! read it from the PersistentVolume.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,8 +11,10 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use kube::Client;
 use kube::api::{Patch, PatchParams};
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
+use kube_ctrl_informer::leader::{self, ElectionConfig};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use serde_json::json;
+use tokio_util::sync::CancellationToken;
 
 use super::VolumeInfo;
 use super::driver::{apply, ask_kubelet, check_admission, observe_volumes, with_timeout};
@@ -24,11 +25,12 @@ use crate::state::volume_dirs;
 
 /// The label of a worker whose volumes have not been checked since its start. It may not list them itself.
 const PENDING_LABEL: &str = "cluster.local/check-volumes";
+const LEASE: &str = "cluster-volume-paths";
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Updates the volumes of a control plane node, and from then on those of each worker that asks for it.
 pub(crate) async fn start(node: &LocalNode, assembly: &ComponentAssembler) {
-    let workers = serve_workers(assembly.admin_without_retries(), seed_for(&node.name));
+    let workers = serve_workers(assembly.admin_without_retries(), node.name.clone());
     assembly.supervisor().spawn_until_shutdown("the workers' volume paths", workers);
 
     if node.has_pod_files {
@@ -61,8 +63,8 @@ async fn update_own(client: Client, node: LocalNode) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn serve_workers(client: Client, seed: u64) {
-    let source = Source::all::<Node>(client.clone(), seed).labels(PENDING_LABEL);
+async fn serve_workers(client: Client, own_name: String) {
+    let source = Source::all::<Node>(client.clone(), seed_for(&own_name)).labels(PENDING_LABEL);
     let mut pending = WatchedMap::<Node, ()>::of(source, |_| Some(()));
     let mut retry = None;
 
@@ -72,11 +74,23 @@ async fn serve_workers(client: Client, seed: u64) {
 
         if !nodes.is_empty() {
             retry = Some(RETRY_INTERVAL);
-            if let Err(error) = update_workers(&client, nodes).await {
-                tracing::debug!(%error, "failed to list the PersistentVolumes, retrying");
+            if let Err(error) = update_as_leader(&client, &own_name, nodes).await {
+                tracing::debug!(%error, "failed to check the workers' volumes, retrying");
             }
         }
     }
+}
+
+/// Control plane nodes take turns, since one could take another's half-done replacement for a finished one.
+async fn update_as_leader(client: &Client, own_name: &str, nodes: Vec<String>) -> Result<(), Failure> {
+    let mut result = None;
+    let outcome = &mut result;
+    let lead = move |lost: CancellationToken| async move {
+        *outcome = lost.run_until_cancelled(update_workers(client, nodes)).await;
+    };
+
+    leader::run(client.clone(), ElectionConfig::new(LEASE, own_name), CancellationToken::new(), lead).await?;
+    result.unwrap_or(Ok(()))
 }
 
 async fn update_workers(client: &Client, nodes: Vec<String>) -> Result<(), Failure> {
