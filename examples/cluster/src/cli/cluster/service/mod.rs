@@ -116,6 +116,16 @@ async fn install(args: Vec<String>, installed: Option<String>) -> Result<(), Fai
     }
     let (arguments, config) = unit_arguments(args)?;
     check_data_dir_not_in_use(&config.data_dir).await?;
+    if installed.is_some_and(|unit| unit::uses_data_dir(&unit, &config.data_dir)) && !config.data_dir.exists()
+    {
+        return Err(format!(
+            "{}, which {UNIT_NAME} uses, is gone: pass its new path as --data-dir, or run `cluster service uninstall` \
+             to start with an empty one",
+            config.data_dir.display()
+        )
+        .into());
+    }
+
     // The unit does not start without it.
     DataDir::inspect(&config.data_dir)?.make_private()?;
     install_binary()?;
