@@ -17,7 +17,7 @@ pub enum FirewallState {
     Blocked {
         /// The name of the firewall or of its nftables chain.
         firewall: String,
-        /// Whether [`Firewall::open`] supports this firewall.
+        /// Whether [`Firewall::open`](super::Firewall::open) supports this firewall.
         can_open: bool,
         /// The reason that updating the firewall failed, or empty if no update was attempted.
         cause: String,
