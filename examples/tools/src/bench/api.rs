@@ -11,6 +11,7 @@ mod protobuf;
 mod protobuf_lists;
 mod starts;
 mod store_latency;
+mod tenant;
 pub(crate) mod test_clusters;
 mod watches;
 
@@ -28,8 +29,8 @@ pub(crate) use in_process::run;
 /// The options for benchmarking API servers that run as separate processes.
 #[derive(clap::Args)]
 pub(crate) struct ApiBenchOptions {
-    /// Run only this workload (objects, list, watch, step, delay, start, protobuf, protobuf-list or crds).
-    /// Applies with --peer-bin or --store.
+    /// Run only this workload (objects, list, watch, step, delay, start, protobuf, protobuf-list, crds or
+    /// tenant). Applies with --peer-bin or --store.
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
     /// The store binary for our API server, which then runs as a separate process: `kube-store` or `etcd`
@@ -110,6 +111,7 @@ async fn run_all(
     run_if_selected(&mut results, "protobuf-list", protobuf_lists::ProtobufListWorkload, programs, options)
         .await?;
     run_if_selected(&mut results, "crds", crds::CrdWorkload, programs, options).await?;
+    run_if_selected(&mut results, "tenant", tenant::TenantWorkload, programs, options).await?;
     if results.is_empty() { Err("there is no workload of that name".into()) } else { Ok(results) }
 }
 

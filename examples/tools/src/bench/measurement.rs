@@ -78,9 +78,21 @@ pub(crate) fn per_second(operations: usize, since: Instant) -> f64 {
     operations as f64 / since.elapsed().max(Duration::from_micros(1)).as_secs_f64()
 }
 
+/// Returns the 99th percentile in milliseconds.
+pub(crate) fn p99(mut times: Vec<Duration>) -> Option<f64> {
+    times.sort_unstable();
+    Some(times.get((times.len() * 99).div_ceil(100).checked_sub(1)?)?.as_secs_f64() * 1e3)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn p99_returns_99th_percentile_in_milliseconds() {
+        assert_eq!(p99((1..=200).rev().map(Duration::from_secs).collect()), Some(198_000.0));
+        assert_eq!(p99(Vec::new()), None);
+    }
 
     #[test]
     fn ratio_of_cost_is_above_one_when_ours_is_lower() {

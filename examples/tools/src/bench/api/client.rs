@@ -21,20 +21,20 @@ use crate::Failure;
 pub(super) const PROTOBUF: &str = "vnd.kubernetes.protobuf";
 pub(super) const DISCOVERY: &str = "json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// An API client with admin credentials.
+/// An API client with one user's certificate.
 #[derive(Clone)]
-pub(super) struct AdminApiClient {
+pub(super) struct ApiClient {
     address: SocketAddr,
     tls: TlsConnector,
 }
 
-impl std::fmt::Debug for AdminApiClient {
+impl std::fmt::Debug for ApiClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("AdminApiClient").field(&self.address).finish()
+        f.debug_tuple("ApiClient").field(&self.address).finish()
     }
 }
 
-impl AdminApiClient {
+impl ApiClient {
     pub(super) fn new(address: SocketAddr, identity: &Identity, ca: &str) -> Result<Self, Failure> {
         let config = crate::tls::client(ca, &identity.cert_pem, &identity.key_pem)?;
         Ok(Self { address, tls: Arc::new(config).into() })

@@ -9,7 +9,7 @@ use http::Method;
 use kube_api::pki::{Pki, Subject};
 use tokio::time::{Instant, sleep};
 
-use super::client::AdminApiClient;
+use super::client::ApiClient;
 use crate::Failure;
 use crate::server_process::ServerProcess;
 use crate::store::machine;
@@ -64,11 +64,13 @@ impl ApiServerBinary {
 /// A running API server with its own etcd. Both are killed on drop.
 #[derive(Debug)]
 pub(super) struct ApiServerProcess {
-    pub(super) client: AdminApiClient,
+    pub(super) client: ApiClient,
     /// The etcd client URL.
     pub(super) store: String,
     /// The time from process start until `/readyz` passed.
     pub(super) start: Duration,
+    address: SocketAddr,
+    pki: Pki,
     api: ServerProcess,
     _etcd: ServerProcess,
     _dir: tempfile::TempDir,
@@ -86,7 +88,7 @@ impl ApiServerProcess {
         let address = free_address()?;
         pki.server("apiserver", NAME, &["localhost"], &[address.ip()])?;
         let admin = pki.client("admin", &Subject::new("admin").organization("system:masters"))?;
-        let client = AdminApiClient::new(address, &admin, pki.ca_pem())?;
+        let client = ApiClient::new(address, &admin, pki.ca_pem())?;
         std::fs::write(pki.dir().join("audit.yaml"), AUDIT_POLICY)?;
         // Waits out etcd's leader election, which takes up to a second and is not measured.
         sleep(Duration::from_millis(1500)).await;
@@ -94,7 +96,8 @@ impl ApiServerProcess {
         let started = Instant::now();
         let api = ServerProcess::spawn(&mut command(program, &store, address, pki.dir()));
         program.pin(machine::LOAD_CPU)?;
-        let mut server = Self { client, store, start: Duration::ZERO, api: api?, _etcd: etcd, _dir: dir };
+        let mut server =
+            Self { client, store, start: Duration::ZERO, address, pki, api: api?, _etcd: etcd, _dir: dir };
         while !server.is_ready().await {
             if started.elapsed() > STARTUP_TIMEOUT {
                 return Err(format!("{} does not start", program.path.display()).into());
@@ -108,6 +111,12 @@ impl ApiServerProcess {
     async fn is_ready(&self) -> bool {
         let Ok(mut connection) = self.client.connect().await else { return false };
         connection.call(Method::GET, "/readyz", "", "").await.is_ok()
+    }
+
+    /// Returns the client of a user who has no permissions yet.
+    pub(super) fn client_of(&self, user: &str) -> Result<ApiClient, Failure> {
+        let identity = self.pki.client(user, &Subject::new(user))?;
+        ApiClient::new(self.address, &identity, self.pki.ca_pem())
     }
 
     pub(super) fn pid(&self) -> u32 {

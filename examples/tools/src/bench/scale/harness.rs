@@ -16,9 +16,10 @@ use super::load::{self, LoadTestDeployment};
 use super::node::HollowKubelet;
 use super::objects::node_name;
 use super::observer::{self, ObservedPodsAndNodes};
-use super::stats::{ClientStats, p99};
+use super::stats::ClientStats;
 use super::{NodeLoad, ScaleBenchOptions};
 use crate::measurement::Measurement;
+use crate::measurement::p99;
 use crate::{Failure, progress};
 
 /// The first client number for clients that are not nodes.

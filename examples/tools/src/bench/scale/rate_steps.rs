@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::harness::ScaleHarness;
 use super::load::{self, LoadTestDeployment};
-use super::stats::p99;
+use crate::measurement::p99;
 use crate::{Failure, Measurement, progress};
 
 const CALL_SLO_SECONDS: f64 = 1.0;

@@ -63,12 +63,6 @@ impl ClientStats {
     }
 }
 
-/// Returns the 99th percentile in milliseconds.
-pub(super) fn p99(mut times: Vec<Duration>) -> Option<f64> {
-    times.sort_unstable();
-    Some(times.get((times.len() * 99).div_ceil(100).checked_sub(1)?)?.as_secs_f64() * 1e3)
-}
-
 /// Compares the revisions that a watcher must receive with those that it received.
 #[derive(Default)]
 pub(super) struct WatchDeliveryChecker {
@@ -130,11 +124,5 @@ mod tests {
         assert_eq!(checker.violations(), 1);
         checker.record_event(12);
         assert_eq!(checker.violations(), 2);
-    }
-
-    #[test]
-    fn p99_returns_99th_percentile_in_milliseconds() {
-        assert_eq!(p99((1..=200).rev().map(Duration::from_secs).collect()), Some(198_000.0));
-        assert_eq!(p99(Vec::new()), None);
     }
 }
