@@ -12,4 +12,5 @@ mod node;
 mod scenarios;
 mod shell;
 mod step;
+mod tenant;
 mod writer;

@@ -13,6 +13,7 @@ mod rollout;
 mod scrape_targets;
 mod status;
 mod store;
+mod tenants;
 mod tutorials;
 mod unattended;
 mod volumes;
