@@ -29,6 +29,7 @@
 
 mod build;
 mod document;
+mod download_limits;
 mod elf;
 pub(crate) mod file_names;
 mod gc;

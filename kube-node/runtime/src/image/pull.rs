@@ -76,12 +76,20 @@ impl ImageStore {
                 RegistryError::Content(format!("more than {MAX_LAYERS} layers")).into_pull_error(name)
             );
         }
+        let registry = ImageReference::parse(name)?.registry().to_owned();
         let mut origins: Vec<Box<dyn LayerSource + '_>> = Vec::new();
         for layer in &manifest.layers {
             let file = BlobDownload::file_name(layer).map_err(|error| error.into_pull_error(name))?;
             let blob =
                 self.blobs().get_or_insert_with(&file, || BlobFile::new(self.downloads_dir().join(&file)));
-            origins.push(Box::new(RemoteLayer { name, sources, layer, blob }));
+            origins.push(Box::new(RemoteLayer {
+                store: self,
+                name,
+                registry: &registry,
+                sources,
+                layer,
+                blob,
+            }));
         }
         let (mut image, leases) = self
             .unpack_layers(&config, origins, progress)
@@ -113,14 +121,16 @@ impl BlobFile {
 
 /// A layer blob in a registry.
 struct RemoteLayer<'a> {
+    store: &'a ImageStore,
     name: &'a str,
+    registry: &'a str,
     sources: &'a PullEndpoints<'a>,
     layer: &'a ManifestOrIndex,
     blob: Arc<BlobFile>,
 }
 
 impl RemoteLayer<'_> {
-    /// Downloads the blob and extracts it as it streams in.
+    /// Downloads the blob and extracts it, as it streams in unless too many others do.
     async fn download_and_extract(
         &self,
         extractor: &LayerExtractor<'_>,
@@ -130,6 +140,11 @@ impl RemoteLayer<'_> {
         let fetch = async move {
             self.sources.fetch_blob(&mut download).await?;
             download.verify()
+        };
+        let Some(_streaming) = self.store.download_limits().try_stream() else {
+            fetch.await?;
+            let _permit = self.store.permits().acquire().await;
+            return extractor.extract(reader).await.map_err(RegistryError::Local);
         };
         let (fetched, extracted) = tokio::join!(fetch, extractor.extract(reader));
         fetched.and(extracted.map_err(RegistryError::Local))
@@ -144,7 +159,7 @@ impl LayerSource for RemoteLayer<'_> {
     fn extract<'a>(&'a self, extractor: &'a LayerExtractor<'a>) -> BoxFuture<'a, Result<StagedLayer>> {
         Box::pin(async move {
             let _guard = self.blob.write_lock.lock().await;
-            let _permit = extractor.acquire_permits().await;
+            let _permit = extractor.acquire_download_permits(self.registry).await;
             let is_resumed = self.blob.path.exists();
             let mut staged = self.download_and_extract(extractor).await;
             // The resumed download failed verification and was deleted, perhaps corrupted by a power loss.

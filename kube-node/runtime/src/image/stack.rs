@@ -25,7 +25,7 @@ use super::store::{ImageStore, blocking};
 
 /// The maximum number of layers of one image that are fetched and extracted concurrently.
 const MAX_PARALLEL_LAYERS: usize = 4;
-/// The maximum number of concurrent layer extractions across all images. Each uses two threads.
+/// The maximum number of concurrent extractions of local files across all images. Each uses two threads.
 pub(super) const MAX_PARALLEL_EXTRACTIONS: usize = 32;
 /// The maximum number of layers in an image, which is overlayfs's limit.
 pub(super) const MAX_LAYERS: usize = 500;
@@ -57,6 +57,11 @@ impl LayerExtractor<'_> {
     /// images. They are held until the result is dropped.
     pub(super) async fn acquire_permits(&self) -> impl Send {
         (self.permits.acquire().await, self.store.permits().acquire().await)
+    }
+
+    /// Acquires the permits that limit concurrent downloads per image and per registry.
+    pub(super) async fn acquire_download_permits(&self, registry: &str) -> impl Send {
+        (self.permits.acquire().await, self.store.download_limits().acquire(registry).await)
     }
 
     pub(super) async fn extract(&self, archive: impl Read + Send + 'static) -> Result<StagedLayer> {

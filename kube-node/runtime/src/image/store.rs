@@ -12,6 +12,7 @@ use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth}
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
+use super::download_limits::DownloadLimits;
 use super::file_names::scratch_name;
 use super::gc::{DOWNLOAD_RETENTION, dir_size, remove_scratch_dirs};
 use super::import_dir::ImportFolder;
@@ -48,6 +49,7 @@ struct ImageStoreInner {
     /// Pulls in progress, keyed by the image's digest reference.
     pulls: WeakValueMap<InFlightPull>,
     permits: Semaphore,
+    download_limits: DownloadLimits,
     /// The number of imports from `images/` in progress. Also notifies when the index changes.
     imports: watch::Sender<usize>,
 }
@@ -108,6 +110,7 @@ impl ImageStore {
             blobs: WeakValueMap::default(),
             pulls: WeakValueMap::default(),
             permits: Semaphore::new(MAX_PARALLEL_EXTRACTIONS),
+            download_limits: DownloadLimits::default(),
             imports: watch::Sender::new(0),
         };
         let store = Self { shared: Arc::new(shared) };
@@ -134,6 +137,10 @@ impl ImageStore {
 
     pub(super) fn pulls(&self) -> &WeakValueMap<InFlightPull> {
         &self.shared.pulls
+    }
+
+    pub(super) fn download_limits(&self) -> &DownloadLimits {
+        &self.shared.download_limits
     }
 
     pub(super) fn permits(&self) -> &Semaphore {

@@ -40,7 +40,7 @@ impl ImageReference {
     }
 
     /// Returns the registry's host and port, as written in the reference.
-    pub(super) fn registry(&self) -> &str {
+    pub(crate) fn registry(&self) -> &str {
         &self.registry
     }
 

@@ -42,6 +42,8 @@ pub(in crate::image) enum InjectedFault {
     ResetAfter(usize),
     /// Ignores the `Range` header and sends the whole file.
     IgnoreRange,
+    /// Sends the head of the response, and never its body.
+    Hang,
 }
 
 #[derive(Default)]
@@ -190,6 +192,9 @@ impl FakeRegistry {
                 br#"{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}"#,
             ),
             (Some(InjectedFault::ResetAfter(after)), Some(file)) => truncated_response(&file, offset, after),
+            (Some(InjectedFault::Hang), Some(_)) => {
+                respond(200, &[], StreamBody::new(futures::stream::pending()).boxed_unsync())
+            }
             (Some(InjectedFault::IgnoreRange), Some(file)) => full_response(200, &[], &file),
             (None, Some(file)) if offset == 0 => {
                 full_response(200, &[("docker-content-digest", digest(&file))], &file)
