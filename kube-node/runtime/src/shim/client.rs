@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_node_seam::{Error, Result};
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -36,15 +37,13 @@ impl ShimClient {
     }
 
     async fn connect(&self) -> Result<UnixStream> {
-        let unavailable =
-            |error: std::io::Error| Error::Unavailable { what: "pod supervisor", reason: error.to_string() };
-        let (_dir, path) = short_socket_path(&self.socket).map_err(unavailable)?;
-        UnixStream::connect(path).await.map_err(unavailable)
+        let (_dir, path) = short_socket_path(&self.socket).map_err(connect_error)?;
+        UnixStream::connect(path).await.map_err(connect_error)
     }
 
-    /// Returns whether a shim accepts connections on the socket. Sends nothing.
+    /// Returns whether a shim may be accepting connections on the socket. Sends nothing.
     pub(crate) async fn is_listening(&self) -> bool {
-        self.connect().await.is_ok()
+        !matches!(self.connect().await, Err(Error::Unavailable { .. }))
     }
 
     /// Sends a unary request and waits for its reply.
@@ -97,6 +96,16 @@ impl ShimClient {
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.socket.to_path_buf()
+    }
+}
+
+/// Callers kill the containers of a shim that is unavailable, so a shortage in this process must not look like that.
+fn connect_error(error: std::io::Error) -> Error {
+    match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOBUFS | Errno::NOSPC | Errno::AGAIN) => {
+            Error::io("connect to the pod's supervisor")(error)
+        }
+        _ => shim_unavailable(&error),
     }
 }
 
@@ -232,5 +241,12 @@ mod tests {
         let (requests, mut stream) = tokio::try_join!(older_shim, client.forward(80)).unwrap();
         assert_eq!(requests, [r#"{"Connect":{"port":80}}"#, r#"{"Forward":{"port":80}}"#]);
         assert!(stream.take_descriptor().is_none());
+    }
+
+    #[test]
+    fn shortage_of_descriptors_does_not_make_shim_unavailable() {
+        let is_unavailable = |errno: Errno| matches!(connect_error(errno.into()), Error::Unavailable { .. });
+        assert_eq!([Errno::MFILE, Errno::NFILE, Errno::AGAIN].map(is_unavailable), [false; 3]);
+        assert_eq!([Errno::NOENT, Errno::CONNREFUSED].map(is_unavailable), [true; 2]);
     }
 }
