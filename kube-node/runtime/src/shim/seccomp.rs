@@ -56,6 +56,11 @@ impl SeccompFilter {
     }
 }
 
+/// Returns the names of all architectures whose syscalls the host accepts.
+pub(super) fn host_architectures() -> Vec<String> {
+    HOST_ARCHES.iter().map(|arch| arch.name.to_owned()).collect()
+}
+
 fn build_program(
     profile: &Seccomp,
     rules: &BTreeMap<&str, SyscallRules<'_>>,

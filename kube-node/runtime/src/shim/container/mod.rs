@@ -20,6 +20,7 @@
 //! | `layers`, `mounts`, `copy`, `cgroup_view`, `masks`, `devices` | the mounts, volumes and devices in the rootfs |
 //! | `stdio`, `terminal` | stdio streams and the pty |
 //! | `credentials`, `apparmor` | user, groups, capabilities and the AppArmor profile |
+//! | `keyring` | keeping containers from the keys of the node and of each other |
 //! | `hooks` | OCI hooks |
 //! | `program` | the working directory, `PATH` lookup and `exec` |
 
@@ -32,6 +33,7 @@ mod devices;
 mod exec;
 mod hooks;
 mod host_device;
+mod keyring;
 mod layers;
 mod masks;
 mod mounts;

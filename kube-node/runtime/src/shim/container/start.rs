@@ -1,16 +1,13 @@
 //! Starts a container's init process.
 
 use std::convert::Infallible;
-use std::ffi::CString;
 use std::fs::{self, File};
-use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci::{AppArmorProfileName, Hooks, NamespaceKind, Process, Seccomp, Spec};
 use rustix::fs::Mode;
-use rustix::io::Errno;
 use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
@@ -20,7 +17,7 @@ use super::program::{self, ContainerProcess};
 use super::rootfs::{self, RootfsConfig};
 use super::spawn::spawn;
 use super::stdio::{self, ChildStdio};
-use super::{ErrorContext, Result, apparmor, hooks};
+use super::{ErrorContext, Result, apparmor, hooks, keyring};
 use crate::shim::protocol::{ShimConfig, StartContainer, Streams};
 use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys::{self, Namespaces};
@@ -139,16 +136,7 @@ pub(super) fn reset_inherited_state(cgroup: &str, process: &Process) -> Result<(
         let _ignored = fs::write(OOM_SCORE_ADJ, process.oom_score_adj.max(0).to_string());
     }
 
-    join_keyring(cgroup).during(|| "create the session keyring".into())
-}
-
-/// The keyring is named after the cgroup, so that exec processes share the container's.
-fn join_keyring(cgroup: &str) -> io::Result<()> {
-    match sys::join_session_keyring(&CString::new(format!("_ses.{cgroup}"))?) {
-        // The kernel has no keyrings, or the node's seccomp filter keeps its containers from them too.
-        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::NOSYS | Errno::PERM)) => Ok(()),
-        joined => joined,
-    }
+    keyring::isolate(cgroup)
 }
 
 /// Makes this process's children enter the container's PID namespace. The process itself stays outside.

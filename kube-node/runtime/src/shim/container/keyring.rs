@@ -1,0 +1,72 @@
+//! Keeps a container from the kernel keys of the node and of other containers.
+//!
+//! Under root, each container gets its own session keyring. In a user namespace, those would count towards an ordinary
+//! user's quota of 200 keys, which that user's other programs need too. They would not separate containers either,
+//! whose root is one user with one user keyring. So there, containers get no access to keyrings at all.
+
+use std::ffi::{CStr, CString};
+
+use kube_node_host::oci::{Seccomp, SeccompAction, Syscall};
+use kube_node_host::user_namespace;
+use rustix::io::Errno;
+
+use super::{ErrorContext, Result, error_message};
+use crate::shim::seccomp::{SeccompFilter, host_architectures};
+use crate::shim::sys;
+
+/// Replaces this process's session keyring. Needs `CAP_SYS_ADMIN` in its user namespace.
+pub(super) fn isolate(cgroup: &str) -> Result<()> {
+    if user_namespace::is_nested() && deny_access().is_ok() {
+        return Ok(());
+    }
+    // The keyring is named after the cgroup, so that exec processes share the container's.
+    join(&CString::new(format!("_ses.{cgroup}")).during(|| "name the session keyring".into())?)
+}
+
+fn deny_access() -> Result<()> {
+    // The kernel searches the session keyring without being asked, as for an encrypted directory. Its replacement stays
+    // empty, since nobody who has it can add a key.
+    join(c"_ses.empty")?;
+
+    let names = ["add_key", "keyctl", "request_key"].map(str::to_owned).into();
+    // Programs take `ENOSYS` for a kernel without keyrings, and go on.
+    let errno_ret = Some(libc::ENOSYS.unsigned_abs());
+    let profile = Seccomp {
+        default_action: SeccompAction::Allow,
+        default_errno_ret: None,
+        architectures: host_architectures(),
+        // Before Linux 5.16, a filter would otherwise slow the container down with Spectre mitigations.
+        flags: vec!["SECCOMP_FILTER_FLAG_SPEC_ALLOW".to_owned()],
+        syscalls: vec![Syscall { names, action: SeccompAction::Errno, errno_ret, args: Vec::new() }],
+    };
+    sys::install_filter(&SeccompFilter::compile(&profile)?).during(|| "deny access to keyrings".into())
+}
+
+fn join(name: &CStr) -> Result<()> {
+    let Err(error) = sys::join_session_keyring(name) else { return Ok(()) };
+    let cause = match Errno::from_io_error(&error) {
+        // The kernel has no keyrings, or the node's seccomp filter keeps its containers from them too.
+        Some(Errno::NOSYS | Errno::PERM) => return Ok(()),
+        Some(Errno::DQUOT) => {
+            "the user has reached the sysctl kernel.keys.maxkeys or kernel.keys.maxbytes".to_owned()
+        }
+        _ => error_message(&error),
+    };
+    Err(format!("create the session keyring: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keyring_calls_fail_once_access_is_denied() {
+        // Session keyrings and seccomp filters belong to a thread.
+        let confined = std::thread::spawn(|| {
+            rustix::thread::set_no_new_privs(true).unwrap();
+            deny_access().unwrap();
+            sys::join_session_keyring(c"_ses.empty").unwrap_err()
+        });
+        assert_eq!(Errno::from_io_error(&confined.join().unwrap()), Some(Errno::NOSYS));
+    }
+}
