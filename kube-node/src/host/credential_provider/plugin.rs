@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::fs::Access;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -12,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use super::config::{CredentialProviderSpec, GoDuration, ServiceAccountTokenCacheType, TokenAttributes};
-use crate::{Error, Result};
+use crate::{Error, Result, host::locks::KeyedLocks};
 
 /// The timeout for one plugin execution, the same as upstream.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,8 +53,9 @@ enum CacheKeyType {
 pub(crate) struct CredentialProviderPlugin {
     provider: CredentialProviderSpec,
     binary: PathBuf,
-    /// The response cache. Locked while the plugin runs, so that concurrent pulls by replicas execute it only once.
-    cache: tokio::sync::Mutex<BTreeMap<String, (Instant, CredentialsByRegistry)>>,
+    cache: Mutex<BTreeMap<String, (Instant, CredentialsByRegistry)>>,
+    /// Lets the replicas of a pod share one run of the plugin, while other images and accounts do not wait for it.
+    locks: KeyedLocks<String>,
 }
 
 impl std::fmt::Debug for CredentialProviderPlugin {
@@ -66,7 +68,7 @@ impl CredentialProviderPlugin {
     pub(super) fn new(provider: CredentialProviderSpec, bin_dir: &Path) -> Result<Self> {
         let binary = bin_dir.join(&provider.name);
         match rustix::fs::access(&binary, Access::EXEC_OK) {
-            Ok(()) => Ok(Self { provider, binary, cache: Default::default() }),
+            Ok(()) => Ok(Self { provider, binary, cache: Mutex::default(), locks: KeyedLocks::default() }),
             Err(error) => {
                 Err(Error::Invalid(format!("credential provider plugin {}: {error}", binary.display())))
             }
@@ -91,15 +93,12 @@ impl CredentialProviderPlugin {
         image: &str,
         account: Option<&ServiceAccountInfo>,
     ) -> Result<CredentialsByRegistry, String> {
-        let mut cache = self.cache.lock().await;
         let key = |kind| self.cache_key(kind, image, account);
-        cache.retain(|_, (expires_at, _)| *expires_at > Instant::now());
-        if let Some((_, auths)) = [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global]
-            .iter()
-            .find_map(|kind| cache.get(&key(*kind)))
-        {
-            return Ok(auths.clone());
+        let _guard = self.locks.lock(&key(CacheKeyType::Image)).await;
+        if let Some(auths) = self.cached(image, account) {
+            return Ok(auths);
         }
+
         let response = self.request_credentials(image, account).await?;
         let auths = response.auth.unwrap_or_default();
         let ttl = response.cache_duration.unwrap_or(self.provider.default_cache_duration);
@@ -108,12 +107,23 @@ impl CredentialProviderPlugin {
             return Err("it returned the service account token as the password, which needs cacheType Token"
                 .to_owned());
         }
+
+        let mut cache = self.cache.lock();
         if let Some(expires_at) =
             Instant::now().checked_add(ttl.0).filter(|_| cache.len() < MAX_CACHE_ENTRIES)
         {
             cache.insert(key(response.cache_key_type), (expires_at, auths.clone()));
         }
         Ok(auths)
+    }
+
+    fn cached(&self, image: &str, account: Option<&ServiceAccountInfo>) -> Option<CredentialsByRegistry> {
+        let mut cache = self.cache.lock();
+        cache.retain(|_, (expires_at, _)| *expires_at > Instant::now());
+        let kinds = [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global];
+        let (_, auths) =
+            kinds.into_iter().find_map(|kind| cache.get(&self.cache_key(kind, image, account)))?;
+        Some(auths.clone())
     }
 
     fn caches_by_token(&self) -> bool {

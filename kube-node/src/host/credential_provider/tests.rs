@@ -100,3 +100,16 @@ async fn credential_provider_errors_name_their_cause() {
     let (garbled, _dir) = plugin(CONFIG, r#""cacheKeyType": "secret""#);
     assert!(!garbled.unwrap().provide("a.test/x", None).await.unwrap_err().contains("secret"));
 }
+
+#[tokio::test]
+async fn hanging_credential_provider_does_not_delay_other_images() {
+    let config = CONFIG.replace("cat >> $DIR/asked", "grep -q hangs && exec sleep 100");
+    let (plugin, _dir) = plugin(&config, r#""cacheKeyType": "Image""#);
+    let plugin = plugin.unwrap();
+
+    tokio::select! {
+        biased;
+        _ = plugin.provide("a.test/hangs", None) => panic!("the other image has waited"),
+        other = plugin.provide("a.test/x", None) => assert_eq!(other.unwrap()["*.test"]["username"], "me"),
+    }
+}
