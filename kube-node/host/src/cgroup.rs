@@ -5,6 +5,7 @@
 
 #[cfg(target_os = "linux")]
 mod bpf;
+mod ceilings;
 mod controllers;
 mod counters;
 #[cfg(target_os = "linux")]

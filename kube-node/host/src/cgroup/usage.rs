@@ -22,7 +22,7 @@ pub struct CgroupUsage {
 }
 
 /// Cgroup v1 reports "no limit" as a value above this threshold.
-const UNLIMITED: u64 = 1 << 62;
+pub(super) const UNLIMITED: u64 = 1 << 62;
 
 /// Returns the value of `key` in a flat-keyed cgroup file, or 0 if the key is missing.
 pub(super) fn keyed_value(text: &str, key: &str) -> u64 {

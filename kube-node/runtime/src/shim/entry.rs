@@ -8,10 +8,11 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 use kube_node_host::cgroup::CgroupHierarchies;
+use kube_node_host::user_namespace;
 use kube_node_seam::sysctl_file;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::mount::mount_bind;
-use rustix::process::{getpid, set_child_subreaper, setsid};
+use rustix::process::{Resource, Rlimit, getpid, set_child_subreaper, setrlimit, setsid};
 use rustix::system::sethostname;
 
 use super::container::NodeNamespaces;
@@ -82,6 +83,7 @@ fn prepare(path: &Path) -> io::Result<ShimServer> {
     hierarchies.add_process(&config.cgroup, getpid())?;
     // Make the shim one of the last OOM kill candidates. This needs a privilege that not every host grants.
     let _ignored = fs::write("/proc/self/oom_score_adj", "-998");
+    limit_processes_without_cgroup(&hierarchies)?;
     std::env::set_current_dir("/")?;
     let node_network = config.netns.as_ref().map(|_| File::open("/proc/thread-self/ns/net")).transpose()?;
     let users = set_up_namespaces(&config)?;
@@ -90,6 +92,19 @@ fn prepare(path: &Path) -> io::Result<ShimServer> {
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
     ShimServer::new(config, listener, hierarchies, users, NodeNamespaces(node_network))
+}
+
+/// Leaves a quarter of the PIDs to a rootless node that has no `pids` controller. The limit counts the processes of one
+/// user in all pods together.
+fn limit_processes_without_cgroup(hierarchies: &CgroupHierarchies) -> io::Result<()> {
+    if !user_namespace::is_nested() || hierarchies.enforces("pids") {
+        return Ok(());
+    }
+    let limit = hierarchies.pids_ceiling("/") / 4 * 3;
+    if limit > 0 {
+        setrlimit(Resource::Nproc, Rlimit { current: Some(limit), maximum: Some(limit) })?;
+    }
+    Ok(())
 }
 
 fn set_up_namespaces(config: &ShimConfig) -> io::Result<Option<UserNamespace>> {

@@ -1,0 +1,128 @@
+//! The limits that the kernel and a cgroup's ancestors put on it, as when the node runs in a container.
+
+use std::fs;
+use std::path::Path;
+
+use rustix::process::{Resource, getrlimit};
+
+use super::CgroupHierarchies;
+use super::usage::{UNLIMITED, keyed_value};
+use crate::user_namespace;
+
+impl CgroupHierarchies {
+    /// Returns the lowest memory limit of a cgroup and its ancestors, in bytes.
+    pub fn memory_ceiling(&self, group: &str) -> Option<u64> {
+        let visible = ancestors(group).filter_map(|group| self.memory_limit(group));
+        // Cgroup v1 also reports the limits of ancestors that a cgroup namespace hides.
+        let hidden = keyed_value(&self.read_file("memory", "/", "memory.stat"), "hierarchical_memory_limit");
+        visible.chain([hidden]).filter(|limit| (1..UNLIMITED).contains(limit)).min()
+    }
+
+    /// Returns the bytes that a cgroup can still get before it or an ancestor runs out of memory. As in the kernel's
+    /// `MemAvailable`, caches count as free, and tmpfs pages do not.
+    pub fn memory_headroom(&self, group: &str) -> Option<u64> {
+        let headroom =
+            |group| Some(self.memory_limit(group)?.saturating_sub(self.unreclaimable_memory(group)?));
+        ancestors(group).filter_map(headroom).min()
+    }
+
+    /// Returns how many processes and threads the kernel and a cgroup's ancestors let it have, or 0 if that is unknown.
+    pub fn pids_ceiling(&self, group: &str) -> u64 {
+        let sysctl =
+            |name| fs::read_to_string(Path::new("/proc/sys/kernel").join(name)).ok()?.trim().parse().ok();
+        let Some(mut ceiling) = sysctl("pid_max") else { return 0 };
+        let of_cgroups = ancestors(group).filter_map(|group| self.read_number("pids", group, "pids.max"));
+        for limit in of_cgroups.chain(sysctl("threads-max")) {
+            ceiling = limit.min(ceiling);
+        }
+
+        // All processes in a user namespace count towards the limit of the user who created it.
+        if user_namespace::is_nested()
+            && let Some(limit) = getrlimit(Resource::Nproc).current
+        {
+            return limit.min(ceiling);
+        }
+        ceiling
+    }
+
+    fn memory_limit(&self, group: &str) -> Option<u64> {
+        // Above `memory.high`, the kernel throttles a process until it is of no use.
+        let files: &[&str] =
+            if self.is_unified() { &["memory.max", "memory.high"] } else { &["memory.limit_in_bytes"] };
+        let limits = files.iter().filter_map(|file| self.read_number("memory", group, file));
+        limits.min().filter(|limit| *limit < UNLIMITED)
+    }
+
+    fn unreclaimable_memory(&self, group: &str) -> Option<u64> {
+        let stat = self.read_file("memory", group, "memory.stat");
+        if stat.is_empty() {
+            return None;
+        }
+
+        let sum = |keys: &[&str]| keys.iter().map(|key| keyed_value(&stat, key)).sum::<u64>();
+        if !self.is_unified() {
+            // The total usage of cgroup v1 includes kernel caches, whose size it does not tell.
+            return Some(sum(&["total_active_anon", "total_inactive_anon", "total_unevictable"]));
+        }
+        let current = self.read_number("memory", group, "memory.current")?;
+        Some(current.saturating_sub(sum(&["active_file", "inactive_file", "slab_reclaimable"])))
+    }
+
+    fn read_number(&self, controller: &str, group: &str, file: &str) -> Option<u64> {
+        self.read_file(controller, group, file).trim().parse().ok()
+    }
+}
+
+/// Returns a cgroup and its ancestors, up to the root.
+fn ancestors(group: &str) -> impl Iterator<Item = &str> {
+    Path::new(group).ancestors().filter_map(Path::to_str)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks the ceilings of `/a` and the headroom of `/a/pods`, in a fake hierarchy with these files.
+    #[track_caller]
+    fn check(kind: &str, files: &[(&str, &str)], memory: u64, headroom: u64) {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("a/pods")).unwrap();
+        let pids = [("pids.max", "200\n"), ("a/pids.max", "max\n"), ("a/pods/pids.max", "7\n")];
+        for (name, text) in files.iter().chain(&pids) {
+            fs::write(root.path().join(name), text).unwrap();
+        }
+
+        let mount = format!("1 0 0:1 / {} rw - {kind} {kind} rw,memory,pids", root.path().display());
+        let hierarchies = CgroupHierarchies::parse(&mount);
+        assert_eq!(hierarchies.memory_ceiling("/a"), Some(memory));
+        assert_eq!(hierarchies.memory_headroom("/a/pods"), Some(headroom));
+        assert_eq!(hierarchies.pids_ceiling("/a"), 200);
+    }
+
+    #[test]
+    fn cgroup_v2_ceilings_come_from_ancestors_and_caches_count_as_free() {
+        let mut files = [
+            ("memory.current", "400\n"),
+            ("memory.max", "512\n"),
+            ("memory.stat", "active_file 50\n"),
+            ("a/memory.max", "max\n"),
+            ("a/pods/memory.max", "320\n"),
+            ("a/pods/memory.current", "300\n"),
+            ("a/pods/memory.stat", "shmem 200\nactive_file 50\ninactive_file 20\nslab_reclaimable 10\n"),
+        ];
+        check("cgroup2", &files, 512, 100);
+        files[0].1 = "500\n";
+        check("cgroup2", &files, 512, 62);
+    }
+
+    #[test]
+    fn cgroup_v1_ceiling_includes_hidden_ancestors() {
+        let files = [
+            ("memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory.stat", "hierarchical_memory_limit 512\n"),
+            ("a/pods/memory.limit_in_bytes", "320\n"),
+            ("a/pods/memory.stat", "total_active_anon 200\ntotal_inactive_anon 20\ntotal_active_file 90\n"),
+        ];
+        check("cgroup", &files, 512, 100);
+    }
+}
