@@ -98,12 +98,15 @@ pub struct Config {
     pub resolv_conf: PathBuf,
     /// The maximum number of pods on the node. Default: 110.
     pub max_pods: u32,
-    /// Overrides the node's capacity. Default: read from `/proc`.
+    /// Overrides the node's capacity. Default: read from `/proc`, with no more memory than the cgroups above
+    /// `kubepods` allow.
     pub capacity: Option<Capacity>,
     /// Resources reserved for the system and unavailable to pods, in addition to the thresholds of
-    /// [`Config::eviction_hard`]. Default: none.
+    /// [`Config::eviction_hard`]. Default: none. The `kubepods` cgroup then still leaves the system 176 MiB and a
+    /// 32nd of the memory, at most 512 MiB, which is not subtracted from the node's allocatable memory.
     pub reserved: Capacity,
-    /// The number of PIDs reserved for the system and unavailable to pods. Default: 0.
+    /// The number of PIDs reserved for the system and unavailable to pods. Default: 0, which stands for an eighth
+    /// of the PIDs, from 160 to 4,096.
     pub reserved_pids: u32,
     /// Whether the `kubepods` cgroup is limited to capacity minus reserved resources, instead of the full
     /// capacity. Default: true.
@@ -111,8 +114,12 @@ pub struct Config {
     /// The parent cgroup of `kubepods`, as a path from the root of each hierarchy. Nodes on one host with the
     /// same cgroup root share `kubepods` and its limits. Default: `/`.
     pub cgroup_root: String,
-    /// The maximum number of processes and threads per pod. Default: no limit.
+    /// The maximum number of processes and threads per pod. Default: a quarter of those that all pods may have.
     pub pod_pids_limit: Option<u32>,
+    /// The bytes of the kubelet's own memory that pods may occupy, with their containers' records, their
+    /// environments and the files of their secret, projected and downwardAPI volumes. One namespace gets at most
+    /// half, and its further pods wait. Default: a 16th of the memory that this process may use.
+    pub pod_data_limit: usize,
     /// Whether the OOM killer kills only the process that it selects, as it always does with cgroup v1,
     /// instead of the whole container. Default: false.
     pub single_process_oom_kill: bool,
@@ -266,6 +273,8 @@ impl Default for Config {
             enforce_allocatable: true,
             cgroup_root: "/".to_owned(),
             pod_pids_limit: None,
+            pod_data_limit: usize::try_from(kube_store_memory_limit::memory_limit() / 16)
+                .unwrap_or(usize::MAX),
             single_process_oom_kill: false,
             cpu_cfs_quota_period: Duration::from_millis(100),
             memory_throttling_factor: None,

@@ -285,6 +285,7 @@ impl PodDispatcher {
                     registry.remove(&uid);
                 }
                 self.deleted.remove(&uid);
+                self.context.limiter.release_pod(&uid);
                 self.context.devices.release(&uid);
                 self.context.claims.retain(|other| other != uid);
                 self.start_static_pods();

@@ -2,26 +2,29 @@
 
 pub(crate) mod file;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, EnvVarSource, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, Pod, Service};
 
 use crate::{
     Error, Result,
     pod::{
+        byte_budget::{ByteBudget, ENTRY_OVERHEAD},
         downward_api::{DownwardApiContext, resolve_field_ref, resolve_resource_field_ref},
         expand::expand,
         spec::spec_of,
     },
-    state::objects::ObjectDependency,
+    state::objects::{ObjectDependency, ReferencedObjects, secret_entries},
 };
 
-/// The inputs for resolving environment variables: the ConfigMaps and Secrets named by [`references`] (`None`
-/// if missing), Services and downward API fields.
+/// The most that Linux passes to a program as its environment and arguments, with the largest stack.
+const MAX_EXEC_BYTES: usize = 6 << 20;
+
+/// The inputs for resolving environment variables: the ConfigMaps and Secrets named by [`references`], Services and
+/// downward API fields.
 #[derive(Debug, Default)]
 pub(crate) struct EnvVarSources {
-    pub(crate) config_maps: BTreeMap<String, Option<ConfigMap>>,
-    pub(crate) secrets: BTreeMap<String, Option<Secret>>,
+    pub(crate) objects: ReferencedObjects,
     pub(crate) services: Vec<std::sync::Arc<Service>>,
     pub(crate) fields: DownwardApiContext,
     /// The env files for `fileKeyRef`. `None` on a node that writes no files.
@@ -43,69 +46,108 @@ pub(crate) fn references(container: &Container) -> BTreeSet<ObjectDependency> {
     from.chain(keys).collect()
 }
 
+/// Returns the budget for a container's environment and arguments, of at most `limit` bytes.
+pub(crate) fn budget(limit: usize) -> ByteBudget {
+    ByteBudget::new("the container's environment and arguments", limit.min(MAX_EXEC_BYTES))
+}
+
 /// Resolves a container's environment variables, in order. A missing object or key fails with `Invalid` and
 /// upstream's message.
 pub(crate) fn resolve(
     pod: &Pod,
     container: &Container,
     context: &EnvVarSources,
+    budget: &mut ByteBudget,
 ) -> Result<Vec<(String, String)>> {
-    let mut all: Vec<(String, String)> = Vec::new();
-    resolve_env_from(pod, container, context, &mut all)?;
-    let services = service_variables(pod, &context.services);
+    let services = service_variables(pod, &context.services, budget)
+        .map_err(|error| Error::Invalid(format!("Service variables (enableServiceLinks): {error}")))?;
+    let mut own = Variables::default();
+    resolve_env_from(container, context, &mut own, budget)?;
+
     for var in container.env.iter().flatten() {
-        let lookup = |name: &str| {
-            let earlier = all.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.clone());
-            earlier.or_else(|| services.get(name).cloned())
-        };
+        let name = &var.name;
+        let too_large = |error| Error::Invalid(format!("variable {name:.100}: {error}"));
+        let lookup = |name: &str| own.get(name).or_else(|| services.get(name).map(String::as_str));
         let value = match (&var.value, &var.value_from) {
-            (Some(value), _) if !value.is_empty() => Some(expand(value, lookup)),
-            (_, Some(source)) => resolve_value_from(pod, container, var, source, context)?,
-            _ => Some(String::new()),
+            (Some(value), _) if !value.is_empty() => expand(value, budget, lookup).map_err(too_large)?,
+            (_, Some(source)) => {
+                // A missing optional reference leaves an earlier value in place.
+                let Some(value) = resolve_value_from(pod, container, var, source, context)? else { continue };
+                budget.take(value.len()).map_err(too_large)?;
+                value
+            }
+            _ => String::new(),
         };
-        // A missing optional reference leaves an earlier value in place.
-        let Some(value) = value else { continue };
-        all.retain(|(k, _)| *k != var.name);
-        all.push((var.name.clone(), value));
+        budget.take(name.len() + ENTRY_OVERHEAD).map_err(too_large)?;
+        own.set(name.clone(), value);
     }
-    let missing: Vec<_> =
-        services.into_iter().filter(|(k, _)| !all.iter().any(|(own, _)| own == k)).collect();
-    all.extend(missing);
-    Ok(all)
+
+    for (name, value) in services {
+        if own.get(&name).is_none() {
+            own.set(name, value);
+        }
+    }
+    Ok(own.into_list())
+}
+
+/// Variables in the order in which they were last set.
+#[derive(Default)]
+struct Variables {
+    /// The position and value of each variable.
+    by_name: HashMap<String, (usize, String)>,
+    next_position: usize,
+}
+
+impl Variables {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.by_name.get(name).map(|(_, value)| value.as_str())
+    }
+
+    fn set(&mut self, name: String, value: String) {
+        self.by_name.insert(name, (self.next_position, value));
+        self.next_position += 1;
+    }
+
+    fn into_list(self) -> Vec<(String, String)> {
+        let mut all = Vec::from_iter(self.by_name);
+        all.sort_unstable_by_key(|(_, (position, _))| *position);
+        all.into_iter().map(|(name, (_, value))| (name, value)).collect()
+    }
 }
 
 fn resolve_env_from(
-    pod: &Pod,
     container: &Container,
     context: &EnvVarSources,
-    out: &mut Vec<(String, String)>,
+    out: &mut Variables,
+    budget: &mut ByteBudget,
 ) -> Result<()> {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     for source in container.env_from.iter().flatten() {
-        let prefix = source.prefix.clone().unwrap_or_default();
-        let mut add = |key: &str, value: String| {
-            let name = format!("{prefix}{key}");
-            out.retain(|(k, _)| *k != name);
-            out.push((name, value));
+        let prefix = source.prefix.as_deref().unwrap_or_default();
+        let mut add = |key: &str, value: String| -> Result<()> {
+            let size = prefix.len() + key.len() + value.len() + ENTRY_OVERHEAD;
+            budget.take(size).map_err(|error| Error::Invalid(format!("envFrom: {error}")))?;
+            out.set(format!("{prefix}{key}"), value);
+            Ok(())
         };
         if let Some(reference) = &source.config_map_ref {
-            match context.config_maps.get(&reference.name).cloned().flatten() {
-                Some(map) => map.data.into_iter().flatten().for_each(|(k, v)| add(&k, v)),
+            match context.objects.config_maps.get(&reference.name) {
+                Some(map) => {
+                    map.data.iter().flatten().try_for_each(|(key, value)| add(key, value.clone()))?
+                }
                 None if reference.optional == Some(true) => {}
                 None => return Err(not_found_error("configmap", &reference.name)),
             }
         }
         if let Some(reference) = &source.secret_ref {
-            match context.secrets.get(&reference.name).cloned().flatten() {
+            match context.objects.secrets.get(&reference.name) {
                 Some(secret) => {
-                    secret.data.into_iter().flatten().for_each(|(k, v)| add(&k, decode_value(&v.0)))
+                    secret_entries(secret).try_for_each(|(key, value)| add(key, decode_value(value)))?
                 }
                 None if reference.optional == Some(true) => {}
                 None => return Err(not_found_error("secret", &reference.name)),
             }
         }
     }
-    tracing::trace!(namespace, "environment from objects");
     Ok(())
 }
 
@@ -144,9 +186,9 @@ fn resolve_value_from(
         return context.files.as_ref().map_or(Ok(None), |files| file::value(files, selector));
     }
     if let Some(r) = &source.config_map_key_ref {
-        let map = context.config_maps.get(&r.name).cloned().flatten();
-        return match map.map(|m| m.data.unwrap_or_default().remove(&r.key)) {
-            Some(Some(value)) => Ok(Some(value)),
+        let map = context.objects.config_maps.get(&r.name);
+        return match map.map(|map| map.data.as_ref()?.get(&r.key)) {
+            Some(Some(value)) => Ok(Some(value.clone())),
             _ if r.optional == Some(true) => Ok(None),
             None => Err(not_found_error("configmap", &r.name)),
             Some(None) => Err(Error::Invalid(format!(
@@ -156,8 +198,8 @@ fn resolve_value_from(
         };
     }
     if let Some(r) = &source.secret_key_ref {
-        let secret = context.secrets.get(&r.name).cloned().flatten();
-        return match secret.map(|s| s.data.unwrap_or_default().remove(&r.key)) {
+        let secret = context.objects.secrets.get(&r.name);
+        return match secret.map(|secret| secret.data.as_ref()?.get(&r.key)) {
             Some(Some(value)) => Ok(Some(decode_value(&value.0))),
             _ if r.optional == Some(true) => Ok(None),
             None => Err(not_found_error("secret", &r.name)),
@@ -171,7 +213,11 @@ fn resolve_value_from(
 
 /// Builds the service link variables, such as `NAME_SERVICE_HOST`. If `enableServiceLinks` is false, only the
 /// `kubernetes` Service gets them.
-fn service_variables(pod: &Pod, services: &[std::sync::Arc<Service>]) -> BTreeMap<String, String> {
+fn service_variables(
+    pod: &Pod,
+    services: &[std::sync::Arc<Service>],
+    budget: &mut ByteBudget,
+) -> Result<BTreeMap<String, String>> {
     let links = spec_of(pod).enable_service_links.unwrap_or(true);
     let mut by_name = BTreeMap::new();
     for service in services.iter().filter(|service| cluster_ip(service).is_some()) {
@@ -184,70 +230,52 @@ fn service_variables(pod: &Pod, services: &[std::sync::Arc<Service>]) -> BTreeMa
     }
 
     let mut out = BTreeMap::new();
+    let mut add = |name: String, value: String| -> Result<()> {
+        budget.take(name.len() + value.len() + ENTRY_OVERHEAD)?;
+        out.insert(name, value);
+        Ok(())
+    };
     for (name, service) in by_name {
-        add_service_variables(name, service, &mut out);
+        add_service_variables(name, service, &mut add)?;
     }
-    out
+    Ok(out)
 }
 
 fn cluster_ip(service: &Service) -> Option<&str> {
     service.spec.as_ref()?.cluster_ip.as_deref().filter(|ip| !ip.is_empty() && *ip != "None")
 }
 
-fn add_service_variables(name: &str, service: &Service, out: &mut BTreeMap<String, String>) {
-    let Some(spec) = &service.spec else { return };
-    let Some(ip) = cluster_ip(service) else { return };
+fn add_service_variables(
+    name: &str,
+    service: &Service,
+    add: &mut impl FnMut(String, String) -> Result<()>,
+) -> Result<()> {
+    let Some(spec) = &service.spec else { return Ok(()) };
+    let Some(ip) = cluster_ip(service) else { return Ok(()) };
     let base = name.to_uppercase().replace('-', "_");
     let ports = spec.ports.as_deref().unwrap_or_default();
-    let Some(first) = ports.first() else { return };
-    out.insert(format!("{base}_SERVICE_HOST"), ip.to_owned());
-    out.insert(format!("{base}_SERVICE_PORT"), first.port.to_string());
+    let Some(first) = ports.first() else { return Ok(()) };
+    add(format!("{base}_SERVICE_HOST"), ip.to_owned())?;
+    add(format!("{base}_SERVICE_PORT"), first.port.to_string())?;
     let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
     for (i, port) in ports.iter().enumerate() {
         if let Some(port_name) = port.name.as_deref().filter(|n| !n.is_empty()) {
             let port_name = port_name.to_uppercase().replace('-', "_");
-            out.insert(format!("{base}_SERVICE_PORT_{port_name}"), port.port.to_string());
+            add(format!("{base}_SERVICE_PORT_{port_name}"), port.port.to_string())?;
         }
         let protocol = port.protocol.as_deref().unwrap_or("TCP");
         let url = format!("{}://{host}:{}", protocol.to_lowercase(), port.port);
         let prefix = format!("{base}_PORT_{}_{protocol}", port.port);
         if i == 0 {
-            out.insert(format!("{base}_PORT"), url.clone());
+            add(format!("{base}_PORT"), url.clone())?;
         }
-        out.insert(prefix.clone(), url);
-        out.insert(format!("{prefix}_PROTO"), protocol.to_lowercase());
-        out.insert(format!("{prefix}_PORT"), port.port.to_string());
-        out.insert(format!("{prefix}_ADDR"), ip.to_owned());
+        add(prefix.clone(), url)?;
+        add(format!("{prefix}_PROTO"), protocol.to_lowercase())?;
+        add(format!("{prefix}_PORT"), port.port.to_string())?;
+        add(format!("{prefix}_ADDR"), ip.to_owned())?;
     }
+    Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{from_value, json};
-
-    use super::*;
-
-    #[test]
-    fn own_service_named_kubernetes_replaces_api_server_in_env() {
-        for (own_ip, expected) in [("10.0.0.2", "10.0.0.2"), ("None", "10.0.0.1")] {
-            let services = [("own", own_ip), ("default", "10.0.0.1")].map(|(namespace, ip)| {
-                let metadata = json!({"name": "kubernetes", "namespace": namespace});
-                let spec = json!({"clusterIP": ip, "ports": [{"port": 443}]});
-                from_value::<Service>(json!({"metadata": metadata, "spec": spec})).unwrap().into()
-            });
-            assert_eq!(service_variables(&Pod::default(), &services)["KUBERNETES_SERVICE_HOST"], expected);
-        }
-    }
-
-    #[test]
-    fn env_extends_or_falls_back_to_env_from() {
-        let map = from_value(json!({"data": {"A": "a", "B": "b"}})).unwrap();
-        let sources = EnvVarSources { config_maps: [("m".to_owned(), map)].into(), ..Default::default() };
-        let absent = json!({"secretKeyRef": {"name": "s", "key": "k", "optional": true}});
-        let env = json!([{"name": "A", "valueFrom": absent}, {"name": "B", "value": "$(B):c"}]);
-        let container = json!({"name": "c", "envFrom": [{"configMapRef": {"name": "m"}}], "env": env});
-
-        let resolved = resolve(&Pod::default(), &from_value(container).unwrap(), &sources).unwrap();
-        assert_eq!(json!(resolved), json!([["A", "a"], ["B", "b:c"]]));
-    }
-}
+mod tests;

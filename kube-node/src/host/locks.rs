@@ -1,9 +1,13 @@
-//! Per-key async locks, each of which is kept only while it is held or awaited.
+//! Per-key async locks and semaphores, each of which is kept only while it is held or awaited.
 
-use std::{collections::HashMap, hash::Hash, sync::Arc};
+use std::{
+    collections::HashMap,
+    hash::Hash,
+    sync::{Arc, Weak},
+};
 
 use parking_lot::Mutex;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// A map of async mutexes by key.
 #[derive(Debug)]
@@ -25,6 +29,31 @@ impl<K: Clone + Eq + Hash> KeyedLocks<K> {
             Arc::clone(locks.entry(key.clone()).or_default())
         };
         lock.lock_owned().await
+    }
+}
+
+/// A semaphore for each name, such as that of a namespace.
+#[derive(Debug)]
+pub(crate) struct KeyedSemaphores {
+    permits: usize,
+    by_key: Mutex<HashMap<String, Weak<Semaphore>>>,
+}
+
+impl KeyedSemaphores {
+    pub(crate) fn new(permits: usize) -> Self {
+        Self { permits, by_key: Mutex::default() }
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Arc<Semaphore> {
+        let mut by_key = self.by_key.lock();
+        if let Some(existing) = by_key.get(key).and_then(Weak::upgrade) {
+            return existing;
+        }
+
+        by_key.retain(|_, semaphore| semaphore.strong_count() > 0);
+        let semaphore = Arc::new(Semaphore::new(self.permits));
+        by_key.insert(key.to_owned(), Arc::downgrade(&semaphore));
+        semaphore
     }
 }
 

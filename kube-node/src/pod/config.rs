@@ -1,18 +1,19 @@
 //! Converts pods to the runtime's sandbox and container configurations.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
 };
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use super::{
+    byte_budget::{ByteBudget, ENTRY_OVERHEAD},
     expand::expand,
     names,
     resources::{cgroup_parent, container_resources, overhead_resources, pod_resources},
     security::{SeccompSettings, container_security, namespaces, pod_security_context, selinux_label},
-    spec::{ContainerKind, PodContainer, host_network, pod_ref, spec_of},
+    spec::{ContainerKind, PodContainer, host_network, pod_ref, security_contexts, spec_of},
 };
 use crate::{
     Error, Result,
@@ -90,8 +91,6 @@ pub(crate) fn sandbox_config(
     let pod_security = pod_security_context(pod);
     let mut labels = pod.metadata.labels.clone().unwrap_or_default();
     labels.extend(pod_labels(&pod_id));
-    let privileged =
-        |c: &PodContainer| c.spec.security_context.as_ref().and_then(|s| s.privileged).unwrap_or_default();
     let mut supplemental_groups = pod_security.supplemental_groups.clone().unwrap_or_default();
     supplemental_groups.extend(pod_security.fs_group);
     let sysctls = pod_security.sysctls.iter().flatten().map(|s| (normalize_sysctl(&s.name), s.value.clone()));
@@ -113,7 +112,7 @@ pub(crate) fn sandbox_config(
             run_as_user: pod_security.run_as_user,
             run_as_group: pod_security.run_as_group,
             supplemental_groups,
-            privileged: super::spec::containers(pod).iter().any(privileged),
+            privileged: security_contexts(pod).flatten().any(|context| context.privileged == Some(true)),
             resources: pod_resources(pod),
             overhead: overhead_resources(pod),
             user_namespace: None,
@@ -162,24 +161,27 @@ pub(crate) struct ContainerConfigInputs {
     pub(crate) seccomp: SeccompSettings,
 }
 
-/// Builds the runtime configuration for one of a pod's containers.
+/// Builds the runtime configuration for one of a pod's containers. Its command and arguments count towards
+/// `budget`.
 pub(crate) fn container_config(
     pod: &Pod,
     container: &PodContainer,
     inputs: ContainerConfigInputs,
+    budget: &mut ByteBudget,
 ) -> Result<ContainerConfig> {
     let spec = &container.spec;
     let security = container_security(pod, container, &inputs.image, inputs.target, &inputs.seccomp)?;
-    let lookup = |name: &str| inputs.envs.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.clone());
-    let expanded = |list: &Option<Vec<String>>| list.iter().flatten().map(|t| expand(t, lookup)).collect();
+    let variables = inputs.envs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    let command = expand_words(spec.command.as_deref().unwrap_or_default(), &variables, budget)?;
+    let args = expand_words(spec.args.as_deref().unwrap_or_default(), &variables, budget)?;
     let mut labels = pod_labels(&pod_ref(pod));
     labels.insert(names::CONTAINER_NAME.to_owned(), spec.name.clone());
     Ok(ContainerConfig {
         name: spec.name.clone(),
         attempt: inputs.attempt,
         user_image: spec.image.clone().unwrap_or_default(),
-        command: expanded(&spec.command),
-        args: expanded(&spec.args),
+        command,
+        args,
         working_dir: spec.working_dir.clone().unwrap_or_default(),
         log_path: PathBuf::from(&spec.name).join(format!("{}.log", inputs.attempt)),
         stdin: spec.stdin.unwrap_or_default(),
@@ -194,6 +196,20 @@ pub(crate) fn container_config(
         cdi_devices: Vec::new(),
         image: inputs.image.id,
     })
+}
+
+/// Expands each word of a command line.
+pub(crate) fn expand_words(
+    words: &[String],
+    variables: &HashMap<&str, &str>,
+    budget: &mut ByteBudget,
+) -> Result<Vec<String>> {
+    let mut expanded = Vec::new();
+    for word in words {
+        budget.take(ENTRY_OVERHEAD)?;
+        expanded.push(expand(word, budget, |name| variables.get(name).copied())?);
+    }
+    Ok(expanded)
 }
 
 /// The default `terminationMessagePath`.

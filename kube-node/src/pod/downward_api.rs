@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use k8s_openapi::{
-    api::core::v1::{Container, ObjectFieldSelector, Pod, ResourceFieldSelector},
+    api::core::v1::{ObjectFieldSelector, Pod, ResourceFieldSelector, ResourceRequirements},
     apimachinery::pkg::api::resource::Quantity,
 };
 use kube_api_values::quote::go_quote;
@@ -82,15 +82,18 @@ pub(crate) fn resolve_resource_field_ref(
         .filter(|n| !n.is_empty())
         .or(default_container)
         .unwrap_or_default();
-    let all = spec::containers(pod);
-    let container = all.iter().find(|c| c.name() == name);
-    let container = container.ok_or_else(|| Error::Invalid(format!("container {name} not found")))?;
+    let mut ephemeral = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+    let resources = match spec::regular_containers(pod).find(|container| container.name == name) {
+        Some(container) => container.resources.clone().unwrap_or_default(),
+        None if ephemeral.any(|container| container.name == name) => ResourceRequirements::default(),
+        None => return Err(Error::Invalid(format!("container {name} not found"))),
+    };
     let divisor = selector
         .divisor
         .clone()
         .filter(|d| !matches!(d.0.as_str(), "" | "0"))
         .unwrap_or(Quantity("1".to_owned()));
-    let amount = resource_quantity(pod, &container.spec, &selector.resource, context);
+    let amount = resource_quantity(pod, resources, &selector.resource, context);
     let amount = amount
         .ok_or_else(|| Error::Invalid(format!("unsupported container resource : {}", selector.resource)))?;
     Ok(quantity::divided(&amount, &divisor))
@@ -98,7 +101,7 @@ pub(crate) fn resolve_resource_field_ref(
 
 fn resource_quantity(
     pod: &Pod,
-    container: &Container,
+    resources: ResourceRequirements,
     resource: &str,
     context: &DownwardApiContext,
 ) -> Option<Quantity> {
@@ -106,7 +109,6 @@ fn resource_quantity(
     if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !name.starts_with("hugepages-") {
         return None;
     }
-    let resources = container.resources.clone().unwrap_or_default();
     let get = |map: Option<BTreeMap<String, Quantity>>| map.and_then(|m| m.get(name).cloned());
     let is_limit = |amount: &Quantity| quantity::millis(amount) != 0;
     let pod_limit = || get(pod.spec.as_ref()?.resources.clone()?.limits).filter(is_limit);

@@ -1,26 +1,38 @@
 //! Expands `$(NAME)` references in commands, arguments and environment values.
 
+use super::byte_budget::ByteBudget;
+use crate::Result;
+
 /// Replaces each `$(NAME)` that `lookup` resolves. Unresolved references are kept, and `$$` becomes a literal `$`.
-pub(crate) fn expand(text: &str, lookup: impl Fn(&str) -> Option<String>) -> String {
+/// Fails if the result exceeds `budget`.
+pub(crate) fn expand<'a>(
+    text: &'a str,
+    budget: &mut ByteBudget,
+    mut lookup: impl FnMut(&str) -> Option<&'a str>,
+) -> Result<String> {
     let mut out = String::with_capacity(text.len());
+    let mut push = |part: &str| budget.take(part.len()).map(|()| out.push_str(part));
+
+    // Searching again for each `$(` that is never closed would take quadratic time.
+    let unclosed_len = text.rfind(')').map_or(text.len(), |at| text.len() - at - 1);
     let mut rest = text;
     while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
+        push(&rest[..at])?;
         let after = &rest[at + 1..];
         if let Some(tail) = after.strip_prefix('$') {
-            out.push('$');
+            push("$")?;
             rest = tail;
-        } else if let Some((name, tail)) = after.strip_prefix('(').and_then(|a| a.split_once(')')) {
-            match lookup(name) {
-                Some(value) => out.push_str(&value),
-                None => out.push_str(&format!("$({name})")),
-            }
+        } else if after.len() > unclosed_len
+            && let Some((name, tail)) = after.strip_prefix('(').and_then(|open| open.split_once(')'))
+        {
+            let reference = &rest[at..rest.len() - tail.len()];
+            push(lookup(name).unwrap_or(reference))?;
             rest = tail;
         } else {
-            out.push('$');
+            push("$")?;
             rest = after;
         }
     }
-    out.push_str(rest);
-    out
+    push(rest)?;
+    Ok(out)
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod apparmor;
 pub(crate) mod backoff;
+pub(crate) mod byte_budget;
 pub(crate) mod conditions;
 pub(crate) mod config;
 pub(crate) mod downward_api;

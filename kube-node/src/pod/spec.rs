@@ -1,7 +1,7 @@
 //! A uniform view of a pod's init, sidecar, app and ephemeral containers.
 
 use k8s_openapi::api::core::v1::{
-    Container, ContainerExtendedResourceRequest, EphemeralContainer, Pod, PodSpec,
+    Container, ContainerExtendedResourceRequest, EphemeralContainer, Pod, PodSpec, SecurityContext,
 };
 use sha2::{Digest, Sha256};
 
@@ -122,6 +122,18 @@ pub(crate) fn containers(pod: &Pod) -> Vec<PodContainer> {
     });
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(ephemeral_container);
     init.chain(app).chain(ephemeral).collect()
+}
+
+/// Returns the security context of each container, without the copies that [`containers`] makes.
+pub(crate) fn security_contexts(pod: &Pod) -> impl Iterator<Item = Option<&SecurityContext>> {
+    let ephemeral = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+    let regular = regular_containers(pod).map(|container| container.security_context.as_ref());
+    regular.chain(ephemeral.map(|container| container.security_context.as_ref()))
+}
+
+/// Returns the specs of a pod's init containers, sidecars and app containers.
+pub(crate) fn regular_containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+    pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers))
 }
 
 fn init_container(spec: &Container, pod_policy: RestartPolicy) -> PodContainer {

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{
     backoff::{Backoff, format_delay},
+    byte_budget::ByteBudget,
     expand::expand,
     observed::ObservedPod,
     phase::{PodPhase, phase_to_report, target_phase},
@@ -46,12 +47,22 @@ fn quantities_parse_exactly_and_round_up() {
 #[test]
 fn env_var_references_are_expanded() {
     let check = |text: &str, expected: &str| {
-        let found = expand(text, |name| (name == "A").then(|| "x".to_owned()));
-        assert_eq!(found, expected, "{text}");
+        let found = expand(text, &mut ByteBudget::new("words", 100), |name| (name == "A").then_some("x"));
+        assert_eq!(found.unwrap(), expected, "{text}");
     };
     check("$(A)-$(B)", "x-$(B)");
     check("$$(A) $A $", "$(A) $A $");
     check("$(A", "$(A");
+    check("$(A)$($$$()", "x$($$$()");
+    check("$(A)$($$$(", "x$($$(");
+}
+
+#[test]
+fn expansion_stops_at_its_budget() {
+    let value = "x".repeat(512);
+    let expanded = |text| expand(text, &mut ByteBudget::new("words", 1024), |_| Some(value.as_str()));
+    assert_eq!(expanded("$(A)$(A)").unwrap().len(), 1024);
+    assert_eq!(expanded("$(A)$(A).").unwrap_err().to_string(), "words exceed 1Ki");
 }
 
 #[test]

@@ -3,5 +3,6 @@
 pub(crate) mod events;
 pub(crate) mod metrics;
 pub(crate) mod objects;
+pub(crate) mod pod_data;
 pub(crate) mod pod_table;
 pub(crate) mod termination_stages;

@@ -1,7 +1,7 @@
 //! Fetches and watches the ConfigMaps, Secrets, ClusterTrustBundles and Services that pods reference.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Weak},
 };
 
@@ -16,10 +16,11 @@ use kube::{
 use kube_ctrl_informer::{Informer, Key, Source, decode, decode_metadata, seed_for};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use crate::{Error, Result};
+use super::pod_data::PodDataLimiter;
+use crate::{Error, Result, pod::byte_budget::ENTRY_OVERHEAD};
 
 /// The API paths of ClusterTrustBundles, preferred version first.
 const TRUST_BUNDLE_PATHS: [&str; 2] = [
@@ -48,6 +49,34 @@ pub(crate) enum ObjectDependency {
     ConfigMap(String),
     Secret(String),
     TrustBundles,
+}
+
+/// The objects that a container or a volume refers to. A ConfigMap or Secret that does not exist is absent.
+#[derive(Debug, Default)]
+pub(crate) struct ReferencedObjects {
+    /// The ConfigMaps by name, without their metadata.
+    pub(crate) config_maps: BTreeMap<String, ConfigMap>,
+    /// The Secrets by name, without their metadata.
+    pub(crate) secrets: BTreeMap<String, Secret>,
+    pub(crate) trust_bundles: Vec<TrustBundle>,
+    /// Limits how many of these a namespace has in memory.
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// Returns the keys of a ConfigMap with their values, text and binary.
+pub(crate) fn config_map_entries(map: &ConfigMap) -> impl Iterator<Item = (&str, &[u8])> {
+    let text = map.data.iter().flatten().map(|(key, value)| (key.as_str(), value.as_bytes()));
+    let binary = map.binary_data.iter().flatten().map(|(key, value)| (key.as_str(), value.0.as_slice()));
+    text.chain(binary)
+}
+
+pub(crate) fn secret_entries(secret: &Secret) -> impl Iterator<Item = (&str, &[u8])> {
+    secret.data.iter().flatten().map(|(key, value)| (key.as_str(), value.0.as_slice()))
+}
+
+/// Returns the memory that the entries of a ConfigMap or Secret take.
+pub(crate) fn entries_size<'a>(entries: impl Iterator<Item = (&'a str, &'a [u8])>) -> usize {
+    entries.map(|(key, value)| key.len() + value.len() + ENTRY_OVERHEAD).sum()
 }
 
 /// A watch that counts the changes of one referenced object. The watch stops when this is dropped.
@@ -79,7 +108,40 @@ impl ReferencedObjectManager {
         Self { client, watched: Arc::default(), services, seed }
     }
 
-    pub(crate) async fn config_map(&self, namespace: &str, name: &str) -> Result<Option<ConfigMap>> {
+    /// Fetches objects within the limits of `limiter`. The result holds one of the namespace's permits, so it must
+    /// be dropped before waiting for a plugin, a runtime or another fetch.
+    pub(crate) async fn fetch(
+        &self,
+        namespace: &str,
+        references: BTreeSet<ObjectDependency>,
+        limiter: &PodDataLimiter,
+    ) -> Result<ReferencedObjects> {
+        let mut objects = ReferencedObjects::default();
+        if references.is_empty() {
+            return Ok(objects);
+        }
+
+        objects._permit = limiter.fetch_permit(namespace).await;
+        let mut budget = limiter.budget("the referenced ConfigMaps and Secrets");
+        for reference in references {
+            match reference {
+                ObjectDependency::ConfigMap(name) => {
+                    let Some(map) = self.config_map(namespace, &name).await? else { continue };
+                    budget.take(entries_size(config_map_entries(&map)))?;
+                    objects.config_maps.insert(name, ConfigMap { metadata: ObjectMeta::default(), ..map });
+                }
+                ObjectDependency::Secret(name) => {
+                    let Some(secret) = self.secret(namespace, &name).await? else { continue };
+                    budget.take(entries_size(secret_entries(&secret)))?;
+                    objects.secrets.insert(name, Secret { metadata: ObjectMeta::default(), ..secret });
+                }
+                ObjectDependency::TrustBundles => objects.trust_bundles = self.trust_bundles().await?,
+            }
+        }
+        Ok(objects)
+    }
+
+    async fn config_map(&self, namespace: &str, name: &str) -> Result<Option<ConfigMap>> {
         Ok(Api::namespaced(self.client.clone(), namespace).get_opt(name).await?)
     }
 
@@ -87,7 +149,7 @@ impl ReferencedObjectManager {
         Ok(Api::namespaced(self.client.clone(), namespace).get_opt(name).await?)
     }
 
-    pub(crate) async fn trust_bundles(&self) -> Result<Vec<TrustBundle>> {
+    async fn trust_bundles(&self) -> Result<Vec<TrustBundle>> {
         #[derive(Deserialize)]
         struct TrustBundleList {
             items: Vec<TrustBundle>,

@@ -19,7 +19,7 @@ use crate::{
     },
     seam::{DnsConfig, Runtime},
     state::{
-        events::KubeletEventRecorder, objects::ReferencedObjectManager,
+        events::KubeletEventRecorder, objects::ReferencedObjectManager, pod_data::PodDataLimiter,
         termination_stages::PodTerminationTracker,
     },
     storage::volumes::VolumeManager,
@@ -34,6 +34,7 @@ pub(crate) struct PodWorkerContext {
     pub(crate) tracer: kube_api_trace::Tracer,
     pub(crate) events: KubeletEventRecorder,
     pub(crate) objects: ReferencedObjectManager,
+    pub(crate) limiter: PodDataLimiter,
     pub(crate) volumes: VolumeManager,
     pub(crate) status_context: PodStatusContext,
     pub(crate) random: Mutex<fastrand::Rng>,

@@ -20,6 +20,9 @@ use crate::{
 /// see one update instead of two.
 const COALESCE_WINDOW: SignedDuration = SignedDuration::from_millis(500);
 
+/// The number of failed patches in a row after which a terminated pod is deleted without its final status.
+const MAX_FAILURES_BEFORE_DELETION: u32 = 3;
+
 /// The next step for a pod's status.
 #[derive(Debug, PartialEq)]
 pub(super) enum StatusStep {
@@ -46,6 +49,7 @@ struct SentPatch {
 pub(super) struct StatusReporter {
     in_flight: Option<SentPatch>,
     retry_at: Option<Timestamp>,
+    consecutive_failures: u32,
     /// When the pod was created or deleted, for as long as no status has been computed for that change.
     held_since: Option<Timestamp>,
     /// The API server's minor version at the last sync.
@@ -126,6 +130,7 @@ impl StatusReporter {
         dropped: &mut NewerStatusFields,
         now: Timestamp,
     ) {
+        self.consecutive_failures = 0;
         let sent = self.in_flight.take().unwrap_or_default();
         let stored = pod.reported().status.as_ref().map(NewerStatusFields::of).unwrap_or_default();
         dropped.add_missing(sent.newer_fields, stored);
@@ -137,7 +142,14 @@ impl StatusReporter {
 
     pub(super) fn record_failure(&mut self, now: Timestamp) {
         self.in_flight = None;
+        self.consecutive_failures = self.consecutive_failures.saturating_add(1);
         self.retry_at = Some(now + RETRY_DELAY);
+    }
+
+    /// Returns whether the API server keeps refusing the status, as for a pod that is too large or a full store. Only
+    /// deleting the pod may end that.
+    pub(super) fn is_refused(&self) -> bool {
+        self.in_flight.is_none() && self.consecutive_failures >= MAX_FAILURES_BEFORE_DELETION
     }
 }
 

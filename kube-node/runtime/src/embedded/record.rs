@@ -142,6 +142,15 @@ impl ContainerRecord {
         }
     }
 
+    /// Returns a copy without the environment, command and arguments, which may take megabytes. The bundle has them.
+    pub(super) fn without_command_line(&self) -> Self {
+        let mut record = self.clone();
+        record.config.envs = Vec::new();
+        record.config.command = Vec::new();
+        record.config.args = Vec::new();
+        record
+    }
+
     /// Returns the image layers that the container uses, which must not be garbage collected.
     pub(super) fn layers(&self) -> impl Iterator<Item = &String> {
         self.volume_images.values().chain([&self.image]).flat_map(|image| &image.layers)

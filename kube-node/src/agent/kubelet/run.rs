@@ -24,15 +24,19 @@ use crate::{
     api::{podresources, podsapi},
     config::PodFilesMode,
     container::{image::ImagePullManager, ownership::PodOwnershipRecords},
-    host::plugins::{PluginHandler, PluginWatcher},
+    host::{
+        blocking::keep_threads_alive,
+        plugins::{PluginHandler, PluginWatcher},
+    },
     node::{MachineInfo, NodeStatusUpdater},
     pod::{packed::CompressionDictionary, status::PodStatusContext},
     resources::{
+        cgroups,
         container_manager::{ContainerManager, run_cgroup_reconciler},
         devices::DeviceManager,
     },
     state::{
-        events::KubeletEventRecorder, objects::ReferencedObjectManager,
+        events::KubeletEventRecorder, objects::ReferencedObjectManager, pod_data::PodDataLimiter,
         termination_stages::PodTerminationTracker,
     },
     storage::volumes::VolumeManager,
@@ -118,9 +122,18 @@ impl Kubelet {
     }
 
     async fn read_machine(&self) -> MachineInfo {
-        let root = self.config.root_dir.clone();
-        let mut machine =
-            tokio::task::spawn_blocking(move || MachineInfo::read(&root)).await.unwrap_or_default();
+        let config = Arc::clone(&self.config);
+        let read = move || {
+            let mut machine = MachineInfo::read(&config.root_dir);
+            if config.files == PodFilesMode::Write
+                && let Some(ceiling) = cgroups::memory_ceiling(&config)
+            {
+                let memory = &mut machine.capacity.memory_bytes;
+                *memory = i64::try_from(ceiling).unwrap_or(i64::MAX).min(*memory);
+            }
+            machine
+        };
+        let mut machine = tokio::task::spawn_blocking(read).await.unwrap_or_default();
         machine.capacity.cpu_millis =
             self.resource_manager.cpu_capacity().unwrap_or(machine.capacity.cpu_millis);
         machine
@@ -145,7 +158,12 @@ impl Kubelet {
         let rotating = futures::future::join(rotating, logs::keep_links(&*self.runtime, &self.config));
         let rotating = shutdown.run_until_cancelled(rotating);
         let pinning = shutdown.run_until_cancelled(manager.run_cpuset_reconciler(&self.table));
-        together!(cgroup_sync, pinning, unstaging, mirroring, rotating);
+        let threads = async {
+            if self.config.files == PodFilesMode::Write {
+                shutdown.run_until_cancelled(keep_threads_alive()).await;
+            }
+        };
+        together!(cgroup_sync, pinning, unstaging, mirroring, rotating, threads);
     }
 
     /// Serves plugin registration for device plugins, DRA drivers and CSI drivers, and the PodResources and
@@ -197,6 +215,7 @@ impl Kubelet {
             devices: Arc::clone(devices),
             resource_manager: Arc::clone(&self.resource_manager),
             capacity: self.config.capacity.unwrap_or(machine.capacity),
+            pids_ceiling: Default::default(),
             cgroup_lock: Default::default(),
         }
     }
@@ -283,6 +302,7 @@ impl Kubelet {
         let objects =
             ReferencedObjectManager::new(self.client.clone(), &self.config.node_name, shutdown.clone());
         let container_manager = self.container_manager(machine, &events, &devices);
+        let limiter = PodDataLimiter::new(&self.config);
 
         PodWorkerContext {
             tracer: self.tracer.clone(),
@@ -299,9 +319,11 @@ impl Kubelet {
             .with_attached_volumes(self.attached.clone())
             .with_local_volumes(self.local.clone())
             .with_events(events.clone())
+            .with_limiter(limiter.clone())
             .with_metrics(self.metrics.volumes()),
             events,
             objects,
+            limiter,
             pulls: ImagePullManager::open(&self.config, &name).await,
             status_context: PodStatusContext { node_ips: self.config.node_ips.clone(), runtime_name: name },
             random: Mutex::new(fastrand::Rng::with_seed(self.config.seed)),

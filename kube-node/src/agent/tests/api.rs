@@ -1,6 +1,14 @@
 //! A minimal fake API server for kubelet tests: objects by path, patches, watches and graceful pod deletion.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -37,6 +45,8 @@ pub(crate) struct FakeApi {
     pub(crate) watch_delay: Duration,
     /// Status fields that are dropped from patches, until [`Self::upgrade`].
     pub(crate) dropped_status_fields: &'static [&'static str],
+    /// Whether patches of pods fail, as on a full store.
+    pub(crate) refuses_pod_patches: Arc<AtomicBool>,
     /// Holding this lock for writing simulates an outage: all requests block.
     pub(crate) outage: Arc<tokio::sync::RwLock<()>>,
 }
@@ -121,6 +131,7 @@ impl FakeApi {
             patch_delay: Duration::ZERO,
             watch_delay: Duration::ZERO,
             dropped_status_fields: &[],
+            refuses_pod_patches: Arc::default(),
             outage: Arc::default(),
         }
     }
@@ -257,6 +268,11 @@ impl FakeApi {
             (Method::GET, _) if target.name.is_none() => self.list(&target),
             (Method::GET, Some(object)) => reply(StatusCode::OK, &object),
             (Method::POST, _) => self.create(&target, sent),
+            (Method::PATCH, _)
+                if target.resource == "pods" && self.refuses_pod_patches.load(Ordering::Relaxed) =>
+            {
+                failure(503, "ServiceUnavailable")
+            }
             (Method::PATCH, Some(mut object)) => {
                 merge(&mut object, sent);
                 if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut)

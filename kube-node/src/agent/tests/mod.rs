@@ -7,6 +7,7 @@ mod force_deletion;
 mod graceful_shutdown;
 mod idle_pods;
 mod isolation;
+mod limits;
 mod logs;
 mod malformed;
 mod node_status;

@@ -146,3 +146,32 @@ async fn head_request_for_metrics_is_authenticated() {
     let response = server.oneshot(Request::head("/metrics").body(()).unwrap()).await.unwrap();
     assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
 }
+
+#[tokio::test(start_paused = true)]
+async fn open_logs_are_limited_per_namespace() {
+    let cluster = KubeletFixture::new();
+    let config = Config {
+        node_name: "n1".to_owned(),
+        files: PodFilesMode::Skip,
+        pod_data_limit: 32 << 20,
+        ..Config::default()
+    };
+    let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
+    let agent = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).unwrap();
+    let server = agent.server(AllowedClients::default());
+    tokio::spawn(agent.run(cluster.shutdown.child_token()));
+    cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+
+    let mut open = Vec::new();
+    for _ in 0..128 {
+        let peer = Peer { user: "admin".to_owned(), groups: vec!["system:masters".to_owned()] };
+        let request = Request::get("/containerLogs/default/web/c?follow=true").extension(peer).body(());
+        open.push(server.clone().oneshot(request.unwrap()).await.unwrap());
+    }
+    assert_eq!(get_logs(&server, "web/c").await.0, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(get(&server, "/containerLogs/other/web/c").await.0, StatusCode::NOT_FOUND);
+
+    open.pop();
+    assert_eq!(get_logs(&server, "web/c").await.0, StatusCode::OK);
+}

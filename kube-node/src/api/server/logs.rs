@@ -1,23 +1,21 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::route::ContainerPathParams;
-use super::{Body, find, log_instance};
+use super::{Body, KubeletState, find, log_instance, text};
 use crate::{
-    Error, Result,
+    Config, Error, Result,
     container::log::{self, Query},
     seam::{ContainerId, ContainerState, Runtime, RuntimeEvent, RuntimeEventKind},
 };
@@ -25,16 +23,29 @@ use crate::{
 /// The number of log chunks buffered for a slow client.
 const QUEUE_CAPACITY: usize = 4;
 
-/// Streams a container's log. `pod` is the result of looking up the pod in the kubelet, or `None` if the
-/// server has no pod table.
+/// Returns how many logs of one namespace may be open at once.
+pub(super) fn max_streams(config: &Config) -> usize {
+    /// The buffers of a stream whose client does not read.
+    const STREAM_BYTES: usize = 256 << 10;
+    (config.pod_data_limit / STREAM_BYTES).max(128)
+}
+
+/// Streams a container's log. `kubelet` is `None` if the server has only a runtime.
 pub(super) async fn handle(
     runtime: &dyn Runtime,
     target: &ContainerPathParams,
-    pod: Option<Option<Arc<Pod>>>,
+    kubelet: Option<&KubeletState>,
     parameters: &[(String, String)],
     now: Timestamp,
 ) -> Result<Response<Body>> {
     let query = Query::from_parameters(parameters, now)?;
+    let permit = kubelet.map(|kubelet| kubelet.log_streams.get(&target.namespace).try_acquire_owned());
+    let Ok(permit) = permit.transpose() else {
+        let message = format!("too many logs of namespace {} are open on this node", target.namespace);
+        return Ok(text(StatusCode::TOO_MANY_REQUESTS, &message));
+    };
+
+    let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
     // Subscribe before reading the container's state, so that an exit in between is not missed.
     let events = runtime.events();
     let instances = find::instances(runtime, target).await?;
@@ -63,8 +74,10 @@ pub(super) async fn handle(
             }
         });
     }
-    let body =
-        StreamBody::new(ReceiverStream::new(lines).map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));
+    let body = StreamBody::new(ReceiverStream::new(lines).map(move |chunk| {
+        let _held = &permit;
+        Ok::<_, Infallible>(Frame::data(chunk))
+    }));
     let mut response = Response::new(body.boxed_unsync());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     Ok(response)

@@ -94,6 +94,7 @@ use crate::{
     Clock, Error,
     api::stats::StatsCollector,
     config::Config,
+    host::locks::KeyedSemaphores,
     seam::Runtime,
     state::{metrics::KubeletMetrics, pod_table::PodTable},
     storage::volumes::{LocalVolumes, StoragePlugins},
@@ -160,6 +161,8 @@ struct KubeletState {
     metrics: KubeletMetrics,
     reviewer: Option<auth::DelegatingAuth>,
     local: Option<LocalVolumes>,
+    /// Limits the open logs of each namespace.
+    log_streams: KeyedSemaphores,
 }
 
 impl std::fmt::Debug for KubeletServer {
@@ -204,8 +207,9 @@ impl KubeletServer {
         );
         let reviewer =
             config.webhook_auth.then(|| auth::DelegatingAuth::new(client.clone(), config.node_name.clone()));
+        let log_streams = KeyedSemaphores::new(logs::max_streams(&config));
         Self {
-            kubelet: Some(Arc::new(KubeletState { pods, config, metrics, reviewer, local })),
+            kubelet: Some(Arc::new(KubeletState { pods, config, metrics, reviewer, local, log_streams })),
             stats,
             ..self
         }
@@ -249,8 +253,7 @@ impl KubeletServer {
             KubeletRoute::MachineHealth => return self.host_pages.health(),
             KubeletRoute::ZPage(page) => return self.zpage(page, &parts.headers),
             KubeletRoute::Logs(target, parameters) => {
-                let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
-                logs::handle(&*self.runtime, &target, pod, &parameters, self.clock.now()).await
+                logs::handle(&*self.runtime, &target, kubelet, &parameters, self.clock.now()).await
             }
             KubeletRoute::Exec(target, request) => {
                 let pod = kubelet.and_then(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, path::Path};
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};
 use kube_node_host::safe_dir::SafeDir;
 
-use crate::{Error, Result, storage::volumes::MountedVolumes};
+use crate::{Error, Result, pod::byte_budget::ByteBudget, storage::volumes::MountedVolumes};
 
 /// The maximum size of an env file in bytes. The file is untrusted, because a container wrote it.
 const MAX_FILE_BYTES: usize = 1 << 20;
@@ -17,13 +17,22 @@ pub(crate) type EnvFiles = BTreeMap<(String, String), String>;
 /// Reads the env files that a container's variables reference. Does blocking I/O.
 pub(crate) fn read_all(container: &Container, mounted: &MountedVolumes) -> Result<EnvFiles> {
     let mut files = EnvFiles::new();
+    let mut budget = ByteBudget::new("the container's env files", 4 * MAX_FILE_BYTES);
     let sources = container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref());
     for FileKeySelector { volume_name, path, .. } in sources.filter_map(|source| source.file_key_ref.as_ref())
     {
+        let key = (volume_name.clone(), path.clone());
+        if files.contains_key(&key) {
+            continue;
+        }
+
         let missing = || Error::Invalid(format!("cannot find volume {volume_name:?} for fileKeyRef"));
         let volume = mounted.volumes.get(volume_name).ok_or_else(missing)?;
         match read(&volume.path, Path::new(path)) {
-            Ok(text) => drop(files.insert((volume_name.clone(), path.clone()), text)),
+            Ok(text) => {
+                budget.take(text.len())?;
+                files.insert(key, text);
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(Error::Invalid(format!("cannot read env file {path:?}: {error}"))),
         }

@@ -13,12 +13,14 @@ use super::http_get::{self, STATUS_FAILURE};
 use super::url::{ProbeUrl, request_target};
 use crate::{
     Error, Result,
-    pod::expand::expand,
+    pod::{byte_budget::ByteBudget, config::expand_words},
     seam::{self, ContainerId, Runtime},
 };
 
 /// The maximum number of bytes read from a command's output or a response body.
 pub(super) const OUTPUT_LIMIT: usize = 10 * 1024;
+/// The maximum size of a probe's expanded command, which is built anew for each attempt.
+const MAX_COMMAND_BYTES: usize = 256 << 10;
 /// The number of attempts at a probe that cannot be run.
 const MAX_ATTEMPTS: usize = 3;
 
@@ -65,8 +67,11 @@ impl ProbeTarget {
         let deadline = Instant::now() + timeout;
 
         if let Some(exec) = &probe.exec {
-            let command = exec.command.iter().flatten().map(|word| self.expand_static(word));
-            return match self.exec(&Vec::from_iter(command), timeout).await {
+            let command = match self.expand_static(exec.command.as_deref().unwrap_or_default()) {
+                Ok(command) => command,
+                Err(error) => return Ok(ProbeOutcome::Failure(error.to_string())),
+            };
+            return match self.exec(&command, timeout).await {
                 Err(Error::NotFound { .. } | Error::Conflict(_)) => Ok(ProbeOutcome::NotRunning),
                 outcome => outcome,
             };
@@ -87,11 +92,14 @@ impl ProbeTarget {
     }
 
     /// Expands `$(NAME)` from the literal values in `env`. As upstream, a variable with `valueFrom` is empty.
-    fn expand_static(&self, text: &str) -> String {
-        expand(text, |name| {
-            let variable = self.container.env.iter().flatten().rfind(|variable| variable.name == name)?;
-            Some(variable.value.clone().unwrap_or_default())
-        })
+    fn expand_static(&self, command: &[String]) -> Result<Vec<String>> {
+        let literals = self.container.env.iter().flatten();
+        let variables = literals.map(|var| (var.name.as_str(), var.value.as_deref().unwrap_or_default()));
+        expand_words(
+            command,
+            &variables.collect(),
+            &mut ByteBudget::new("the probe's arguments", MAX_COMMAND_BYTES),
+        )
     }
 
     /// Runs a lifecycle handler, and fails if it exceeds `timeout`. Returns a warning if HTTPS fell back to HTTP.

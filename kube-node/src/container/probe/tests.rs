@@ -26,3 +26,15 @@ async fn exec_probe_of_removed_container_is_no_error() {
 
     assert!(matches!(target.probe(&probe).await, Ok(ProbeOutcome::NotRunning)));
 }
+
+#[tokio::test]
+async fn exec_probe_that_expands_too_far_fails_with_the_cause() {
+    let runtime = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
+    let container = serde_json::json!({"name": "c", "env": [{"name": "A", "value": "x".repeat(100_000)}]});
+    let container = Arc::new(serde_json::from_value(container).unwrap());
+    let target = ProbeTarget { runtime, id: ContainerId::default(), container, ip: None };
+    let probe = serde_json::from_str(r#"{"exec": {"command": ["$(A)", "$(A)$(A)"]}}"#).unwrap();
+
+    let Ok(ProbeOutcome::Failure(cause)) = target.probe(&probe).await else { panic!("it fails") };
+    assert_eq!(cause, "the probe's arguments exceed 256Ki");
+}

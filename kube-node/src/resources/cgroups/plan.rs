@@ -14,16 +14,45 @@ pub(crate) const BEST_EFFORT: &str = "/kubepods/besteffort";
 /// Returns the resources of the `kubepods` cgroup for a host with this capacity and PID limit. Eviction
 /// thresholds are not subtracted, so that pods are evicted before they hit these limits.
 pub(crate) fn kubepods_resources(config: &Config, capacity: Capacity, pids: u64) -> Resources {
-    let (available, pids) = match config.enforce_allocatable {
-        true => (capacity.saturating_sub(config.reserved), pids.saturating_sub(config.reserved_pids.into())),
-        false => (capacity, pids),
-    };
+    let mut available = capacity;
+    if config.enforce_allocatable {
+        available = capacity.saturating_sub(config.reserved);
+        if config.reserved.memory_bytes == 0 {
+            available.memory_bytes -= default_reserved_memory(capacity.memory_bytes);
+        }
+    }
     Resources {
         cpu_shares: Some(millicpu_to_shares(available.cpu_millis)),
         memory_limit: Some(available.memory_bytes).filter(|bytes| *bytes > 0),
-        pids_limit: i64::try_from(pids).ok().filter(|pids| *pids > 0),
+        pids_limit: i64::try_from(pids_of_all_pods(config, pids)).ok().filter(|pids| *pids > 0),
         ..Resources::default()
     }
+}
+
+/// Returns the memory that pods leave to the system, and to the control plane that shares the kubelet's process. A
+/// low OOM score is not enough: the kernel first evicts the process's code, and no kill frees the pages of a tmpfs.
+fn default_reserved_memory(capacity: i64) -> i64 {
+    ((176 << 20) + capacity / 32).min(512 << 20).min(capacity / 2)
+}
+
+fn pids_of_all_pods(config: &Config, pids: u64) -> u64 {
+    if !config.enforce_allocatable {
+        return pids;
+    }
+    let reserved = match config.reserved_pids {
+        0 => (pids / 8).clamp(160, 4096).min(pids / 2),
+        reserved => reserved.into(),
+    };
+    pids.saturating_sub(reserved)
+}
+
+/// Returns a pod's PID limit on a host with `pids`, which is 0 if it is unknown. By default, even three replicas that
+/// leak processes leave some to other pods.
+pub(crate) fn pod_pids_limit(config: &Config, pids: u64) -> Option<i64> {
+    if config.pod_pids_limit.is_some() || !config.enforce_allocatable {
+        return config.pod_pids_limit.map(i64::from);
+    }
+    i64::try_from(pids_of_all_pods(config, pids) / 4).ok().filter(|share| *share > 0)
 }
 
 /// Returns the resources of a QoS cgroup whose pods request `cpu_millis`. `foreign_shares` are the CPU shares
@@ -58,6 +87,28 @@ mod tests {
             limits(&Config { enforce_allocatable: false, ..config }),
             (Some(4096), Some(8 << 30), Some(32_768))
         );
+    }
+
+    #[test]
+    fn kubepods_cgroup_leaves_memory_to_the_system_by_default() {
+        for (capacity_mib, expected_mib) in [(256, 128), (512, 320), (4096, 3792), (65_536, 65_024)] {
+            let capacity = Capacity { memory_bytes: capacity_mib << 20, ..MACHINE };
+            let limits = kubepods_resources(&Config::default(), capacity, 0);
+            assert_eq!(limits.memory_limit, Some(expected_mib << 20));
+        }
+    }
+
+    #[test]
+    fn pids_are_left_to_the_system_and_to_other_pods_by_default() {
+        let limits = |config: &Config, pids| {
+            (kubepods_resources(config, MACHINE, pids).pids_limit, pod_pids_limit(config, pids))
+        };
+        let default = Config::default();
+        assert_eq!(limits(&default, 0), (None, None));
+        assert_eq!(limits(&default, 512), (Some(352), Some(88)));
+        assert_eq!(limits(&default, 16_384), (Some(14_336), Some(3584)));
+        assert_eq!(limits(&default, 131_072), (Some(126_976), Some(31_744)));
+        assert_eq!(limits(&Config { pod_pids_limit: Some(300), ..default }, 512), (Some(352), Some(300)));
     }
 
     #[test]

@@ -53,6 +53,12 @@ impl CgroupTree {
         .await
     }
 
+    /// Returns how many processes and threads a cgroup can have, or 0 if they cannot be limited.
+    pub(crate) async fn pids_ceiling(&self, group: &str) -> Result<u64> {
+        self.with_cgroup(group, |all, name| Ok(if all.enforces("pids") { all.pids_ceiling(name) } else { 0 }))
+            .await
+    }
+
     /// Returns whether the cgroup exists.
     pub(crate) async fn exists(&self, group: &str) -> bool {
         self.with_cgroup(group, |all, name| Ok(all.exists(name))).await.unwrap_or_default()
@@ -104,9 +110,27 @@ pub(crate) fn find_cgroup(hierarchies: &CgroupHierarchies, group: &str) -> Optio
     second.filter(|_| hierarchies.procs(&first).is_empty()).or(Some(first))
 }
 
-/// Returns how many more bytes of memory all pods together may use, if memory is reserved. Does blocking I/O.
+/// Returns how many more bytes of memory all pods together may use. Does blocking I/O.
 pub(crate) fn pods_memory_available(config: &Config) -> Option<u64> {
-    let hierarchies = (config.reserved.memory_bytes > 0).then(CgroupHierarchies::detect)?.ok()?;
-    let usage = hierarchies.usage(&find_cgroup(&hierarchies, &config.cgroup_path(KUBEPODS))?);
-    Some(usage.limit?.saturating_sub(usage.working_set))
+    let hierarchies = CgroupHierarchies::detect().ok()?;
+    let group = find_cgroup(&hierarchies, &config.cgroup_path(KUBEPODS))?;
+    let headroom = hierarchies.memory_headroom(&group)?;
+    if config.reserved.memory_bytes == 0 {
+        return Some(headroom);
+    }
+
+    // With an explicit reservation, active caches count as used, as upstream.
+    let usage = hierarchies.usage(&group);
+    Some(usage.limit.map_or(headroom, |limit| limit.saturating_sub(usage.working_set).min(headroom)))
+}
+
+/// Returns the lowest memory limit of the cgroups above `kubepods`, in bytes. Does blocking I/O.
+pub(crate) fn memory_ceiling(config: &Config) -> Option<u64> {
+    let hierarchies = CgroupHierarchies::detect().ok()?;
+    if !hierarchies.enforces("memory") {
+        // Pods then stay in the cgroup of this process.
+        return Some(kube_store_memory_limit::memory_limit());
+    }
+    let root = find_cgroup(&hierarchies, &config.cgroup_root);
+    hierarchies.memory_ceiling(root.as_deref().unwrap_or(&config.cgroup_root))
 }

@@ -1,13 +1,12 @@
 //! Reconciles the node allocatable, QoS and pod cgroups.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ContainerManager;
 use crate::{
     Capacity, PodFilesMode, Result,
-    host::availability::pid_availability,
     pod::{
         resize::is_resize_settled,
         resources::{QosClass, cgroup_parent, pod_cgroup_path},
@@ -110,7 +109,12 @@ impl CgroupReconciler<'_> {
 
     async fn update_kubepods(&self, requests: MemoryRequests) -> Result<()> {
         let config = &self.manager.config;
-        let limits = plan::kubepods_resources(config, self.capacity, pid_availability().capacity);
+        let pids = self.tree.pids_ceiling(&config.cgroup_root).await?;
+        if pids > 0 {
+            self.manager.pids_ceiling.store(pids, Ordering::Relaxed);
+        }
+
+        let limits = plan::kubepods_resources(config, self.capacity, pids);
         let unified = requests.kubepods_settings(&config.resource_policies);
         self.ensure(&config.cgroup_path(KUBEPODS), &Resources { unified, ..limits }).await
     }

@@ -5,7 +5,7 @@ mod cgroup_reconciler;
 mod cpusets;
 mod limits;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use super::{devices::DeviceManager, resource_managers::ResourceManager};
 use crate::{
@@ -30,6 +30,8 @@ pub(crate) struct ContainerManager {
     pub(crate) resource_manager: Arc<ResourceManager>,
     /// The capacity that the node reports.
     pub(crate) capacity: Capacity,
+    /// The PIDs that the host has for `kubepods`. The cgroup reconciler sets this, unless PIDs cannot be limited.
+    pub(crate) pids_ceiling: AtomicU64,
     /// Pod workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it
     /// exclusively.
     pub(crate) cgroup_lock: tokio::sync::RwLock<()>,

@@ -12,6 +12,10 @@ pub(crate) enum MountError {
     /// another node. All other errors are retried.
     #[error(transparent)]
     AttachmentLimit(Error),
+    /// The pod or its files exceed their share of [`Config::pod_data_limit`](crate::Config::pod_data_limit). That
+    /// is expensive to find out, and unlikely to change soon.
+    #[error(transparent)]
+    TooLarge(Error),
     /// A step failed for a filesystem volume. The text names the step and the volume.
     #[error("MountVolume.{0}")]
     Mount(String),

@@ -14,7 +14,11 @@ use super::memory::EmptyDirMedium;
 use crate::{
     Error, Result,
     host::files::make_private,
-    pod::{downward_api::DownwardApiContext, quantity, resources::pod_resources},
+    pod::{
+        downward_api::DownwardApiContext,
+        quantity,
+        resources::{pod_request, pod_resources},
+    },
 };
 
 /// The volume types whose files come from the API server.
@@ -90,12 +94,34 @@ pub(super) fn empty_dir_medium(
     match source.medium.as_deref().unwrap_or_default() {
         "" => Ok(None),
         "Memory" => {
-            let size_limit = source.size_limit.as_ref().map(quantity::value);
+            let size_limit = source.size_limit.as_ref().map(quantity::value).filter(|size| *size > 0);
+            let size_limit = within_node_share(size_limit, pod, fields);
             Ok(Some(EmptyDirMedium::Memory(tmpfs_size(size_limit, pod, fields))))
         }
         huge if huge.starts_with("HugePages") => EmptyDirMedium::huge_pages(huge, pod).map(Some),
         other => Err(Error::Failed(format!("unknown storage medium {other:?}"))),
     }
+}
+
+/// Lowers the size of a memory-backed emptyDir so that it leaves memory to other pods. Its pages belong to no process,
+/// so the OOM killer would pick those of other pods, and free nothing by picking the writer.
+fn within_node_share(size_limit: Option<i64>, pod: &Pod, fields: &DownwardApiContext) -> Option<i64> {
+    const LEFT_TO_OTHERS: i64 = 768 << 20;
+
+    let Some(node) = fields.allocatable.get("memory").map(quantity::value) else { return size_limit };
+    let share = (node / 3).max(node - LEFT_TO_OTHERS).max(pod_request(pod, "memory", quantity::value));
+    if pod_resources(pod).memory_limit.is_some_and(|limit| limit <= share) {
+        return size_limit;
+    }
+    if let Some(size) = size_limit {
+        return Some(size.min(share));
+    }
+
+    let empty_dirs =
+        pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).flat_map(|volume| &volume.empty_dir);
+    let sharing =
+        empty_dirs.filter(|dir| dir.medium.as_deref() == Some("Memory") && dir.size_limit.is_none()).count();
+    Some(share / i64::try_from(sharing.max(1)).unwrap_or(1))
 }
 
 /// Returns the smallest of a volume's `sizeLimit`, the pod's memory limit and the node's allocatable memory.

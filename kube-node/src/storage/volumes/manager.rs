@@ -19,9 +19,9 @@ use super::{
     AttachedVolumes, LocalVolumes, PodDirs, StoragePlugins, dir_names, dirs,
     drivers::CsiVolumeManager,
     fs_group::FsGroup,
-    host,
-    local::{self, ProjectedVolumeKind},
-    payload::payload,
+    host, local,
+    payload::has_payload,
+    projected::PodMountContext,
     propagation,
     selinux::SeLinuxHost,
     sources::VolumeContentFetcher,
@@ -42,6 +42,7 @@ use crate::{
         events::{KubeletEventRecorder, Level},
         metrics::VolumeMetrics,
         objects::ReferencedObjectManager,
+        pod_data::PodDataLimiter,
     },
 };
 
@@ -136,6 +137,7 @@ pub(crate) struct VolumeManager {
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
     pub(super) sources: VolumeContentFetcher,
+    pub(super) limiter: PodDataLimiter,
     pub(super) drivers: CsiVolumeManager,
     pub(super) attached: AttachedVolumes,
     pub(super) local: Option<LocalVolumes>,
@@ -169,6 +171,7 @@ impl VolumeManager {
         let drivers = CsiVolumeManager::new(plugins, config.root_dir.clone());
         let attached = AttachedVolumes::default();
         Self {
+            limiter: PodDataLimiter::new(&config),
             client,
             config,
             clock,
@@ -203,6 +206,10 @@ impl VolumeManager {
         Self { events: Some(events), ..self }
     }
 
+    pub(crate) fn with_limiter(self, limiter: PodDataLimiter) -> Self {
+        Self { limiter, ..self }
+    }
+
     pub(super) fn dirs(&self, uid: &str) -> PodDirs {
         PodDirs::new(&self.config.root_dir, uid)
     }
@@ -222,8 +229,9 @@ impl VolumeManager {
         pod: &Pod,
         fields: DownwardApiContext,
     ) -> Result<MountedVolumes, MountError> {
+        self.charge_spec(pod)?;
         if self.config.files == PodFilesMode::Skip {
-            self.sources.check(pod, fields).await?;
+            self.check_projected(pod, fields).await?;
             return Ok(MountedVolumes {
                 users: has_user_namespace(pod).then_some(userns::SIMULATED_RANGE),
                 ..MountedVolumes::default()
@@ -250,12 +258,18 @@ impl VolumeManager {
         let mut mounted = MountedVolumes { users, ..MountedVolumes::default() };
         // Mount the volumes concurrently, so that one that hangs or fails does not block updates of the others.
         let uid = pod_ref(pod).uid;
-        let all = volumes.iter().map(|volume| {
-            self.metrics.mount(&uid, volume, Box::pin(self.mount_one(pod, volume, &dirs, &fields, users)))
-        });
+        let file_budget = Mutex::new(self.file_budget());
+        let context = PodMountContext { pod, dirs: &dirs, fields: &fields, users, file_budget };
+        let all = volumes
+            .iter()
+            .map(|volume| self.metrics.mount(&uid, volume, Box::pin(self.mount_one(&context, volume))));
         let mut setups = Vec::from_iter(futures::future::join_all(all).await.into_iter().zip(&volumes));
-        // An error that fails the pod takes precedence over those that are retried.
-        setups.sort_by_key(|(setup, _)| !matches!(setup, Err(MountError::AttachmentLimit(_))));
+        // An error that fails the pod takes precedence over those that are retried, and a late retry over an early one.
+        setups.sort_by_key(|(setup, _)| match setup {
+            Err(MountError::AttachmentLimit(_)) => 0,
+            Err(MountError::TooLarge(_)) => 1,
+            _ => 2,
+        });
         for (setup, volume) in setups {
             mounted.add(&volume.name, setup.map_err(|error| error.for_volume(volume))?);
         }
@@ -264,36 +278,17 @@ impl VolumeManager {
 
     async fn mount_one(
         &self,
-        pod: &Pod,
+        context: &PodMountContext<'_>,
         volume: &Volume,
-        dirs: &PodDirs,
-        fields: &DownwardApiContext,
-        users: Option<IdRange>,
     ) -> Result<VolumeSetupResult, MountError> {
+        if has_payload(volume) {
+            return self.set_up_projected(context, volume).await;
+        }
+
+        let PodMountContext { pod, dirs, fields, users, .. } = *context;
         let group = FsGroup::from_pod(pod).map(|group| group.id);
         let shift = userns::shift_in_memory(users);
         let shifted = |id: Option<u32>| shift.map_or(id, |range| range.map_to_host(id?));
-        let (inputs, resync_at) =
-            self.sources.fetch_inputs(pod, std::slice::from_ref(volume), fields.clone()).await?;
-
-        if let Some(mut files) = payload(pod, volume, &inputs)? {
-            let kind = ProjectedVolumeKind::from_volume(volume);
-            let path = dirs.volume(kind.plugin_name(), &volume.name);
-            let target = path.clone();
-            let size = local::tmpfs_size(None, pod, fields);
-            let medium = blocking(move || Ok(kind.medium(&target, size))).await?;
-            let group = if medium.is_some() { shifted(group) } else { group };
-            let host_ids = medium.is_some() && shift.is_some();
-            if host_ids {
-                files.values_mut().for_each(|file| file.owner = shifted(file.owner.or(Some(0))));
-            }
-            let now = self.clock.now();
-            let target = path.clone();
-            blocking(move || local::write_files(&target, medium.as_ref(), &files, group, now)).await?;
-            let mut setup = VolumeSetupResult::new(path, VolumeWriteAccess::Kubelet).relabelled();
-            setup.volume.host_ids = host_ids;
-            return Ok(VolumeSetupResult { resync_at, ..setup });
-        }
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
             let target = path.clone();
@@ -355,6 +350,7 @@ impl VolumeManager {
 
     async fn tear_down(&self, uid: &str) -> Result<()> {
         self.sources.forget(uid);
+        self.limiter.release_pod(uid);
         self.host_paths.lock().remove(uid);
         if self.config.files == PodFilesMode::Skip || uid.is_empty() {
             return Ok(());

@@ -16,6 +16,7 @@ use crate::{
     Error, Result,
     host::files::make_private,
     pod::{
+        byte_budget::ByteBudget,
         config::TERMINATION_LOG,
         expand::expand,
         hosts,
@@ -23,6 +24,9 @@ use crate::{
     },
     seam::{Device, ImageMount, Mount, MountPropagation},
 };
+
+/// Linux's `PATH_MAX`.
+const MAX_PATH_BYTES: usize = 4096;
 
 /// Returns all mounts of a container instance, including `/etc/hosts` and the termination message file, both
 /// of which it creates. Does blocking I/O.
@@ -205,16 +209,17 @@ fn sub_path(requested: &VolumeMount, envs: &[(String, String)]) -> Result<Option
 
 /// Expands a `subPathExpr`. Fails if any variable is unset or empty.
 fn expand_all(text: &str, envs: &[(String, String)]) -> Result<String> {
-    let missing = std::cell::RefCell::new(BTreeSet::new());
-    let expanded = expand(text, |name| {
-        let value = envs.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.clone());
+    let mut missing = BTreeSet::new();
+    let mut budget = ByteBudget::new("the values in subPathExpr", MAX_PATH_BYTES);
+    let expanded = expand(text, &mut budget, |name| {
+        let value = envs.iter().rev().find(|(k, _)| k == name).map(|(_, v)| v.as_str());
         let value = value.filter(|value| !value.is_empty());
         if value.is_none() {
-            missing.borrow_mut().insert(name.to_owned());
+            missing.insert(name.to_owned());
         }
         value
-    });
-    let missing: Vec<String> = missing.into_inner().into_iter().collect();
+    })?;
+    let missing: Vec<String> = missing.into_iter().collect();
     match missing.is_empty() {
         true => Ok(expanded),
         false => Err(Error::Invalid(format!("missing value for {}", missing.join(", ")))),

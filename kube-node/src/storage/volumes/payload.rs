@@ -6,7 +6,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{
-    ConfigMap, DownwardAPIVolumeFile, KeyToPath, Pod, Secret, Volume, VolumeProjection,
+    DownwardAPIVolumeFile, KeyToPath, Pod, SecurityContext, Volume, VolumeProjection,
 };
 
 use super::{
@@ -17,25 +17,26 @@ use super::{
 use crate::{
     Error, Result,
     pod::{
+        byte_budget::ByteBudget,
         downward_api::{DownwardApiContext, resolve_field_ref, resolve_resource_field_ref},
         security::pod_security_context,
-        spec::{PodContainer, containers},
+        spec::security_contexts,
     },
-    state::objects::{ObjectDependency, TrustBundle},
+    state::objects::{ObjectDependency, ReferencedObjects, config_map_entries, secret_entries},
 };
 
 const DEFAULT_MODE: i32 = 0o644;
+/// The bytes that each file and directory of a volume counts beside its name and content.
+const FILE_OVERHEAD: usize = 256;
 
 /// The API objects, tokens and pod fields from which volume files are built.
 #[derive(Debug, Default)]
 pub(super) struct VolumePayloadInputs {
-    pub(super) config_maps: BTreeMap<String, Option<ConfigMap>>,
-    pub(super) secrets: BTreeMap<String, Option<Secret>>,
+    pub(super) objects: ReferencedObjects,
     /// ServiceAccount tokens, by volume name and path.
     pub(super) tokens: BTreeMap<(String, String), String>,
     /// Pod certificates, by volume name and index in the volume's sources.
     pub(super) credentials: BTreeMap<(String, usize), PodCertificateCredential>,
-    pub(super) trust_bundles: Vec<TrustBundle>,
     pub(super) fields: DownwardApiContext,
 }
 
@@ -67,14 +68,23 @@ pub(super) fn volume_references(volume: &Volume) -> Vec<ObjectDependency> {
     out
 }
 
-/// Returns the files of a volume, or `None` if it is of another type. A missing object or key that is not
-/// optional is an error with upstream's message.
+/// Returns whether the kubelet writes the volume's files.
+pub(super) fn has_payload(volume: &Volume) -> bool {
+    volume.config_map.is_some()
+        || volume.secret.is_some()
+        || volume.downward_api.is_some()
+        || volume.projected.is_some()
+}
+
+/// Returns the files of a volume, which count towards `budget`. A missing object or key that is not optional is an
+/// error with upstream's message.
 pub(super) fn payload(
     pod: &Pod,
     volume: &Volume,
     inputs: &VolumePayloadInputs,
-) -> Result<Option<VolumePayload>> {
-    let mut out = VolumePayload::new();
+    budget: &mut ByteBudget,
+) -> Result<VolumePayload> {
+    let mut out = PayloadBuilder { files: VolumePayload::new(), budget };
     if let Some(source) = &volume.config_map {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
@@ -89,13 +99,34 @@ pub(super) fn payload(
         add_downward_api(pod, source.items.as_deref().unwrap_or_default(), mode, inputs, &mut out)?;
     } else if let Some(source) = &volume.projected {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
-        let parts = source.sources.iter().flatten().enumerate();
-        let errors = parts.filter_map(|part| add_projection(pod, volume, part, mode, inputs, &mut out).err());
-        aggregate(errors.collect())?;
-    } else {
-        return Ok(None);
+        let mut errors = Vec::new();
+        for part in source.sources.iter().flatten().enumerate() {
+            if let Err(error) = add_projection(pod, volume, part, mode, inputs, &mut out) {
+                out.budget.check()?;
+                errors.push(error);
+            }
+        }
+        aggregate(errors)?;
     }
-    Ok(Some(out))
+    Ok(out.files)
+}
+
+struct PayloadBuilder<'a> {
+    files: VolumePayload,
+    budget: &'a mut ByteBudget,
+}
+
+impl PayloadBuilder<'_> {
+    fn insert(&mut self, path: &str, data: &[u8], mode: i32, owner: Option<u32>) -> Result<()> {
+        let depth = path.split('/').count();
+        self.budget.take(path.len() + data.len() + depth * FILE_OVERHEAD)?;
+
+        // Normalize the path: `./a//b` becomes `a/b`.
+        let path = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
+        self.files
+            .insert(path, FileProjection { data: data.to_vec(), mode: mode.cast_unsigned() & 0o777, owner });
+        Ok(())
+    }
 }
 
 /// Fails with all distinct errors, if there are any.
@@ -116,7 +147,7 @@ fn add_projection(
     (index, part): (usize, &VolumeProjection),
     mode: i32,
     inputs: &VolumePayloadInputs,
-    out: &mut VolumePayload,
+    out: &mut PayloadBuilder<'_>,
 ) -> Result<()> {
     if let Some(source) = &part.config_map {
         let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
@@ -132,10 +163,10 @@ fn add_projection(
     if let Some(source) = &part.service_account_token {
         let token = inputs.tokens.get(&(volume.name.clone(), source.path.clone()));
         let token = token.ok_or_else(|| Error::not_found("service account token", &source.path))?;
-        insert_private(pod, out, &source.path, token.clone(), mode);
+        insert_private(pod, out, &source.path, token, mode)?;
     }
     if let Some(source) = &part.cluster_trust_bundle {
-        insert_private(pod, out, &source.path, trust_anchors(source, &inputs.trust_bundles)?, mode);
+        insert_private(pod, out, &source.path, &trust_anchors(source, &inputs.objects.trust_bundles)?, mode)?;
     }
     if let Some(source) = &part.pod_certificate {
         let credential = inputs.credentials.get(&(volume.name.clone(), index));
@@ -144,7 +175,7 @@ fn add_projection(
         let paths = [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path];
         for (path, text) in paths.into_iter().zip([format!("{key}{chain}"), key.clone(), chain.clone()]) {
             if let Some(path) = path.as_deref().filter(|path| !path.is_empty()) {
-                insert_private(pod, out, path, text, mode);
+                insert_private(pod, out, path, &text, mode)?;
             }
         }
     }
@@ -152,44 +183,30 @@ fn add_projection(
 }
 
 /// Adds a file that is readable only by the pod's user or `fsGroup`, if the pod has either.
-fn insert_private(pod: &Pod, out: &mut VolumePayload, path: &str, text: String, mode: i32) {
+fn insert_private(pod: &Pod, out: &mut PayloadBuilder<'_>, path: &str, text: &str, mode: i32) -> Result<()> {
     let owner = common_run_as_user(pod);
     // Group read permission is added later, when `fsGroup` is applied.
     let mode = if owner.is_some() || pod_security_context(pod).fs_group.is_some() { 0o600 } else { mode };
-    insert_with_owner(owner, out, path, text.into_bytes(), mode);
-}
-
-fn insert(out: &mut VolumePayload, path: &str, data: Vec<u8>, mode: i32) {
-    insert_with_owner(None, out, path, data, mode);
-}
-
-fn insert_with_owner(owner: Option<u32>, out: &mut VolumePayload, path: &str, data: Vec<u8>, mode: i32) {
-    // Normalize the path: `./a//b` becomes `a/b`.
-    let path = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
-    out.insert(path, FileProjection { data, mode: mode.cast_unsigned() & 0o777, owner });
+    out.insert(path, text.as_bytes(), mode, owner)
 }
 
 /// Returns the `runAsUser` that all containers of the pod share, if there is one. That user owns the pod's tokens.
 fn common_run_as_user(pod: &Pod) -> Option<u32> {
     let pod_user = pod_security_context(pod).run_as_user;
-    let user = |c: &PodContainer| c.spec.security_context.as_ref().and_then(|s| s.run_as_user).or(pod_user);
-    let all: BTreeSet<Option<i64>> = containers(pod).iter().map(user).collect();
+    let user = |context: Option<&SecurityContext>| context.and_then(|own| own.run_as_user).or(pod_user);
+    let all: BTreeSet<Option<i64>> = security_contexts(pod).map(user).collect();
     all.first().copied().flatten().filter(|_| all.len() == 1).and_then(|user| u32::try_from(user).ok())
 }
 
 /// The data of a ConfigMap or Secret by key, or `None` if the object does not exist.
-type ConfigMapOrSecretData = Option<BTreeMap<String, Vec<u8>>>;
+type ConfigMapOrSecretData<'a> = Option<BTreeMap<&'a str, &'a [u8]>>;
 
-fn config_map_data(inputs: &VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData {
-    let map = inputs.config_maps.get(name)?.clone()?;
-    let text = map.data.into_iter().flatten().map(|(k, v)| (k, v.into_bytes()));
-    let binary = map.binary_data.into_iter().flatten().map(|(k, v)| (k, v.0));
-    Some(text.chain(binary).collect())
+fn config_map_data<'a>(inputs: &'a VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData<'a> {
+    Some(config_map_entries(inputs.objects.config_maps.get(name)?).collect())
 }
 
-fn secret_data(inputs: &VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData {
-    let secret = inputs.secrets.get(name)?.clone()?;
-    Some(secret.data.into_iter().flatten().map(|(k, v)| (k, v.0)).collect())
+fn secret_data<'a>(inputs: &'a VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData<'a> {
+    Some(secret_entries(inputs.objects.secrets.get(name)?).collect())
 }
 
 /// Selects which keys of a ConfigMap or Secret become files.
@@ -210,21 +227,22 @@ impl<'a> KeyToPathSelection<'a> {
         &self,
         kind: &str,
         name: &str,
-        data: ConfigMapOrSecretData,
-        out: &mut VolumePayload,
+        data: ConfigMapOrSecretData<'_>,
+        out: &mut PayloadBuilder<'_>,
     ) -> Result<()> {
         let data = match data {
             Some(data) => data,
             None if self.optional => return Ok(()),
             None => return Err(Error::Failed(format!("{kind} {name:?} not found"))),
         };
+        // Indexing the keys takes time even if none is selected.
+        out.budget.take(data.len())?;
         if self.items.is_empty() {
-            data.into_iter().for_each(|(key, value)| insert(out, &key, value, self.mode));
-            return Ok(());
+            return data.into_iter().try_for_each(|(key, value)| out.insert(key, value, self.mode, None));
         }
         for item in self.items {
-            match data.get(&item.key) {
-                Some(value) => insert(out, &item.path, value.clone(), item.mode.unwrap_or(self.mode)),
+            match data.get(item.key.as_str()) {
+                Some(value) => out.insert(&item.path, value, item.mode.unwrap_or(self.mode), None)?,
                 None if self.optional => {}
                 None => {
                     let key = &item.key;
@@ -245,7 +263,7 @@ fn add_downward_api(
     items: &[DownwardAPIVolumeFile],
     mode: i32,
     inputs: &VolumePayloadInputs,
-    out: &mut VolumePayload,
+    out: &mut PayloadBuilder<'_>,
 ) -> Result<()> {
     for item in items {
         let value = match (&item.field_ref, &item.resource_field_ref) {
@@ -253,7 +271,7 @@ fn add_downward_api(
             (None, Some(selector)) => resolve_resource_field_ref(pod, selector, None, &inputs.fields)?,
             (None, None) => continue,
         };
-        insert(out, &item.path, value.into_bytes(), item.mode.unwrap_or(mode));
+        out.insert(&item.path, value.as_bytes(), item.mode.unwrap_or(mode), None)?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Starts one container: pulls the image, resolves the environment and mounts, creates and starts the
 //! container, and runs its postStart hook.
 
+use std::mem::DropGuard;
+
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube_node_host::kernel;
@@ -14,6 +16,7 @@ use crate::{
     container::env::{self, EnvVarSources},
     host::blocking::blocking,
     pod::{
+        byte_budget::ByteBudget,
         config::{ContainerConfigInputs, container_config},
         isolation::{check_container, check_selinux},
         mirror::is_static,
@@ -26,9 +29,12 @@ use crate::{
     },
     resources::container_manager::check_runtime_support,
     seam::{ContainerConfig, ContainerId, ImageStatus, Mount},
-    state::{events::Level, objects::ObjectDependency},
+    state::{events::Level, pod_data::PodData},
     storage::volumes::{PodDirs, container_devices, container_mounts, propagation_warning},
 };
+
+/// The number of copies of a container's environment and arguments that the kubelet and its runtime make.
+const CONFIG_COPIES: usize = 4;
 
 /// Starts an instance of a container. If cancelled, this leaves at most a created container, which the next
 /// pod sync removes.
@@ -67,11 +73,15 @@ pub(super) async fn start(
         }
     };
 
+    let charge = DropGuard::new(PodData::Start(name.to_owned()), |data| {
+        snapshot.context.limiter.release(&pod_ref(&snapshot.pod).uid, &data);
+    });
     let config = build_config(snapshot, container, attempt, image).await;
     let config = config.map_err(|e| failed(StartFailureReason::CreateConfig, e))?;
     let id = create(snapshot, container, config, &images)
         .await
         .map_err(|e| failed(StartFailureReason::Create, e))?;
+    drop(charge);
     emit(Level::Normal, "Created", "Container created".to_owned());
 
     let runtime = &snapshot.context.runtime;
@@ -134,7 +144,18 @@ async fn build_config(
     attempt: u32,
     image: ImageStatus,
 ) -> Result<ContainerConfig, Error> {
-    let own_envs = environment(snapshot, container).await?;
+    let limiter = &snapshot.context.limiter;
+    let charge = |budget: &ByteBudget| {
+        limiter.charge(
+            &snapshot.pod,
+            PodData::Start(container.name().to_owned()),
+            budget.used() * CONFIG_COPIES,
+        )
+    };
+    let mut budget = env::budget(limiter.operation_limit());
+    let own_envs = environment(snapshot, container, &mut budget).await?;
+    charge(&budget)?;
+
     let devices =
         Box::pin(snapshot.context.devices.prepare_container_start(&snapshot.pod, container.name())).await?;
     let envs = devices.environment(own_envs);
@@ -149,7 +170,8 @@ async fn build_config(
     let seccomp =
         SeccompSettings { profile_dir: root_dir.join("seccomp"), use_runtime_default: *seccomp_default };
     let inputs = ContainerConfigInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
-    let mut config = container_config(&snapshot.pod, container, inputs)?;
+    let mut config = container_config(&snapshot.pod, container, inputs, &mut budget)?;
+    charge(&budget)?;
     config.linux.security.supplemental_groups.extend(&snapshot.mounted.gids);
 
     let stop_record = StopRecord::new(&snapshot.pod, container, snapshot.ips().first().copied());
@@ -174,6 +196,7 @@ async fn build_config(
 async fn environment(
     snapshot: &PodSnapshot,
     container: &PodContainer,
+    budget: &mut ByteBudget,
 ) -> Result<Vec<(String, String)>, Error> {
     let context = &snapshot.context;
     let namespace = pod_ref(&snapshot.pod).namespace;
@@ -186,19 +209,8 @@ async fn environment(
         false => services.await,
     };
 
-    for reference in env::references(&container.spec) {
-        match reference {
-            ObjectDependency::ConfigMap(name) => {
-                let found = context.objects.config_map(&namespace, &name).await?;
-                env.config_maps.insert(name, found);
-            }
-            ObjectDependency::Secret(name) => {
-                let found = context.objects.secret(&namespace, &name).await?;
-                env.secrets.insert(name, found);
-            }
-            ObjectDependency::TrustBundles => {}
-        }
-    }
+    env.objects =
+        context.objects.fetch(&namespace, env::references(&container.spec), &context.limiter).await?;
 
     if context.config.files == PodFilesMode::Write {
         let mounted = snapshot.mounted.clone();
@@ -206,7 +218,7 @@ async fn environment(
         env.files = Some(blocking(move || env::file::read_all(&spec, &mounted)).await?);
     }
 
-    env::resolve(&snapshot.pod, &container.spec, &env)
+    env::resolve(&snapshot.pod, &container.spec, &env, budget)
 }
 
 async fn mounts(

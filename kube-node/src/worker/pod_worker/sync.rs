@@ -192,8 +192,8 @@ impl PodWorker {
         for action in actions {
             let Some(key) = operation_key(&action) else { continue };
             let must_wait = match &action {
-                // The final status must be reported before the pod is deleted.
-                PodAction::DeletePod => !is_reported,
+                // The final status must be reported before the pod is deleted, if it can be.
+                PodAction::DeletePod => !is_reported && !self.status.is_refused(),
                 PodAction::Start { name, .. } => {
                     self.writes_files() && self.volumes.are_awaited_by(self.pod.current(), name)
                 }
@@ -225,7 +225,7 @@ impl PodWorker {
         match action {
             PodAction::Mount => {
                 self.state.volumes.begin_mount();
-                if self.writes_files() {
+                if self.writes_files() && self.context.volumes.charge_spec(pod).is_ok() {
                     self.volumes.watch_sources(&self.context.objects, pod);
                 }
             }

@@ -25,6 +25,11 @@ use crate::{
 
 const RESIZE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 const SANDBOX_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+const TOO_LARGE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(60);
+/// The number of a pod's volumes that delay the retry of a mount by another second, since it repeats all of them.
+const VOLUMES_PER_RETRY_SECOND: usize = 16;
+/// The number of a pod's containers that delay the retry of a status patch by another second.
+const CONTAINERS_PER_RETRY_SECOND: usize = 256;
 /// How long the pod watch has to report a deletion, before the delete request is sent again.
 const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
@@ -177,13 +182,16 @@ impl PodWorker {
                 let message = format!("Node has reached its volume attachment limit, rejecting pod: {error}");
                 self.reject(PodRejection::new("VolumeAttachmentLimitExceeded", message));
             }
+            Err(MountError::TooLarge(_)) => self.state.volumes.record_failure(now + TOO_LARGE_RETRY_DELAY),
             Err(error) => self.on_volumes_failed(&error, now),
         }
     }
 
     fn on_volumes_failed(&mut self, error: &dyn std::error::Error, now: Timestamp) {
         tracing::debug!(pod = %pod_ref(self.pod.current()), %error, "volumes");
-        self.state.volumes.record_failure(now + RETRY_DELAY);
+        let volumes = self.pod.current().spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).count();
+        let extra_delay = SignedDuration::from_secs((volumes / VOLUMES_PER_RETRY_SECOND) as i64);
+        self.state.volumes.record_failure(now + RETRY_DELAY + extra_delay);
     }
 
     /// Schedules a retry after sandbox creation failed. Upstream retries after 10 s, or after 1 s if
@@ -260,7 +268,8 @@ impl PodWorker {
             return;
         };
 
-        self.status.record_failure(now);
+        let extra_seconds = self.pod.containers().len() / CONTAINERS_PER_RETRY_SECOND;
+        self.status.record_failure(now + SignedDuration::from_secs(extra_seconds as i64));
         // NotFound is not logged, because the watch will report the deletion.
         if !error.is_not_found() && !kube_ctrl_informer::outage::is_unavailable(&error) {
             tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "failed to update the pod status");

@@ -150,7 +150,9 @@ fn empty_dir_memory_size_is_smallest_limit() {
         json!({"requests": amounts})
     };
     check("{}", json!({}), Ok(None));
-    check(r#"{"medium": "Memory"}"#, json!({}), memory(1 << 30));
+    check(r#"{"medium": "Memory"}"#, json!({}), memory((1 << 30) / 3));
+    check(r#"{"medium": "Memory", "sizeLimit": "1Gi"}"#, json!({}), memory((1 << 30) / 3));
+    check(r#"{"medium": "Memory"}"#, json!({"limits": {"memory": "900Mi"}}), memory(900 << 20));
     check(r#"{"medium": "Memory", "sizeLimit": "1Mi"}"#, json!({}), memory(1 << 20));
     check(
         r#"{"medium": "Memory", "sizeLimit": "1Mi"}"#,

@@ -7,6 +7,7 @@ mod dir_names;
 mod files;
 mod fs_group;
 mod kinds;
+mod limits;
 mod local_device;
 mod mounts;
 mod persistent;
@@ -57,7 +58,11 @@ impl VolumeFixture {
 
     /// Returns a fresh `VolumeManager`, as a newly started kubelet would have.
     fn volumes(&self, plugins: Vec<Arc<dyn StoragePlugin>>) -> VolumeManager {
-        let config = Config { root_dir: self.root(), ..Config::default() };
+        self.volumes_with(Config::default(), plugins)
+    }
+
+    fn volumes_with(&self, config: Config, plugins: Vec<Arc<dyn StoragePlugin>>) -> VolumeManager {
+        let config = Config { root_dir: self.root(), ..config };
         let client = self.api.client();
         let objects = ReferencedObjectManager::new(client.clone(), "n1", CancellationToken::new());
         VolumeManager::new(client, Arc::new(config), self.clock, objects, super::StoragePlugins::new(plugins))

@@ -1,5 +1,7 @@
 //! The registry credentials that a pod has for an image.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::Secret;
 use sha2::{Digest, Sha256};
 
@@ -8,6 +10,7 @@ use crate::{
     container::image::CredentialFingerprint,
     pod::spec::{pod_ref, spec_of},
     seam::RegistryAuth,
+    state::objects::{entries_size, secret_entries},
     worker::operations::PodSnapshot,
 };
 
@@ -64,29 +67,41 @@ pub(super) struct ImageCredentials {
 /// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, then those
 /// from the node's Docker configuration and from credential provider plugins.
 pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> ImageCredentials {
-    let (secrets, mut missing_secrets) = pull_secrets(snapshot).await;
+    let ImageCredentials { mut found, mut missing_secrets } = from_pull_secrets(snapshot, image).await;
     if snapshot.context.emulated_minor.borrow().is_some_and(|minor| minor < REPORTS_AFTER_FAILURE_SINCE) {
         warn_of_missing_secrets(snapshot, &std::mem::take(&mut missing_secrets));
     }
-    let mut found = keyring::matching(&secrets, image);
     found.extend(docker_config::credentials(&snapshot.context.config, image).await);
     found.extend(Box::pin(plugins::credentials(snapshot, image)).await);
     ImageCredentials { found, missing_secrets }
 }
 
-/// Returns the pod's pull Secrets, and the names of those that cannot be read.
-async fn pull_secrets(snapshot: &PodSnapshot) -> (Vec<Secret>, Vec<String>) {
+/// Returns the credentials in the pod's pull Secrets. Those beyond the size limit count as missing.
+async fn from_pull_secrets(snapshot: &PodSnapshot, image: &str) -> ImageCredentials {
+    let context = &snapshot.context;
     let namespace = pod_ref(&snapshot.pod).namespace;
     let spec = spec_of(&snapshot.pod);
+    let references = spec.image_pull_secrets.as_deref().unwrap_or_default();
+    let _permit = if references.is_empty() { None } else { context.limiter.fetch_permit(&namespace).await };
+
+    let mut budget = context.limiter.budget("the pull Secrets");
+    let mut seen = BTreeSet::new();
     let mut secrets = Vec::new();
-    let mut missing = Vec::new();
-    for reference in spec.image_pull_secrets.iter().flatten() {
-        match snapshot.context.objects.secret(&namespace, &reference.name).await {
-            Ok(Some(secret)) => secrets.push(secret),
-            Ok(None) | Err(_) => missing.push(reference.name.clone()),
+    let mut missing_secrets = Vec::new();
+    for reference in references {
+        if !seen.insert(&reference.name) {
+            continue;
+        }
+        if !budget.is_exceeded()
+            && let Ok(Some(secret)) = context.objects.secret(&namespace, &reference.name).await
+            && budget.take(entries_size(secret_entries(&secret))).is_ok()
+        {
+            secrets.push(secret);
+        } else {
+            missing_secrets.push(reference.name.clone());
         }
     }
-    (secrets, missing)
+    ImageCredentials { found: keyring::matching(&secrets, image), missing_secrets }
 }
 
 pub(super) fn warn_of_missing_secrets(snapshot: &PodSnapshot, names: &[String]) {

@@ -181,7 +181,12 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
         Text,
         "The directory of static pod manifests (one pod per file, YAML or JSON).",
     ),
-    ("pod-max-pids", "podPidsLimit", Number, "The maximum number of PIDs per pod [default: no limit]."),
+    (
+        "pod-max-pids",
+        "podPidsLimit",
+        Number,
+        "The maximum number of PIDs per pod [default: a quarter of those for all pods].",
+    ),
     ("pods-per-core", "podsPerCore", Number, ""),
     ("port", "port", Number, "The TCP port of the kubelet API (logs, exec) [default: 10250]."),
     ("protect-kernel-defaults", "protectKernelDefaults", Bool, ""),
