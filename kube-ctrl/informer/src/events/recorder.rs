@@ -11,13 +11,16 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The capacity of the event queue. Further events are dropped, since events are best-effort and must never
+/// The largest capacity of the event queue. Further events are dropped, since events are best-effort and must never
 /// block work. The loss of a third of 5,000 nodes causes this many at once.
-const QUEUE_CAPACITY: usize = 50_000;
+const MAX_CAPACITY: usize = 50_000;
+/// The machine's memory for each queued event, which takes up to 2 KiB. Every controller has its own queue.
+const MEMORY_PER_EVENT: u64 = 128 << 10;
 /// The maximum length of a queued message, in bytes. Longer messages are truncated.
 const MAX_MESSAGE: usize = 16 << 10;
-/// The queue length from which messages are truncated to [`MAX_MESSAGE_IN_LONG_QUEUE`], to bound its memory.
-const LONG_QUEUE: usize = 1000;
+/// Once one in this many slots is taken, messages are truncated to [`MAX_MESSAGE_IN_LONG_QUEUE`], to bound the
+/// queue's memory.
+const LONG_QUEUE_DIVISOR: usize = 50;
 const MAX_MESSAGE_IN_LONG_QUEUE: usize = 1 << 10;
 /// The queue length from which events are written in batches. Until then, all keep their order.
 const MIN_BATCH: usize = 64;
@@ -43,6 +46,8 @@ pub struct Recorder {
 pub struct EventWriter {
     log: EventLog,
     receiver: mpsc::Receiver<Box<EventRecord>>,
+    /// Whether the current backlog has filled the queue, which is logged once.
+    has_overflowed: bool,
 }
 
 struct PendingWrite {
@@ -54,16 +59,20 @@ impl Recorder {
     /// Creates a recorder and the writer that must run to send its events, as core `v1` events like
     /// [`EventLog::counted`].
     pub fn new(client: Client, clock: Clock) -> (Self, EventWriter) {
-        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self { sender }, EventWriter { log: EventLog::counted(client, clock), receiver })
+        let (sender, receiver) = mpsc::channel(queue_capacity(kube_store_memory_limit::memory_limit()));
+        (
+            Self { sender },
+            EventWriter { log: EventLog::counted(client, clock), receiver, has_overflowed: false },
+        )
     }
 
     /// Queues an event for writing, or drops it if the queue is full.
     pub fn record(&self, mut event: EventRecord) {
         event.at.get_or_insert_with(Instant::now);
 
-        let queued = QUEUE_CAPACITY - self.sender.capacity();
-        let max_message = if queued < LONG_QUEUE { MAX_MESSAGE } else { MAX_MESSAGE_IN_LONG_QUEUE };
+        let capacity = self.sender.max_capacity();
+        let is_long = capacity - self.sender.capacity() >= capacity / LONG_QUEUE_DIVISOR;
+        let max_message = if is_long { MAX_MESSAGE_IN_LONG_QUEUE } else { MAX_MESSAGE };
         event.message.truncate(event.message.floor_char_boundary(max_message));
         event.message.shrink_to(max_message);
 
@@ -105,8 +114,12 @@ impl EventWriter {
     /// Returns the writes for `first` and for a part of the backlog, if there is one, grouped by object.
     fn take_batch(&mut self, first: Box<EventRecord>) -> Vec<Vec<PendingWrite>> {
         let queued = self.receiver.len() + 1;
-        if queued >= QUEUE_CAPACITY {
+        if queued >= self.receiver.max_capacity() && !self.has_overflowed {
             tracing::warn!(component = %first.component, "event queue is full, dropping new events");
+            self.has_overflowed = true;
+        }
+        if queued < MIN_BATCH {
+            self.has_overflowed = false;
         }
 
         let size = if queued < MIN_BATCH { 1 } else { MAX_BATCH };
@@ -129,4 +142,9 @@ impl EventWriter {
             self.log.send_with_retries(&event, &entry, shutdown).await;
         }
     }
+}
+
+/// Returns the capacity of an event queue on a machine with `memory` bytes.
+pub(super) fn queue_capacity(memory: u64) -> usize {
+    usize::try_from(memory / MEMORY_PER_EVENT).unwrap_or(MAX_CAPACITY).clamp(MAX_BATCH, MAX_CAPACITY)
 }

@@ -214,3 +214,8 @@ async fn long_event_queue_truncates_messages() {
 async fn throttled_event_is_retried() {
     assert_eq!(write_burst([warning("no")], 2).await.len(), 3);
 }
+
+#[test]
+fn event_queue_capacity_follows_memory() {
+    assert_eq!([1 << 20, 512 << 20, 64 << 30].map(super::recorder::queue_capacity), [512, 4096, 50_000]);
+}
