@@ -6,6 +6,7 @@ use kube::Resource;
 use serde_json::value::RawValue;
 
 use crate::decode::ReadError;
+use crate::panics::catch_in_decoder;
 use crate::reflector::{RawEvent, Reflector};
 use crate::source::Source;
 use crate::unreadable::{UndecodableObject, lenient_metadata};
@@ -97,7 +98,7 @@ impl Source {
     {
         unfold((Reflector::new(self), read), |(mut reflector, mut read)| async move {
             let event = match reflector.next().await {
-                RawEvent::Applied(at) => match read(reflector.text(&at)) {
+                RawEvent::Applied(at) => match catch_in_decoder(|| read(reflector.text(&at))) {
                     Ok(object) => {
                         reflector.set_resume_version(object.version());
                         Event::Applied(object)

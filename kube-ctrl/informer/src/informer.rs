@@ -174,6 +174,7 @@ impl<K: Cached> Informer<K> {
     }
 
     /// Calls `handler` for every subsequent change. The handler must be fast, since it runs on the watch task.
+    /// If it panics, it misses that change only.
     #[doc(alias = "add_event_handler")]
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
         let version = |object: &Option<Arc<dyn CachedObject>>| object.clone().and_then(downcast);

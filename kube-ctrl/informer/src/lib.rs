@@ -65,8 +65,8 @@
 //! | layer | modules | what belongs there |
 //! |---|---|---|
 //! | values | `key`, `field`, `server_version`, `outage` | object keys, fields that are optional in only some API versions ([`Field`]), the server's version, and which errors mean that it is down |
-//! | decoding | `unreadable`, `decode`, `text` | JSON to objects, objects that fail to decode, and reading raw JSON without decoding it ([`ObjectIdentity`], [`JsonProjection`]) |
-//! | requests | `wire`, `source` | parsing list and watch responses; selectors, page size and timeouts |
+//! | decoding | `unreadable`, `decode`, `panics`, `text` | JSON to objects, objects that fail to decode or cause a panic, and reading raw JSON without decoding it ([`ObjectIdentity`], [`JsonProjection`]) |
+//! | requests | `wire`, `list_body`, `source` | reading and parsing list and watch responses; selectors, page size and timeouts |
 //! | list and watch | `backoff`, `warnings`, `reflector`, `event` | when to retry, resume or relist, what is logged, and the stream of events |
 //! | caches | `informer`, `watched_map` | indexes, change handlers and read-your-writes consistency |
 //! | writers | [`events`], [`leader`] | recording, aggregating and rate-limiting Events; leader election |
@@ -75,6 +75,8 @@ pub mod events;
 pub mod leader;
 #[doc(hidden)]
 pub mod outage;
+#[doc(hidden)]
+pub mod panics;
 
 mod backoff;
 mod decode;
@@ -82,6 +84,7 @@ mod event;
 mod field;
 mod informer;
 mod key;
+mod list_body;
 mod reflector;
 mod server_version;
 mod source;

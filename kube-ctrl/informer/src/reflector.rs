@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::backoff::WatchBackoff;
+use crate::list_body::ListChunk;
 use crate::source::{IDLE_TIMEOUT, WatchLines};
 use crate::warnings::WarningLog;
 use crate::wire::{self, ListPage, ListWatchStopReason, WatchEventType};
@@ -57,8 +58,10 @@ pub(crate) struct Reflector {
     text: String,
     /// The items of the current page that have not been yielded yet.
     page: std::vec::IntoIter<Range<usize>>,
-    /// The prefetch of the next page, which runs while the current page is decoded.
-    prefetch: Option<AbortOnDropHandle<Result<String, ListWatchStopReason>>>,
+    /// The prefetch of the next page or chunk, which runs while the current one is decoded.
+    prefetch: Option<AbortOnDropHandle<Result<ListChunk, ListWatchStopReason>>>,
+    /// Whether only a part of the current page has been yielded.
+    is_within_page: bool,
     lines: Option<WatchLines>,
     /// Whether to list without pagination, because a paginated list outlived its continue token.
     unpaginated: bool,
@@ -78,6 +81,7 @@ impl Reflector {
             text: String::new(),
             page: Vec::new().into_iter(),
             prefetch: None,
+            is_within_page: false,
             lines: None,
             unpaginated: false,
             absent: false,
@@ -162,14 +166,34 @@ impl Reflector {
         mut buffer: Vec<u8>,
     ) -> Result<(), ListWatchStopReason> {
         self.backoff.start_attempt().await;
-        self.text = match self.prefetch.take() {
-            Some(prefetch) => prefetch.await.map_err(|_| ListWatchStopReason::TimedOut)??,
+        let chunk = match &mut self.prefetch {
+            Some(prefetch) => {
+                // The task stays in place while it is awaited, since a chunk cannot be requested again.
+                let chunk = prefetch.await;
+                self.prefetch = None;
+                chunk.map_err(|_| ListWatchStopReason::TimedOut)??
+            }
             None => {
                 Box::pin(self.source.clone().list_page(token.clone(), self.unpaginated, Vec::new())).await?
             }
         };
+
+        let is_first = token.is_none() && !self.is_within_page;
+        self.text = match chunk {
+            ListChunk::Last(text) => text,
+            ListChunk::Partial { text, items, rest } => {
+                self.warnings.on_page("", is_first);
+                self.text = text;
+                self.page = items.into_iter();
+                self.is_within_page = true;
+                self.prefetch = Some(AbortOnDropHandle::new(tokio::spawn(rest.next_chunk())));
+                return Ok(());
+            }
+        };
+
         let ListPage { kind, metadata, items } = ListPage::parse(&self.text)?;
-        self.warnings.on_page(&kind, token.is_none());
+        self.warnings.on_page(&kind, is_first);
+        self.is_within_page = false;
         self.page = items.into_iter();
         self.absent = false;
         self.state = match metadata.r#continue.filter(|token| !token.is_empty()) {
@@ -280,6 +304,11 @@ impl Reflector {
                 }
                 self.warnings.warn_failure(&error);
             }
+        }
+
+        // A second request for the page may no longer contain the objects that were already yielded.
+        if std::mem::take(&mut self.is_within_page) {
+            self.state = ReflectorState::NeedsList;
         }
         None
     }

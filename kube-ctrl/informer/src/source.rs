@@ -10,6 +10,7 @@ use kube::{Client, Resource, core::Request};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+use crate::list_body::{ListBody, ListChunk};
 use crate::wire::ListWatchStopReason;
 
 /// The number of objects requested per list page.
@@ -142,14 +143,14 @@ impl Source {
         fastrand::Rng::with_seed(hasher.finish())
     }
 
-    /// Fetches the list page for a continue token, or the first page for `None`, into the empty buffer
-    /// `text`. `unpaginated` requests all objects at once.
+    /// Fetches the list page for a continue token, or the first page for `None`, up to the end of its first
+    /// chunk. `buffer` must be empty. `unpaginated` requests all objects at once.
     pub(crate) async fn list_page(
         self,
         token: Option<String>,
         unpaginated: bool,
-        mut text: Vec<u8>,
-    ) -> Result<String, ListWatchStopReason> {
+        buffer: Vec<u8>,
+    ) -> Result<ListChunk, ListWatchStopReason> {
         let params = ListParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
@@ -160,12 +161,9 @@ impl Source {
         let request = if self.whole { self.path.list(&params) } else { self.path.list_metadata(&params) };
         // Read the body directly: on failure the client's own decoding would log the whole response,
         // including secrets, and its text API makes a second copy.
-        let response = async {
-            let body = self.client.request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
-            futures::io::copy_buf(body, &mut text).await.map_err(kube::Error::ReadEvents)?;
-            String::from_utf8(text).map_err(kube::Error::FromUtf8)
-        };
-        Ok(timeout(IDLE_TIMEOUT, response).await.map_err(|_| ListWatchStopReason::TimedOut)??)
+        let response = self.client.request_stream(request.map_err(kube::Error::BuildRequest)?);
+        let stream = timeout(IDLE_TIMEOUT, response).await.map_err(|_| ListWatchStopReason::TimedOut)??;
+        ListBody { stream: Box::pin(stream), buffer }.next_chunk().await
     }
 
     /// Starts a watch from a resourceVersion.

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::object::{CachedObject, ErasedChange};
 use super::state::CacheState;
 use crate::UndecodableObject;
+use crate::panics::catch_in_callback;
 
 /// Upstream's buckets for the time that the handlers take, in seconds.
 const HANDLER_BUCKETS: &[f64] = &[0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
@@ -73,12 +74,20 @@ impl SharedInformerCache {
         }
         let handlers = self.handlers.read();
         let started = Instant::now();
-        changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
+        for change in changes {
+            for handler in handlers.iter() {
+                catch_in_callback(|| handler(change));
+            }
+        }
         self.handler_latency.observe_duration(started.elapsed());
     }
 
     pub(super) fn publish_unreadable(&self, objects: &[Arc<UndecodableObject>], deleted: bool) {
         let handlers = self.unreadable_handlers.read();
-        objects.iter().for_each(|object| handlers.iter().for_each(|handler| handler(object, deleted)));
+        for object in objects {
+            for handler in handlers.iter() {
+                catch_in_callback(|| handler(object, deleted));
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::object::CachedObject;
 use super::state::{SharedObjectCell, StoreKey};
+use crate::panics::catch_in_callback;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -62,7 +63,8 @@ impl SecondaryIndex {
         slot: &SharedObjectCell,
         versions: [Option<&dyn CachedObject>; 2],
     ) {
-        let [before, after] = versions.map(|object| object.map(&self.index_fn).unwrap_or_default());
+        let [before, after] =
+            versions.map(|object| catch_in_callback(|| object.map_or_default(&self.index_fn)));
         if before != after {
             before.into_iter().for_each(|key| self.remove(name, key));
             after.into_iter().for_each(|key| self.insert(name.clone(), slot.clone(), key));

@@ -4,6 +4,7 @@ use super::cache::{CacheSyncStatus, SharedInformerCache};
 use super::listing::{DecodeFn, PendingList};
 use super::state::revision;
 use crate::Source;
+use crate::panics::catch_in_decoder;
 use crate::reflector::{RawEvent, Reflector};
 use futures::future::BoxFuture;
 use std::ops::Range;
@@ -66,7 +67,7 @@ impl SharedInformerCache {
             self.state.write().forget_unreadable(|| head.key());
             return self.progress(revision(Some(&head.version)));
         }
-        match read(reflector.text(at)) {
+        match catch_in_decoder(|| read(reflector.text(at))) {
             Ok(object) => self.apply(object),
             Err(error) => self.mark_unreadable(Arc::new(reflector.unreadable(at, &*error))),
         }

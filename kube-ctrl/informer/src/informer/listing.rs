@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::cache::SharedInformerCache;
 use super::object::CachedObject;
+use crate::panics::catch_in_decoder;
 use crate::reflector::Reflector;
 use crate::{ObjectIdentity, ReadError, UndecodableObject};
 
@@ -89,7 +90,7 @@ async fn decode_page(
         tokio::task::coop::consume_budget().await;
         let object = text.get(at.clone()).unwrap_or_default();
         let cached = cache.is_synced().then(|| cache.get_if_current(&ObjectIdentity::of(object))).flatten();
-        match cached.map_or_else(|| read(object), Ok) {
+        match cached.map_or_else(|| catch_in_decoder(|| read(object)), Ok) {
             Ok(object) => items.push(object),
             Err(error) => unreadable.push((at, error)),
         }

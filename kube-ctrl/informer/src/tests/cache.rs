@@ -296,3 +296,36 @@ async fn large_list_is_applied_off_the_informer_task() {
     let threads = threads.lock();
     assert!(threads.len() == 2000 && !threads.contains(&std::thread::current().id()));
 }
+
+#[test]
+fn panic_in_handler_or_index_skips_one_object() {
+    let informer = Informer::<Pod>::default();
+    let name_of = |pod: &Pod| match pod.metadata.name.as_deref() {
+        Some("bad") => panic!("boom"),
+        name => vec![name.unwrap().to_owned()],
+    };
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let log = seen.clone();
+    informer.index("name", name_of);
+    informer.on_change(move |change| log.lock().extend(name_of(change.latest().unwrap())));
+
+    informer.replace(vec![pod("bad", "1", 1), pod("good", "2", 2)], 2);
+    assert_eq!(*seen.lock(), ["good"]);
+    assert_eq!((informer.count(), informer.count_by_index("name", "good")), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_decoder_makes_one_object_unreadable() {
+    let (source, _) = source(vec![list("2", "", &[super::pod("bad", "1"), super::pod("good", "2")])]);
+    let informer = Informer::<Pod>::default();
+    let read = |text: &serde_json::value::RawValue| {
+        assert!(!text.get().contains("bad"));
+        decode(text)
+    };
+    tokio::select! {
+        () = informer.follow(source, read) => unreachable!(),
+        synced = tokio::time::timeout(std::time::Duration::from_secs(60), informer.synced()) => synced.unwrap(),
+    }
+    assert_eq!(names(&informer), ["good"]);
+    assert_eq!(informer.unreadable()[0].key(), key("bad"));
+}

@@ -2,6 +2,7 @@
 
 mod cache;
 mod changes;
+mod large_lists;
 mod watched_map;
 
 use std::convert::Infallible;
