@@ -1,6 +1,5 @@
 //! The binding cycle, which runs outside the scheduling loop.
 
-use std::any::Any;
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
@@ -86,7 +85,9 @@ impl BindingCycleRunner<'_> {
         // Unwind safety: a panic can only leave the plugin's own state inconsistent; everything else here is
         // read-only.
         let outcome = AssertUnwindSafe(self.run(binding, waiter)).catch_unwind().await;
-        outcome.unwrap_or_else(|panic| Err(Error::Panicked(panic_message(&*panic)).into()))
+        outcome.unwrap_or_else(|panic| {
+            Err(Error::Panicked(kube_ctrl_informer::panics::message(&*panic).to_owned()).into())
+        })
     }
 
     async fn run(&self, binding: &Binding<'_>, waiter: Option<PermitWaiter>) -> Result<(), BindFailure> {
@@ -187,9 +188,4 @@ impl BindingCycleRunner<'_> {
 
 fn status_label<T, E>(outcome: &Result<T, E>) -> &'static str {
     if outcome.is_ok() { SUCCESS } else { ERROR }
-}
-
-fn panic_message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message").to_owned()
 }

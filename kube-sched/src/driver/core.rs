@@ -1,11 +1,13 @@
 //! The sans-I/O scheduler core: consumes cluster changes and emits commands.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
 use k8s_openapi::api::resource::v1::ResourceClaim;
+use kube_ctrl_informer::panics;
 use tokio::time::Instant;
 
 use super::evictions::{PendingEvictions, UnblockedPreemptor};
@@ -25,6 +27,9 @@ use crate::schedule::{
 };
 use crate::snapshot::{DevicePlan, GangKey, GateView, PodVolumeBindings, Snapshot};
 use crate::waiting::{PermitWaiter, WaitingPods};
+
+#[cfg(test)]
+mod tests;
 
 /// The action that the driver takes after a scheduling cycle.
 #[derive(Debug)]
@@ -304,7 +309,10 @@ impl SchedulerCore {
         let index = self.engine.profile_index(pod)?;
         let start = Instant::now();
         let mut timer = self.sampling.timer(&self.metrics, pod.scheduler_name(), &self.evaluations[index]);
-        let decision = self.engine.decide(index, pod, &mut timer);
+        // The pod would still be pending after a restart, so its panic must not end the scheduler. A cycle only
+        // reads the snapshot.
+        let decision = catch_unwind(AssertUnwindSafe(|| self.engine.decide(index, pod, &mut timer)))
+            .unwrap_or_else(|panic| self.engine.recover_from_panic(index, panics::message(&*panic)));
         self.metrics.record_algorithm_duration(start.elapsed());
         Some(decision)
     }

@@ -16,6 +16,8 @@ use crate::snapshot::claim_key;
 /// The backoff after the first failed write; it doubles with each further failure.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The least backoff of a condition for each queued one, which allows 100 retries a second when all are refused.
+const BACKOFF_PER_CONDITION: Duration = Duration::from_millis(10);
 
 /// A pending write to the API server.
 #[derive(Debug, Clone)]
@@ -270,7 +272,11 @@ impl OutboxState {
         match outcome {
             WriteOutcome::TransientError if !self.queued.contains_key(key) => {
                 let factor = 1_u32.checked_shl(failures).unwrap_or(u32::MAX);
-                let backoff = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
+                let mut backoff = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
+                if write.is_condition() {
+                    let conditions = u32::try_from(self.conditions).unwrap_or(u32::MAX);
+                    backoff = backoff.max(BACKOFF_PER_CONDITION.saturating_mul(conditions));
+                }
                 self.put(write, failures.saturating_add(1), now + backoff);
             }
             WriteOutcome::PermanentError if write.is_eviction() => {

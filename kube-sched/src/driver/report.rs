@@ -8,6 +8,8 @@ use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Client;
 use kube_ctrl_informer::events::{EventLog, EventRecord, Severity};
+use kube_ctrl_informer::outage::{self, Outage};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -45,6 +47,8 @@ pub(super) struct Reporter {
     pub(super) metrics: Metrics,
     /// Ends the retries of Events, so that they do not delay a shutdown.
     pub(super) shutdown: CancellationToken,
+    /// Logs the writes that are retried once for all pods.
+    pub(super) outage: Mutex<Outage>,
 }
 
 /// A `Client` wrapper that implements `Debug`.
@@ -148,11 +152,14 @@ impl Reporter {
             Err(_) => WriteOutcome::PermanentError,
         };
         match result {
-            Ok(()) => {}
+            Ok(()) => self.outage.lock().recovered(),
+            Err(error) if attempt == WriteOutcome::TransientError => {
+                outage::record_failure(&mut self.outage.lock(), "update the status of pending pods", &error);
+            }
             Err(kube::Error::Api(status)) if status.code == 404 => {
                 tracing::debug!(pod = %write.key(), "object deleted before its status update");
             }
-            Err(error) => tracing::warn!(%error, pod = %write.key(), ?attempt, "failed to update pod status"),
+            Err(error) => tracing::warn!(%error, pod = %write.key(), "failed to update pod status"),
         }
         self.outbox.finished(write.key(), attempt);
         attempt
@@ -305,6 +312,7 @@ mod tests {
     fn reporter(client: Client, max_bindings: usize) -> Reporter {
         let crate::Config { clock, metrics, .. } = crate::Config::default();
         Reporter {
+            outage: Mutex::default(),
             events: EventLog::in_series(client.clone(), clock),
             client: DebuggableClient(client),
             clock,

@@ -18,7 +18,9 @@ use super::event_handlers;
 use super::extender_cycle::{ExtenderCycle, NodeJsonByName, extender_failure};
 use super::outbox::{ApiWrite, NominatedNodeUpdate, Outbox};
 use super::report::{DebuggableClient, Reporter, SchedulingEvent};
-use super::watches::{ObjectChange, ResourceWatches, WATCHED_RESOURCES, WatchedChange, WatchedKind};
+use super::watches::{
+    ObjectChange, ResourceWatches, WATCHED_RESOURCES, WatchedChange, WatchedKind, resume_panic,
+};
 use crate::Clock;
 use crate::PodInfo;
 use crate::extender::Extender;
@@ -31,6 +33,8 @@ use crate::{Config, Error};
 
 /// The maximum number of watch events applied, or pods scheduled, before the loop switches between those two jobs.
 const BATCH_SIZE: usize = 64;
+/// The time after which a batch of slow scheduling cycles ends early, so that new pods are seen and other tasks run.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(20);
 /// The `PodScheduled` condition reason for a pod that fits no node.
 pub(super) const UNSCHEDULABLE: &str = "Unschedulable";
 /// The shutdown timeout for in-flight bindings, and again for pending API writes.
@@ -123,11 +127,18 @@ impl Scheduler {
             outbox: Arc::clone(&outbox),
             metrics: self.config.metrics.clone(),
             shutdown: shutdown.clone(),
+            outage: parking_lot::Mutex::default(),
         };
         let mut reporting = tokio::spawn(reporter.run(receiver, abort.clone()));
 
         let mut run = SchedulingLoop::new(&self, reports, outbox);
-        shutdown.run_until_cancelled(run.run()).await;
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            // Without the reporter, no victim would ever be evicted.
+            ended = &mut reporting => return resume_panic(ended),
+            () = run.run() => {}
+        }
 
         if timeout(SHUTDOWN_TIMEOUT, run.finish()).await.is_err()
             || timeout(SHUTDOWN_TIMEOUT, &mut reporting).await.is_err()
@@ -172,7 +183,7 @@ impl<'a> SchedulingLoop<'a> {
             core: SchedulerCore::new(&scheduler.config),
             watches: ResourceWatches::start(
                 &client,
-                &scheduler.config.metrics,
+                &scheduler.config,
                 &mut Rng::with_seed(scheduler.config.seed),
             ),
             client,
@@ -309,11 +320,12 @@ impl<'a> SchedulingLoop<'a> {
     }
 
     async fn schedule(&mut self) {
+        let deadline = Instant::now() + MAX_BATCH_TIME;
         for _ in 0..BATCH_SIZE {
-            if !self.can_bind() {
+            let started = Instant::now();
+            if !self.can_bind() || started > deadline {
                 break;
             }
-            let started = Instant::now();
             let command = if self.extenders.is_empty() {
                 self.core.schedule_one(started)
             } else {

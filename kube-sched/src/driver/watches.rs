@@ -13,13 +13,14 @@ use kube_ctrl_informer::{Key, ReadError, Versioned};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use super::event_handlers;
 use super::reflector::Reflector;
+use crate::Config;
 use crate::NodeInfo;
 use crate::PodInfo;
-use crate::framework::ClusterEvent;
+use crate::framework::{ClusterEvent, Registry};
 use crate::has_metadata::HasMetadata;
 use crate::shared::Interners;
 use crate::slice_tracker::TaintRule;
@@ -33,6 +34,15 @@ const METADATA: (&str, JsonProjection) = ("metadata", Within(&[("managedFields",
 const ANY: JsonProjection = Within(&[METADATA]);
 /// Drops the parts of a pod's status that do not affect scheduling.
 const POD: JsonProjection = Within(&[METADATA, ("status", POD_STATUS)]);
+/// Like [`POD`], and drops the largest fields that no built-in plugin reads. Decoded, an environment variable takes ten
+/// times its JSON.
+const LEAN_POD: JsonProjection = Within(&[
+    ("metadata", Within(&[("annotations", Nothing), ("managedFields", Nothing)])),
+    ("spec", Within(&[("containers", LEAN_CONTAINER), ("initContainers", LEAN_CONTAINER)])),
+    ("status", POD_STATUS),
+]);
+const LEAN_CONTAINER: JsonProjection =
+    Within(&[("args", Nothing), ("command", Nothing), ("env", Nothing), ("envFrom", Nothing)]);
 const POD_STATUS: JsonProjection = Within(&[
     ("conditions", Mentioning(&["PodScheduled", "DisruptionTarget", "PodResizePending"])),
     ("containerStatuses", Mentioning(&["requests", "allocatedResources"])),
@@ -121,6 +131,14 @@ rows! {
     ReplicaSet "/apis/apps/v1/replicasets" event_handlers::replica_set,
     StatefulSet "/apis/apps/v1/statefulsets" event_handlers::stateful_set,
 }
+
+/// Replaces the row of pods in a scheduler that has neither extenders nor other plugins than the built-in ones.
+static LEAN_PODS: WatchedResource = WatchedResource {
+    kind: WatchedKind::Pod,
+    path: "/api/v1/pods",
+    decode: |text, shared| decode_projected_pod(&LEAN_POD, text, shared),
+    on_delete: WatchedChange::PodDeleted,
+};
 
 /// A change seen by a watch. The key is the name for cluster-scoped objects, and `namespace/name` otherwise.
 #[derive(Debug)]
@@ -211,7 +229,15 @@ fn decode_node(text: &str, shared: &mut Interners) -> Result<DecodedObject, Read
 }
 
 fn decode_pod(text: &str, shared: &mut Interners) -> Result<DecodedObject, ReadError> {
-    let mut pod: Pod = decode_fast(&POD, text)?;
+    decode_projected_pod(&POD, text, shared)
+}
+
+fn decode_projected_pod(
+    projection: &JsonProjection,
+    text: &str,
+    shared: &mut Interners,
+) -> Result<DecodedObject, ReadError> {
+    let mut pod: Pod = decode_fast(projection, text)?;
     crate::workload::preserve_workload_ref(&mut pod, text);
     let (key, version) = key_and_version(&pod.metadata);
     let info = PodInfo::parse_interned(pod, &mut shared.templates)?;
@@ -232,21 +258,24 @@ where
 #[derive(Debug)]
 pub(super) struct ResourceWatches {
     changes: mpsc::Receiver<WatchedChange>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl ResourceWatches {
     /// Starts a reflector for each resource, which retries on failure. Objects are decoded in the reflectors'
     /// tasks, so the scheduling loop only applies them.
-    pub(super) fn start(client: &Client, metrics: &crate::Metrics, rng: &mut Rng) -> Self {
+    pub(super) fn start(client: &Client, config: &Config, rng: &mut Rng) -> Self {
         let (sender, changes) = mpsc::channel(CHANNEL_CAPACITY);
         let mut tasks = JoinSet::new();
-        for resource in WATCHED_RESOURCES {
+        for mut resource in WATCHED_RESOURCES {
+            if resource.kind == WatchedKind::Pod && !needs_whole_pods(config) {
+                resource = &LEAN_PODS;
+            }
             let reflector = Reflector::new(client.clone(), resource, sender.clone(), rng.u64(..));
-            tasks.spawn(reflector.with_version_gauge(metrics.informer_version(resource.path)).run());
+            tasks.spawn(reflector.with_version_gauge(config.metrics.informer_version(resource.path)).run());
         }
         tasks.spawn(super::server_version::follow(client.clone(), sender));
-        Self { changes, _tasks: tasks }
+        Self { changes, tasks }
     }
 
     /// Returns the next change without blocking.
@@ -254,10 +283,32 @@ impl ResourceWatches {
         self.changes.try_recv().ok()
     }
 
-    /// Waits for the next change.
+    /// Waits for the next change. Panics if a watch has, since its kind would silently stay as it was.
     pub(super) async fn next(&mut self) -> Option<WatchedChange> {
-        self.changes.recv().await
+        loop {
+            tokio::select! {
+                biased;
+                change = self.changes.recv() => return change,
+                Some(ended) = self.tasks.join_next() => resume_panic(ended),
+            }
+        }
     }
+}
+
+/// Passes the panic of a task on to the scheduler's caller.
+pub(super) fn resume_panic(ended: Result<(), JoinError>) {
+    if let Err(error) = ended
+        && let Ok(panic) = error.try_into_panic()
+    {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+/// Whether code from elsewhere may read any field of a pod.
+fn needs_whole_pods(config: &Config) -> bool {
+    let built_in = Registry::default();
+    let mut plugins = config.profiles.iter().flat_map(|profile| &profile.plugins);
+    !config.extenders.is_empty() || plugins.any(|enabled| !built_in.knows(enabled.plugin.name()))
 }
 
 #[cfg(test)]
@@ -316,6 +367,18 @@ mod tests {
         };
         let whole = PodInfo::parse(serde_json::from_value(whole).unwrap()).unwrap();
         assert_eq!((&read.requests, &read.status), (&whole.requests, &whole.status));
+    }
+
+    #[test]
+    fn default_scheduler_keeps_no_environment_or_annotations() {
+        assert!(!needs_whole_pods(&Config::default()));
+
+        let text = r#"{"metadata": {"name": "p", "annotations": {"a": "b"}}, "spec": {"containers": [
+            {"name": "c", "env": [{"name": "A"}], "resources": {"requests": {"cpu": "2"}}}]}}"#;
+        let decoded = (LEAN_PODS.decode)(text, &mut Interners::default()).unwrap();
+        let WatchedChange::Pod(pod) = decoded.observed else { panic!("a pod") };
+        assert_eq!((&pod.annotations, &pod.spec().unwrap().containers[0].env), (&None, &None));
+        assert_eq!(pod.requests.base.milli_cpu, 2000);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! requeue. Time is passed as an argument, so the queue is as testable as a map.
 
 mod active_entry;
+mod active_queue;
 mod arrivals;
 mod config;
 mod hints;

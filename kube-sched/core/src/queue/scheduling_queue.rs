@@ -1,11 +1,12 @@
 //! The implementation of [`SchedulingQueue`].
 
-use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::active_entry::ActiveQueueEntry;
+use super::active_queue::ActiveQueue;
 use super::arrivals::IncomingPodCounts;
 use super::hints::{HintMetrics, QueueingHintTimer};
 use super::rejections::{Rejection, UnschedulablePodCounts};
@@ -83,6 +84,9 @@ pub struct QueueSizes {
 }
 
 /// The scheduling queue. Bounded by the number of pending pods in the cluster.
+///
+/// Pods leave it in the order of the QueueSort plugin, unless those of one namespace have been failing for 250 ms
+/// without a pause. Other pods of at least their priority then get every second turn.
 #[doc(alias("PriorityQueue", "activeQ", "backoffQ"))]
 #[derive(Debug)]
 pub struct SchedulingQueue {
@@ -90,7 +94,7 @@ pub struct SchedulingQueue {
     profiles: Vec<Arc<Profile>>,
     pods: HashMap<Arc<str>, QueueEntry>,
     /// The active queue. May hold stale entries, whose sequence number is not the pod's current one.
-    active: BinaryHeap<ActiveQueueEntry>,
+    active: ActiveQueue,
     backoff: BTreeMap<(Instant, u64), Arc<str>>,
     error_backoff: BTreeMap<(Instant, u64), Arc<str>>,
     unschedulable: BTreeMap<(Instant, u64), Arc<str>>,
@@ -117,7 +121,7 @@ impl SchedulingQueue {
             config,
             profiles: profiles.into_iter().collect(),
             pods: HashMap::new(),
-            active: BinaryHeap::new(),
+            active: ActiveQueue::default(),
             backoff: BTreeMap::new(),
             error_backoff: BTreeMap::new(),
             unschedulable: BTreeMap::new(),
@@ -288,6 +292,7 @@ impl SchedulingQueue {
         if pod.uid != queued.pod.uid {
             queued.attempts = 0;
         }
+        self.active.record_failure(pod.namespace(), now);
         queued.pod = pod;
         queued.queued_at = now;
         queued.backoff_until = now + self.config.backoff(queued.attempts);

@@ -261,3 +261,32 @@ fn queue_counts_rejected_pods_per_plugin() {
     assert!(fixture.queue.remove("ns/a") | fixture.queue.remove("ns/b"));
     assert_eq!(counts(&mut fixture), [(0, "NodeAffinity", 0), (0, "TaintToleration", 0)]);
 }
+
+/// Returns how many failing attempts of `millis` each precede that of a newer pod in another namespace.
+fn attempts_before_bystander(millis: u64, bystander_priority: i32) -> usize {
+    let mut fixture = QueueFixture::new();
+    for number in 0..50 {
+        fixture.add(&number.to_string(), 0);
+    }
+    fixture.advance_millis(1);
+    let bystander =
+        PodInfo { key: "other/web".into(), ..(*pod("web", bystander_priority, json!({}))).clone() };
+    fixture.queue.upsert(Arc::new(bystander), fixture.now);
+
+    let mut attempts = 0;
+    while let Some(queued) = fixture.queue.pop(fixture.now)
+        && queued.pod.namespace() != "other"
+    {
+        fixture.queue.fail(queued, vec!["NodeResourcesFit"], fixture.now);
+        fixture.advance_millis(millis);
+        attempts += 1;
+    }
+    attempts
+}
+
+#[test]
+fn failing_namespace_lets_others_of_its_priority_overtake() {
+    assert_eq!(attempts_before_bystander(100, 0), 5);
+    assert_eq!(attempts_before_bystander(100, -1), 50, "priority comes first");
+    assert_eq!(attempts_before_bystander(1, 0), 50, "a short backlog keeps its order");
+}

@@ -12,6 +12,10 @@ use crate::framework::{
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, Snapshot};
+use crate::terms::MAX_TERMS;
+
+/// The plugin that is named for a pod with too many terms, even in a profile without it.
+const TERM_LIMIT_PLUGIN: &str = "InterPodAffinity";
 
 /// Runs one scheduling cycle: decides which node `pod` runs on.
 ///
@@ -70,6 +74,13 @@ pub fn find_feasible_nodes<O: Observer + ?Sized>(
     let mut decision =
         reuse.as_deref_mut().map_or_else(|| Decision::new(nodes), |reuse| reuse.new_decision(nodes));
     if decision.total_nodes == 0 {
+        return decision;
+    }
+
+    if cycle.pod.terms().is_some_and(|terms| terms.is_over_limit) {
+        let reason =
+            format!("the pod has more than {MAX_TERMS} pod affinity terms and topology spread constraints");
+        decision.record_pre_filter_failure(TERM_LIMIT_PLUGIN, Status::unresolvable(reason));
         return decision;
     }
 

@@ -73,6 +73,14 @@ impl Engine {
         reuse.schedule_dequeued(&self.snapshot, pod, profile, &mut self.rng, observer)
     }
 
+    /// Returns the decision for a cycle that panicked, and drops the results that it may have left half updated.
+    pub fn recover_from_panic(&mut self, index: usize, message: &str) -> Decision {
+        self.profiles[index].reuse = EquivalenceCache::default();
+        let status = Status::error(format!("the scheduling cycle panicked: {message}"));
+        let outcome = Outcome::Failed { stage: FailedAt::Filter, plugin: "unknown", status };
+        Decision { outcome, ..Decision::new(self.snapshot.node_count()) }
+    }
+
     /// Runs Reserve and Permit on the chosen node, and returns it for the caller to assign the pod. If a plugin
     /// refuses, nothing stays reserved, and `decision` gets the cause.
     pub fn reserve(

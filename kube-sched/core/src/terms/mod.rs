@@ -14,6 +14,7 @@ pub use self::TopologyCountKind as Role;
 pub use label_query::LabelQuery;
 pub(crate) use pod_query::NamespacedLabel;
 pub use pod_query::{NamespacedPodSelector, PodQuery};
+pub(crate) use pod_terms::MAX_TERMS;
 pub(crate) use pod_terms::spread_query;
 pub use pod_terms::{
     AffinityTerm, NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind, WeightedTerm,

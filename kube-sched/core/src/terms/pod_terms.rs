@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Pod, PodAffinityTerm, TopologySpreadConstraint, WeightedPodAffinityTerm,
+    Affinity, Pod, PodAffinityTerm, PodSpec, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 
 use super::{LabelQuery, NamespacedPodSelector, PER_NODE, PodQuery};
+
+/// The most pod affinity terms and spread constraints of one pod. The time to count their pods grows with the square
+/// of their number, and all other pods wait meanwhile.
+pub(crate) const MAX_TERMS: usize = 100;
 
 /// The kind of value that the snapshot sums in each topology domain: matching pods, or pods with an affinity term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -165,6 +169,8 @@ pub struct PodTerms {
     /// The per-domain pod counts that a snapshot maintains while the pod is assigned, each with the weight
     /// that the pod itself adds.
     pub tallies: Vec<(TallyKey, i64)>,
+    /// Whether the pod has more than 100 terms and constraints. None of them is parsed, and the pod is unschedulable.
+    pub is_over_limit: bool,
 }
 
 impl PodTerms {
@@ -172,6 +178,10 @@ impl PodTerms {
     #[must_use]
     pub fn parse(pod: &Pod) -> Option<Self> {
         let spec = pod.spec.as_ref()?;
+        if count_terms(spec) > MAX_TERMS {
+            return Some(Self { is_over_limit: true, ..Self::default() });
+        }
+
         let mut terms =
             spec.affinity.as_ref().map(|affinity| parse_affinity(pod, affinity)).unwrap_or_default();
         for constraint in spec.topology_spread_constraints.iter().flatten() {
@@ -221,6 +231,21 @@ impl PodTerms {
         }
         tallies
     }
+}
+
+fn count_terms(spec: &PodSpec) -> usize {
+    let mut count = spec.topology_spread_constraints.as_ref().map_or(0, Vec::len);
+    let Some(affinity) = &spec.affinity else { return count };
+
+    if let Some(terms) = &affinity.pod_affinity {
+        count += terms.required_during_scheduling_ignored_during_execution.as_ref().map_or(0, Vec::len);
+        count += terms.preferred_during_scheduling_ignored_during_execution.as_ref().map_or(0, Vec::len);
+    }
+    if let Some(terms) = &affinity.pod_anti_affinity {
+        count += terms.required_during_scheduling_ignored_during_execution.as_ref().map_or(0, Vec::len);
+        count += terms.preferred_during_scheduling_ignored_during_execution.as_ref().map_or(0, Vec::len);
+    }
+    count
 }
 
 fn namespace_of(pod: &Pod) -> &str {

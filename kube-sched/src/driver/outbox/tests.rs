@@ -134,3 +134,15 @@ async fn outbox_wait_until_idle_blocks_on_in_flight_write() {
     outbox.finished("ns/a", WriteOutcome::TransientError);
     settled.await;
 }
+
+#[test]
+fn outbox_paces_retries_of_many_conditions() {
+    let mut state = OutboxState::default();
+    let now = Instant::now();
+    for number in 0..=300 {
+        state.put(condition(&number.to_string(), "full"), 0, now);
+    }
+    assert_eq!(describe(&state.next(now), now), "0 full");
+    state.finished("ns/0", WriteOutcome::TransientError, now);
+    assert_eq!(state.queued["ns/0"].due.0 - now, Duration::from_secs(3));
+}

@@ -171,3 +171,19 @@ fn pod_affinity_hints_requeue_on_matching_pods_and_nodes() {
         assert_eq!(InterPodAffinity::default().hint(pod, &event), expected, "{event:?}");
     }
 }
+
+#[test]
+fn pod_with_too_many_affinity_terms_is_unschedulable() {
+    let message = |count| {
+        let term = json!({"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": "zone"});
+        let terms = json!({"requiredDuringSchedulingIgnoredDuringExecution": vec![term; count]});
+        let pod = pod("p", json!({}), json!({"podAntiAffinity": terms}));
+        let profile = crate::framework::Profile::default();
+        crate::schedule::schedule(&zones(), &pod, &profile, &mut fastrand::Rng::with_seed(1)).message()
+    };
+    assert!(message(100).starts_with("fits on node"), "{}", message(100));
+
+    let expected =
+        "0/4 nodes are available: the pod has more than 100 pod affinity terms and topology spread";
+    assert!(message(101).starts_with(expected), "{}", message(101));
+}
