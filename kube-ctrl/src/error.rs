@@ -37,6 +37,9 @@ pub enum Error {
     /// Reconciliation has to wait for time to pass or for another component: requeue with backoff.
     #[error("{0}")]
     Pending(String),
+    /// A reconcile or a task of the manager panicked, which is a bug. Holds the panic's message.
+    #[error("the controller panicked: {0}")]
+    Panicked(String),
 }
 
 impl From<kube::Error> for Error {

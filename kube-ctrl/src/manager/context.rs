@@ -9,11 +9,10 @@ use crate::runner::recent_kinds;
 use crate::runner::{
     DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
 };
-use futures::FutureExt;
 use futures::future::join_all;
 use kube::Client;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -72,19 +71,33 @@ impl ControllerContext {
         let refilling = wiring.refill();
         let timers = queue.clone();
         let background = async move { tokio::join!(refilling, timers.follow(clock)).0 };
-        self.tasks.spawn(async move { shutdown.run_until_cancelled(background).await });
+        let critical = informers.critical_tasks();
+        critical.spawn(&self.tasks, shutdown.run_until_cancelled_owned(background));
         let (recorder, writer) = Recorder::new(informers.client(), clock);
-        self.tasks.spawn(writer.run(self.shutdown.clone()));
+        critical.spawn(&self.tasks, writer.run(self.shutdown.clone()));
         let executor = Executor::new(informers.clone(), recorder, name);
-        let workers = controller.workers();
+
+        // A single worker, or the number that a custom controller asks for, may be what keeps it correct.
+        let mut workers = controller.workers();
+        if workers > 1 && !self.is_custom {
+            workers = queue.add_spare_workers(workers);
+        }
+
         let metrics = self.metrics.clone();
-        let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
+        let worker = Arc::new(DynWorker {
+            controller,
+            queue,
+            executor,
+            clock,
+            metrics: metrics.clone(),
+            panics: self.panics.clone(),
+            last_warning: Mutex::default(),
+        });
         self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
-        let panics = self.panics.clone();
         let start: StartWorkersFn = Box::new(move |tasks, shutdown| {
             metrics.set_running(name);
             for _ in 0..workers {
-                tasks.spawn(report_panic(name, worker.clone().run(shutdown.clone()), panics.clone()));
+                critical.spawn(tasks, worker.clone().run(shutdown.clone()));
             }
         });
         self.pending.push(PendingController { name, informers, start });
@@ -130,12 +143,6 @@ impl ControllerContext {
         informers.start(&tasks, &shutdown);
         join_all(waiting.into_iter().map(|controller| controller.start_when_synced(&tasks, &shutdown))).await;
     }
-}
-
-async fn report_panic(controller: &str, worker: impl Future<Output = ()>, panics: watch::Sender<String>) {
-    let Err(panic) = AssertUnwindSafe(worker).catch_unwind().await else { return };
-    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-    panics.send_replace(format!("{controller} panicked: {}", message.unwrap_or_default()));
 }
 
 impl PendingController {

@@ -96,7 +96,7 @@ impl ControllerManager {
         }
     }
 
-    /// Returns a receiver that changes when a controller's worker panics. The value is the controller's name
+    /// Returns a receiver that changes when a reconcile panics. The value is the controller's name
     /// and the panic message.
     #[doc(hidden)]
     pub fn panics(&self) -> watch::Receiver<String> {
@@ -168,8 +168,25 @@ impl ControllerManager {
         let account = account.to_owned();
         self.custom_controllers.push(Box::new(|context| {
             context.account = account;
-            context.queue_names = Vec::new();
             context.is_custom = true;
+            context.add(make)
+        }));
+        self
+    }
+
+    /// Like [`ControllerManager::with_account`], for a controller of this workspace that reads only the fields that the
+    /// built-in controllers read. Decoded `managedFields` alone take several times the memory of a small object.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_built_in<R: Reconcile>(
+        mut self,
+        account: &str,
+        make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
+    ) -> Self {
+        let account = account.to_owned();
+        self.custom_controllers.push(Box::new(|context| {
+            context.account = account;
+            context.is_custom = false;
             context.add(make)
         }));
         self
@@ -184,7 +201,8 @@ impl ControllerManager {
     /// Runs until `shutdown`, and returns when every task has ended.
     ///
     /// # Errors
-    /// [`crate::Error::Config`] if the configuration is invalid. No other error stops the manager.
+    /// [`crate::Error::Config`] if the configuration is invalid, and [`crate::Error::Panicked`] if a task that the
+    /// controllers depend on has panicked. A reconcile that fails or panics is only retried.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         // Box the future so that it is compiled once in this crate, rather than in each crate that polls it.
         Box::pin(self.run_controllers(shutdown))
@@ -192,6 +210,7 @@ impl ControllerManager {
 
     async fn run_controllers(self, shutdown: CancellationToken) -> Result<()> {
         self.config.validate()?;
+        let shutdown = shutdown.child_token();
         let tasks = TaskTracker::new();
         let mut context = ControllerContext {
             informers: Arc::new(Informers::lean(self.client, self.config.seed, self.decoders)),
@@ -218,19 +237,28 @@ impl ControllerManager {
             context.queue_names = names.queues.rsplit(' ').collect();
             (descriptor.start)(&mut context)?;
         }
+        context.queue_names = Vec::new();
         for register in self.custom_controllers {
             register(&mut context)?;
         }
         context.informers.register_metrics(&context.metrics);
         let queues = context.queues.clone();
-        tokio::select! {
-            () = context.start_controllers() => { self.ready.send_replace(true); }
-            () = shutdown.cancelled() => {}
-        }
-        shutdown.cancelled().await;
+        let critical = context.informers.critical_tasks();
+        let running = async {
+            context.start_controllers().await;
+            self.ready.send_replace(true);
+            std::future::pending().await
+        };
+        let result = tokio::select! {
+            result = running => result,
+            () = shutdown.cancelled() => Ok(()),
+            panic = critical.panicked() => Err(Error::Panicked(panic)),
+        };
+
+        shutdown.cancel();
         queues.iter().for_each(|queue| queue.close());
         tasks.close();
         tasks.wait().await;
-        Ok(())
+        result
     }
 }

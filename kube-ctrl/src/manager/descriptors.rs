@@ -167,7 +167,8 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         let collector =
             garbagecollector::GarbageCollector::new(&Arc::new(s.informers.share(s.client(), false)))
                 .with_metrics(s.metrics.clone());
-        s.tasks.spawn(collector.clone().watch_resources(s.tasks.clone(), s.shutdown.clone()));
+        let discovery = collector.clone().watch_resources(s.tasks.clone(), s.shutdown.clone());
+        s.informers.critical_tasks().spawn(&s.tasks, discovery);
         s.add(|_| collector)
     }),
 ];

@@ -1,7 +1,7 @@
 //! One informer per kind, shared by all controllers.
 
 use super::object::to_json;
-use super::{Informer, Kind, MetadataCache, Target, lean};
+use super::{CriticalTasks, Informer, Kind, MetadataCache, Target, lean};
 use crate::error::Result;
 use crate::metrics::{InformerMetrics, InformerMetricsSource, Metrics, ObjectCountGauges};
 use crate::objects::pods::Pod;
@@ -45,6 +45,7 @@ struct InformerFactoryState {
     erased: HashMap<(String, String), Vec<Arc<dyn DynInformer>>>,
     /// Informers waiting for [`Informers::start`].
     unstarted: Vec<Arc<dyn DynInformer>>,
+    critical_tasks: CriticalTasks,
     seed: u64,
     decoders: Option<Handle>,
     directory: Arc<DiscoveryCache>,
@@ -212,6 +213,10 @@ impl Informers {
         self.client.clone()
     }
 
+    pub(crate) fn critical_tasks(&self) -> CriticalTasks {
+        self.shared.lock().critical_tasks.clone()
+    }
+
     /// Returns the API discovery result. The `Arc` stays the same while the served resources do not change.
     pub(crate) async fn resources(&self) -> Result<Arc<DiscoveryResult>> {
         let directory = self.shared.lock().directory.clone();
@@ -228,7 +233,11 @@ impl Informers {
     pub fn get<K: Kind>(&self) -> Informer<K> {
         let mut state = self.shared.lock();
         let informer = state.typed_informer().unwrap_or_else(|| state.add());
-        if let Some(kinds) = state.full_kinds.as_mut().filter(|_| self.full_objects) {
+        // The trimmed pod is private, so only this crate's controllers read it, whoever has added them.
+        if self.full_objects
+            && TypeId::of::<K>() != TypeId::of::<Pod>()
+            && let Some(kinds) = &mut state.full_kinds
+        {
             kinds.insert(TypeId::of::<K>());
         }
         let erased: Arc<dyn DynInformer> = Arc::new(informer.clone());
@@ -303,7 +312,7 @@ impl Informers {
         let source = self.source(DynamicObject::url_path(resource, None)).metadata_only();
         let informer = informer.clone();
         let shutdown = shutdown.clone();
-        tasks.spawn(async move {
+        self.critical_tasks().spawn(tasks, async move {
             shutdown.run_until_cancelled(informer.follow_text(source, read)).await;
         });
     }
@@ -322,10 +331,7 @@ impl Informers {
             let source = self.source(informer.path());
             let full_objects = self.shared.lock().caches_full_objects(informer.kind_id());
             let following = informer.follow(source, full_objects);
-            let shutdown = shutdown.clone();
-            tracker.spawn(async move {
-                shutdown.run_until_cancelled(following).await;
-            });
+            self.critical_tasks().spawn(tracker, shutdown.clone().run_until_cancelled_owned(following));
         }
     }
 
@@ -396,8 +402,8 @@ impl Informers {
     pub(crate) fn cached_json(&self, target: &Target) -> Option<Value> {
         let is_enough = |cache: &&Arc<dyn DynInformer>| {
             let kind = cache.kind_id();
-            kind != TypeId::of::<Pod>()
-                && (!self.full_objects || self.shared.lock().caches_full_objects(kind))
+            let needs_full = self.full_objects || lean::drops_data(kind);
+            kind != TypeId::of::<Pod>() && (!needs_full || self.shared.lock().caches_full_objects(kind))
         };
         self.erased(target).iter().find(is_enough)?.cached_json(target)
     }
@@ -442,5 +448,12 @@ mod tests {
             informers.get::<Pod>();
         }
         assert_eq!(informers.required().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn custom_controller_does_not_make_trimmed_pods_full() {
+        let informers = Informers::lean(Informers::unresponsive().client(), 1, None);
+        informers.share(informers.client(), true).get::<Pod>();
+        assert!(!informers.shared.lock().caches_full_objects(TypeId::of::<Pod>()));
     }
 }

@@ -1,14 +1,15 @@
 //! Decodes objects without the fields that no built-in controller reads.
 //!
 //! Pods make up most of the controller manager's cache, and most of a pod is needed only by its kubelet.
+//! ConfigMaps and Secrets are the largest objects, and of nearly all only the garbage collector reads anything.
 
 use super::{Kind, unknown_fields};
 use crate::objects::pods::Pod;
-use k8s_openapi::api::core::v1::Toleration;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, Toleration};
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
 use kube::{Api, Client};
 use kube_ctrl_informer::JsonProjection::{self, Mentioning, Nothing, Within};
-use kube_ctrl_informer::{ReadError, decode, decode_metadata};
+use kube_ctrl_informer::{ObjectIdentity, ReadError, decode, decode_metadata};
 use memchr::memmem;
 use std::any::{Any, TypeId};
 use std::borrow::Cow;
@@ -32,6 +33,12 @@ const METADATA: JsonProjection = without!("managedFields";);
 const ANY: JsonProjection = without!(; "metadata": METADATA);
 const OWNERSHIP: JsonProjection = without!("apiVersion" "kind";
     "metadata": without!("annotations" "creationTimestamp" "generateName" "labels" "managedFields";));
+const WITHOUT_DATA: JsonProjection =
+    without!("binaryData" "data"; "metadata": without!("annotations" "labels" "managedFields";));
+/// The namespaces of the ConfigMaps and Secrets for bootstrap tokens and for the tracking of legacy tokens.
+const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", "kube-public"];
+/// The pod annotations that controllers read are Kubernetes' own, and hold a number or a UID.
+const MAX_POD_ANNOTATION_LEN: usize = 256;
 const POD: JsonProjection = without!(; "metadata": METADATA, "spec": SPEC, "status": STATUS);
 const STEADY_POD: JsonProjection = without!(; "metadata": METADATA, "spec": SPEC, "status": without!("containerStatuses";
     "conditions": Mentioning(&["\"Ready\"", "DisruptionTarget", "PodResizePending"]), "initContainerStatuses": CONTAINER_STATUS));
@@ -63,11 +70,13 @@ pub(super) fn read_full<K: Kind>(text: &str) -> Result<K, ReadError> {
     Ok(object)
 }
 
-/// Decodes an object without `managedFields`, and a pod without the fields that only the kubelet needs.
+/// Decodes an object without `managedFields`, a pod without the fields that only the kubelet needs, and a
+/// ConfigMap or Secret without data that no controller reads.
 pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
     let projection = match TypeId::of::<K>() == TypeId::of::<Pod>() {
         true if is_steady(text) => STEADY_POD,
         true => POD,
+        false if drops_data(TypeId::of::<K>()) && !is_data_read(text) => WITHOUT_DATA,
         false => ANY,
     };
     let mut object: K = projection.decode(text)?;
@@ -76,12 +85,37 @@ pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
     shrink(&mut meta.owner_references);
     shrink(&mut meta.finalizers);
     let any: &mut dyn Any = &mut object;
-    if let Some(spec) = any.downcast_mut::<Pod>().and_then(|pod| pod.spec.as_mut())
+    if let Some(pod) = any.downcast_mut::<Pod>() {
+        trim_pod(pod);
+    }
+    Ok(object)
+}
+
+/// Whether [`read`] returns most objects of a kind without their data, so that they must not be written back.
+pub(super) fn drops_data(kind: TypeId) -> bool {
+    kind == TypeId::of::<ConfigMap>() || kind == TypeId::of::<Secret>()
+}
+
+/// Whether a controller may read or update this ConfigMap or Secret. Neither a name nor a Secret's type can change.
+fn is_data_read(text: &str) -> bool {
+    let identity = ObjectIdentity::of(text);
+    SYSTEM_NAMESPACES.contains(&&*identity.namespace)
+        || identity.name == "kube-root-ca.crt"
+        || memmem::find(text.as_bytes(), b"\"kubernetes.io/service-account-token\"").is_some()
+}
+
+fn trim_pod(pod: &mut Pod) {
+    if let Some(annotations) = &mut pod.metadata.annotations {
+        annotations
+            .retain(|key, value| key.contains("kubernetes.io/") && value.len() <= MAX_POD_ANNOTATION_LEN);
+    }
+    pod.metadata.annotations.take_if(|annotations| annotations.is_empty());
+
+    if let Some(spec) = &mut pod.spec
         && spec.tolerations.as_deref() == Some(&DEFAULT_TOLERATIONS[..])
     {
         spec.tolerations = Some(Cow::Borrowed(&DEFAULT_TOLERATIONS[..]));
     }
-    Ok(object)
 }
 
 /// Decodes the metadata of an object of any kind.
@@ -136,6 +170,36 @@ mod tests {
             pod.spec,
             serde_json::from_value(json!({"containers": [kept], "volumes": [volumes[1]]})).unwrap()
         );
+    }
+
+    #[test]
+    fn stripped_pod_keeps_only_short_annotations_of_kubernetes() {
+        let cost = "controller.kubernetes.io/pod-deletion-cost";
+        let annotations = json!({cost: "7", "note": "x", "kubernetes.io/description": "x".repeat(300)});
+        let pod: Pod = read(&json!({"metadata": {"annotations": annotations}}).to_string()).unwrap();
+        assert_eq!(json!(pod.metadata.annotations), json!({cost: "7"}));
+    }
+
+    #[test]
+    fn data_is_cached_only_where_a_controller_reads_it() {
+        let text = |namespace: &str, name: &str, kind: &str| {
+            let metadata =
+                json!({"namespace": namespace, "name": name, "annotations": {"a": "b"}, "finalizers": ["f"]});
+            json!({"metadata": metadata, "type": kind, "data": {"key": "Yg=="}}).to_string()
+        };
+        for (text, is_kept) in [
+            (text("shop", "settings", "Opaque"), false),
+            (text("shop", "kube-root-ca.crt", ""), true),
+            (text("kube-public", "cluster-info", ""), true),
+            (text("kube-system", "bootstrap-token-abcdef", "bootstrap.kubernetes.io/token"), true),
+            (text("shop", "token", "kubernetes.io/service-account-token"), true),
+        ] {
+            let map: ConfigMap = read(&text).unwrap();
+            let secret: Secret = read(&text).unwrap();
+            let kept = [map.data.is_some(), secret.data.is_some(), secret.metadata.annotations.is_some()];
+            assert_eq!(kept, [is_kept; 3], "{text}");
+            assert_eq!(map.metadata.finalizers.unwrap(), ["f"]);
+        }
     }
 
     #[test]

@@ -8,16 +8,19 @@
 //! | module | purpose |
 //! |---|---|
 //! | `reconcile` | the trait a controller implements, and its watches |
-//! | `action`, `pod_status` | the API actions that a plan can contain |
+//! | `action`, `pod_status`, `burst` | the API actions that a plan can contain, and how many |
 //! | `object`, `recent_kinds` | the kinds that can be cached and written |
 //! | `discovery`, `discovery_cache` | the resources that the API server serves |
 //! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
 //! | `lean`, `live_read` | the fields that the shared caches drop, and reads that bypass the caches |
-//! | `queue`, `occupancy`, `refill`, `worker` | the work queue, its limits, backoff and the reconcile loop |
+//! | `queue`, `ready_keys`, `retries`, `occupancy`, `refill` | the work queue, its fairness between namespaces, its backoff and its limits |
+//! | `worker`, `critical_tasks` | the reconcile loop, which survives a panic, and the tasks that do not |
 //! | `executor`, `recorder` | execution of actions and recording of events |
 //! | `unknown_fields` | pod template fields that the compiled types lack, carried in an annotation and restored on write |
 
 mod action;
+mod burst;
+mod critical_tasks;
 pub(crate) mod discovery;
 mod discovery_cache;
 mod erased;
@@ -31,10 +34,12 @@ mod object;
 mod occupancy;
 mod pod_status;
 mod queue;
+mod ready_keys;
 pub(crate) mod recent_kinds;
 mod reconcile;
 mod recorder;
 mod refill;
+mod retries;
 mod summary;
 mod unknown_fields;
 mod worker;
@@ -57,6 +62,8 @@ pub use refill::Keys;
 pub use summary::{ActionCounts, ReconcileSummary};
 pub use worker::Worker;
 
+pub(crate) use burst::burst_size;
+pub(crate) use critical_tasks::CriticalTasks;
 pub(crate) use erased::{DynController, DynControllerAdapter};
 pub(crate) use live_read::is_live;
 pub(crate) use object::scoped;

@@ -2,23 +2,24 @@
 
 use super::Key;
 use super::occupancy::QueueOccupancy;
+use super::ready_keys::ReadyKeys;
+use super::retries::Retries;
 use crate::Clock;
 use crate::metrics::{InFlightDurations, Metrics, WorkQueueMetrics};
 use kube::api::ApiResource;
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The backoff before the first retry. It doubles with each further retry.
-const BASE_DELAY: Duration = Duration::from_millis(5);
-/// The upper bound of the retry backoff.
-const MAX_DELAY: Duration = Duration::from_secs(1000);
+/// The workers beyond [`Reconcile::workers`](super::Reconcile::workers) that take only the keys of namespaces without
+/// a running key. A namespace whose requests hang, as behind a broken webhook, thus never holds all workers.
+const SPARE_WORKERS: usize = 3;
 
 /// A deduplicating work queue. A key is handed to one worker at a time; a key added while it is being processed is
-/// requeued when the worker is done.
+/// requeued when the worker is done. Namespaces take turns, and the keys of one namespace keep their order.
 ///
 /// The queued keys are bounded in number and in bytes. A key that finds the queue full is dropped and
 /// [`Queue::overflowed`] becomes true. The runner then requeues the keys of everything that the controller watches, as
@@ -40,7 +41,7 @@ impl std::panic::UnwindSafe for Queue {}
 
 #[derive(Debug, Default)]
 struct WorkQueueState {
-    ready: VecDeque<Key>,
+    ready: ReadyKeys,
     /// The time at which each queued key was added.
     waiting: HashMap<Key, Instant>,
     occupancy: QueueOccupancy,
@@ -53,16 +54,9 @@ struct WorkQueueState {
     delayed_occupancy: QueueOccupancy,
     /// The time at which each delayed key becomes ready.
     ready_at: HashMap<Key, Instant>,
-    retries: HashMap<Key, RetryCounts>,
+    retries: Retries,
     overflowed: bool,
     closed: bool,
-}
-
-#[derive(Debug, Default)]
-struct RetryCounts {
-    total: u32,
-    /// The retries after a failure, as opposed to a wait or an outage.
-    failures: u32,
 }
 
 impl Queue {
@@ -90,12 +84,18 @@ impl Queue {
         metrics.register_queue(name, InFlightDurations(Box::new(read)));
     }
 
+    /// Keeps workers spare for idle namespaces, and returns the number of workers to run with them.
+    pub(crate) fn add_spare_workers(&self, workers: usize) -> usize {
+        self.state.lock().ready.regular_workers = Some(workers);
+        workers + SPARE_WORKERS
+    }
+
     /// Adds a key for immediate processing.
     pub fn add(&self, key: Key) {
         let mut state = self.state.lock();
         self.push(&mut state, key);
         // A key that is being processed is not ready, so there is no need to wake a worker for it.
-        if !state.ready.is_empty() {
+        if state.ready.can_pop() {
             self.wake.notify_one();
         }
     }
@@ -114,13 +114,15 @@ impl Queue {
 
     /// Adds a key after its backoff: 5 ms, doubled with each call since the last [`Queue::forget`], up to 1000 s.
     pub fn add_rate_limited(&self, key: Key) {
+        let delay = self.state.lock().retries.next_delay(&key);
+        self.add_after(key, delay);
+    }
+
+    /// Adds a failed key after its backoff of at most `max_backoff`, or later if many keys of its namespace fail.
+    pub(super) fn add_failed(&self, key: Key, max_backoff: Duration) {
         let delay = {
-            let mut state = self.state.lock();
-            let retries = state.retries.entry(key.clone()).or_default();
-            let delay =
-                BASE_DELAY.saturating_mul(1u32.checked_shl(retries.total).unwrap_or(u32::MAX)).min(MAX_DELAY);
-            retries.total = retries.total.saturating_add(1);
-            delay
+            let retries = &mut self.state.lock().retries;
+            retries.next_delay(&key).min(max_backoff).max(retries.pace(&key))
         };
         self.add_after(key, delay);
     }
@@ -143,15 +145,17 @@ impl Queue {
 
     /// Counts a failure, and returns the number counted since the last [`Queue::forget`].
     pub(super) fn count_failure(&self, key: &Key) -> u32 {
-        let mut state = self.state.lock();
-        let retries = state.retries.entry(key.clone()).or_default();
-        retries.failures = retries.failures.saturating_add(1);
-        retries.failures
+        self.state.lock().retries.count_failure(key)
+    }
+
+    /// Whether so many keys of a namespace fail that their retries are paced.
+    pub(super) fn has_many_failing_keys(&self, namespace: &str) -> bool {
+        self.state.lock().retries.has_many_failing_keys(namespace)
     }
 
     /// Resets the backoff of a key.
     pub fn forget(&self, key: &Key) {
-        self.state.lock().retries.remove(key);
+        self.state.lock().retries.forget(key);
     }
 
     /// Waits for the next key, or returns `None` once the queue is closed. Cancel safe.
@@ -172,7 +176,7 @@ impl Queue {
                 if let Some((key, waited)) = state.pop() {
                     self.metrics.depth.dec();
                     self.metrics.queue_duration.observe(waited.as_secs_f64());
-                    if !state.ready.is_empty() {
+                    if state.ready.can_pop() {
                         self.wake.notify_one();
                     }
                     return Some(key);
@@ -198,6 +202,7 @@ impl Queue {
     pub(crate) fn done_with_cooldown(&self, key: &Key, cooldown: Duration) {
         let mut state = self.state.lock();
         if let Some(since) = state.processing.get_mut(key).and_then(Option::take) {
+            state.ready.finish(key);
             self.metrics.work_duration.observe(since.elapsed().as_secs_f64());
         }
         if cooldown.is_zero() {
@@ -270,14 +275,14 @@ impl WorkQueueState {
         }
         self.waiting.insert(key.clone(), Instant::now());
         if !self.processing.contains_key(&key) {
-            self.ready.push_back(key);
+            self.ready.push(key);
         }
         true
     }
 
     /// Removes the next ready key and returns it with its time in the queue.
     fn pop(&mut self) -> Option<(Key, Duration)> {
-        let key = self.ready.pop_front()?;
+        let key = self.ready.pop()?;
         self.occupancy.release(&key);
         let waited = self.waiting.remove(&key).map(|since| since.elapsed()).unwrap_or_default();
         self.processing.insert(key.clone(), Some(Instant::now()));
@@ -288,7 +293,7 @@ impl WorkQueueState {
     fn release(&mut self, key: &Key) {
         self.processing.remove(key);
         if self.waiting.contains_key(key) {
-            self.ready.push_back(key.clone());
+            self.ready.push(key.clone());
         }
     }
 
@@ -306,7 +311,7 @@ impl WorkQueueState {
             None if self.delayed_occupancy.try_reserve(&key, capacity) => {}
             None => {
                 self.overflowed = true;
-                self.retries.remove(&key);
+                self.retries.forget(&key);
                 return false;
             }
         }

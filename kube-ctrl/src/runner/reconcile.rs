@@ -16,8 +16,8 @@ use std::time::Duration;
 ///
 /// The runner calls `observe`, `plan` and `report` in this order, never concurrently for one key. `observe`
 /// reads the informer caches, and the API server only for data that is not cached; `plan` and `report` are
-/// pure. A failed action or observation requeues the key with backoff; a change to a watched object enqueues
-/// it immediately.
+/// pure. A failed action or observation, or a panic, requeues the key with backoff; a change to a watched object
+/// enqueues it immediately.
 ///
 /// # Example
 /// A controller that deletes a ConfigMap at the time in its annotation. Testing `plan` needs no cluster.
@@ -80,7 +80,7 @@ pub trait Reconcile: Send + Sync + 'static {
     /// Upstream's name of the controller, for example `deployment-controller`. Events carry it as their source.
     fn name(&self) -> &'static str;
 
-    /// Returns the number of keys that are reconciled concurrently.
+    /// Returns the number of keys that are reconciled concurrently. Namespaces take turns.
     fn workers(&self) -> usize {
         5
     }

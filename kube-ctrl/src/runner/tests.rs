@@ -1,11 +1,16 @@
+use super::retries::Retries;
 use super::{Executor, Informers, Key, Plan, Queue, Reconcile, Recorder, Wiring, Worker};
-use crate::Clock;
 use crate::error::Result;
+use crate::{Clock, Config, ControllerManager};
+use futures::FutureExt;
+use kube::core::Status;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 fn key(name: &str) -> Key {
     Key::new("ns", name)
@@ -139,4 +144,120 @@ async fn queue_counts_failures_apart_from_other_retries() {
 
     queue.forget(&key("a"));
     assert_eq!(queue.count_failure(&key("a")), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_lets_namespaces_take_turns() {
+    let queue = Queue::new(10);
+    for (namespace, name) in [("busy", "1"), ("busy", "2"), ("busy", "3"), ("calm", "1"), ("calm", "2")] {
+        queue.add(Key::new(namespace, name));
+    }
+
+    let mut order = Vec::new();
+    while let Some(Some(key)) = queue.next().now_or_never() {
+        order.push(key.to_string());
+    }
+    assert_eq!(order, ["busy/1", "calm/1", "busy/2", "calm/2", "busy/3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_keeps_spare_workers_from_namespace_that_hangs() {
+    let queue = Queue::new(10);
+    let next = || queue.next().now_or_never().flatten();
+    assert_eq!(queue.add_spare_workers(2), 5);
+    for name in ["a", "b", "c"] {
+        queue.add(key(name));
+    }
+    assert_eq!([next(), next(), next()], [Some(key("a")), Some(key("b")), None]);
+
+    let bystander = Key::new("other", "web");
+    queue.add(bystander.clone());
+    assert_eq!(next().as_ref(), Some(&bystander));
+    queue.done(&bystander);
+    assert_eq!(next(), None);
+
+    queue.done(&key("a"));
+    assert_eq!(next(), Some(key("c")));
+}
+
+#[test]
+fn retries_are_paced_only_in_namespace_with_many_failing_keys() {
+    let mut retries = Retries::default();
+    let keys = Vec::from_fn(1000, |number| key(&number.to_string()));
+    let delays = Vec::from_iter(keys.iter().map(|key| retries.pace(key).as_millis()));
+    assert_eq!([delays[99], delays[100], delays[999]], [0, 1010, 10_000]);
+    assert_eq!(retries.pace(&keys[0]), Duration::from_secs(10));
+    assert_eq!(retries.pace(&Key::new("other", "web")), Duration::ZERO);
+
+    for key in &keys {
+        retries.forget(key);
+    }
+    assert_eq!(retries.pace(&keys[0]), Duration::ZERO);
+}
+
+/// Records the keys that it observes. It panics on `panics`, and finds the store full on `refused`.
+#[derive(Default)]
+struct FaultyController(Mutex<Vec<(String, Instant)>>);
+
+impl Reconcile for FaultyController {
+    type View = ();
+
+    fn name(&self) -> &'static str {
+        "faulty"
+    }
+
+    fn wire(&self, _: &Wiring) {}
+
+    async fn observe(&self, key: &Key) -> Result<Option<()>> {
+        self.0.lock().push((key.name.clone(), Instant::now()));
+        match key.name.as_str() {
+            "panics" => panic!("boom"),
+            "refused" => Err(kube::Error::Api(Status::failure("no space", "").with_code(503).boxed()).into()),
+            _ => Ok(None),
+        }
+    }
+
+    fn plan(&self, (): &(), _: jiff::Timestamp) -> Plan {
+        Plan::nothing()
+    }
+}
+
+/// Runs one worker of a [`FaultyController`] on some keys, and returns what it has observed.
+async fn run_faulty(names: &[&str], duration: Duration) -> Vec<(String, Instant)> {
+    let queue = Arc::new(Queue::new(10));
+    for name in names {
+        queue.add(key(name));
+    }
+
+    let informers = Informers::unresponsive();
+    let (recorder, _writer) = Recorder::new(informers.client(), Clock::system());
+    let executor = Executor::new(informers, recorder, "faulty");
+    let controller = Arc::new(FaultyController::default());
+    let worker = Arc::new(Worker::new(controller.clone(), queue, executor, Clock::system()));
+    tokio::time::timeout(duration, worker.run(CancellationToken::new())).await.unwrap_err();
+    std::mem::take(&mut controller.0.lock())
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_survives_panic_and_retries_the_key() {
+    let seen = run_faulty(&["panics", "fine"], Duration::from_millis(10)).await;
+    assert_eq!(Vec::from_iter(seen.into_iter().map(|(name, _)| name)), ["panics", "fine", "panics"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backoff_stays_short_while_store_is_full() {
+    let seen = run_faulty(&["refused"], Duration::from_mins(10)).await;
+    let pauses = seen.array_windows().map(|[(_, earlier), (_, later)]| *later - *earlier);
+    assert_eq!(pauses.max(), Some(Duration::from_secs(15)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn manager_fails_when_critical_task_panics() {
+    let config = Config { controllers: Vec::new(), ..Config::default() };
+    let manager = ControllerManager::new(Informers::unresponsive().client(), config).with(|informers| {
+        informers.critical_tasks().spawn(&TaskTracker::new(), async { panic!("boom") });
+        IdleController
+    });
+    let result = tokio::time::timeout(Duration::from_secs(60), manager.run(CancellationToken::new())).await;
+    assert_eq!(result.unwrap().unwrap_err().to_string(), "the controller panicked: boom");
 }

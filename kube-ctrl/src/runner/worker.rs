@@ -6,13 +6,17 @@ use crate::Clock;
 use crate::error::{Error, Result};
 use crate::metrics::Metrics;
 use crate::metrics::{GaugeSource, MetricSample};
-use kube_ctrl_informer::outage;
+use futures::FutureExt;
+use kube_ctrl_informer::{outage, panics};
+use parking_lot::Mutex;
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -30,10 +34,16 @@ const RECONCILE_TIMEOUT: Duration = Duration::from_secs(120);
 const PERSISTENT_FAILURES: u32 = 12;
 /// The shortest delay that a failed plan can ask for, so that it cannot turn the backoff into a busy loop.
 const MIN_REQUEUE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// The longest backoff while the API server is unavailable or its store is full. That is no fault of the key, which
+/// should not have to wait for minutes once it is over.
+const MAX_OUTAGE_BACKOFF: Duration = Duration::from_secs(15);
+/// The least time between two warnings about namespaces in which many keys fail.
+const MASS_FAILURE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A controller with its work queue and executor.
 ///
-/// Several tasks may run the same worker: only one task processes a given key at a time.
+/// Several tasks may run the same worker: only one task processes a given key at a time. A reconcile that
+/// panics counts as failed, and is retried with backoff.
 pub struct Worker<R> {
     inner: Arc<DynWorker>,
     controller: PhantomData<R>,
@@ -49,7 +59,15 @@ impl<R: Reconcile> Worker<R> {
     /// Creates a worker for a controller whose watches feed `queue`.
     pub fn new(controller: Arc<R>, queue: Arc<Queue>, executor: Executor, clock: Clock) -> Self {
         let controller = Arc::new(DynControllerAdapter(controller));
-        let driver = DynWorker { controller, queue, executor, clock, metrics: Metrics::default() };
+        let driver = DynWorker {
+            controller,
+            queue,
+            executor,
+            clock,
+            metrics: Metrics::default(),
+            panics: watch::Sender::default(),
+            last_warning: Mutex::default(),
+        };
         Self { inner: Arc::new(driver), controller: PhantomData }
     }
 
@@ -66,6 +84,10 @@ pub(crate) struct DynWorker {
     pub(crate) executor: Executor,
     pub(crate) clock: Clock,
     pub(crate) metrics: Metrics,
+    /// Receives the controller's name and the message when a reconcile panics.
+    pub(crate) panics: watch::Sender<String>,
+    /// The time of the last warning that a key keeps failing.
+    pub(crate) last_warning: Mutex<Option<Instant>>,
 }
 
 impl GaugeSource for DynWorker {
@@ -83,10 +105,14 @@ impl DynWorker {
             let executor = self.executor.for_reconcile();
             let result = tokio::select! {
                 () = shutdown.cancelled() => return,
-                result = tokio::time::timeout(RECONCILE_TIMEOUT, self.reconcile(&key, &executor, &mut cost)) => result,
+                result = tokio::time::timeout(
+                    RECONCILE_TIMEOUT,
+                    AssertUnwindSafe(self.reconcile(&key, &executor, &mut cost)).catch_unwind(),
+                ) => result,
             };
             match result {
-                Ok(outcome) => self.handle_result(&key, &executor, outcome),
+                Ok(Ok(outcome)) => self.handle_result(&key, &executor, outcome),
+                Ok(Err(panic)) => self.handle_panic(&key, &executor, panics::message(&*panic)),
                 Err(_) => self.retry_and_report(&key, &executor, &"the reconcile timed out"),
             }
             self.queue.done_with_cooldown(&key, cost.cooldown().saturating_sub(started.elapsed()));
@@ -152,27 +178,48 @@ impl DynWorker {
                 }
             }
             Err(Error::Terminating(_)) => self.queue.forget(key),
-            // Waiting is no failure, and the watches report an outage of the API server once for all keys.
-            Err(error) if matches!(error, Error::Pending(_)) || outage::is_unavailable(&error) => {
-                self.retry(key, &error)
+            Err(error @ Error::Pending(_)) => {
+                self.log_retry(key, &error);
+                self.queue.add_rate_limited(key.clone());
+            }
+            // The watches report an outage of the API server once for all keys.
+            Err(error) if outage::is_unavailable(&error) => {
+                self.log_retry(key, &error);
+                self.queue.add_failed(key.clone(), MAX_OUTAGE_BACKOFF);
             }
             Err(error) => self.retry_and_report(key, executor, &error),
         }
     }
 
-    fn retry(&self, key: &Key, error: &dyn fmt::Display) {
+    fn handle_panic(&self, key: &Key, executor: &Executor, message: &str) {
+        self.panics.send_replace(format!("{} panicked: {message}", self.controller.name()));
+        self.retry_and_report(key, executor, &Error::Panicked(message.to_owned()));
+    }
+
+    fn log_retry(&self, key: &Key, error: &dyn fmt::Display) {
         tracing::debug!(controller = self.controller.name(), %key, %error, "reconcile failed, requeueing");
-        self.queue.add_rate_limited(key.clone());
+    }
+
+    /// Whether to log that a key keeps failing. Thousands of keys that fail together would flood the log.
+    fn may_warn(&self, key: &Key) -> bool {
+        let mut last_warning = self.last_warning.lock();
+        let has_just_warned = last_warning.is_some_and(|at| at.elapsed() < MASS_FAILURE_WARNING_INTERVAL);
+        if has_just_warned && self.queue.has_many_failing_keys(&key.namespace) {
+            return false;
+        }
+        *last_warning = Some(Instant::now());
+        true
     }
 
     fn retry_and_report(&self, key: &Key, executor: &Executor, error: &dyn fmt::Display) {
         let failures = self.queue.count_failure(key);
-        self.retry(key, error);
+        self.log_retry(key, error);
+        self.queue.add_failed(key.clone(), Duration::MAX);
 
         if failures < PERSISTENT_FAILURES {
             return;
         }
-        if failures == PERSISTENT_FAILURES || failures.is_power_of_two() {
+        if (failures == PERSISTENT_FAILURES || failures.is_power_of_two()) && self.may_warn(key) {
             tracing::warn!(controller = self.controller.name(), %key, failures, %error, "reconcile keeps failing");
         }
         if let Some(resource) = self.queue.primary.get() {

@@ -8,9 +8,12 @@ pub(crate) fn scaled_value(value: &IntOrString, total: i32, round_up: bool) -> i
         IntOrString::Int(number) => *number,
         IntOrString::String(text) => {
             let percent: i64 = text.strip_suffix('%').and_then(|digits| digits.parse().ok()).unwrap_or(0);
-            let hundredths = percent * i64::from(total);
-            let rounded =
-                if round_up { (hundredths + 99).div_euclid(100) } else { hundredths.div_euclid(100) };
+            let hundredths = percent.saturating_mul(i64::from(total));
+            let rounded = if round_up {
+                hundredths.saturating_add(99).div_euclid(100)
+            } else {
+                hundredths.div_euclid(100)
+            };
             i32::try_from(rounded).unwrap_or(i32::MAX)
         }
     }

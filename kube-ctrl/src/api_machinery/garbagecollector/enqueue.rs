@@ -14,7 +14,12 @@ pub(super) fn key_to_process(old: Option<&ObjectMeta>, new: &ObjectMeta) -> Opti
         Some(_) => has_finalizer(new, FOREGROUND_FINALIZER) || has_finalizer(new, ORPHAN_FINALIZER),
         None => !owners(new).is_empty() && old.is_none_or(|old| owners(old) != owners(new)),
     };
-    needs_processing.then(|| Key::cluster(new.uid.clone().unwrap_or_default()))
+    needs_processing.then(|| Key::new(namespace(new), new.uid.clone().unwrap_or_default()))
+}
+
+/// Returns the namespace of an object's key, by which the work queue shares the workers.
+fn namespace(object: &ObjectMeta) -> &str {
+    object.namespace.as_deref().unwrap_or_default()
 }
 
 /// Enqueues the objects affected by a change: the object itself, the owners whose deletion it blocked, and
@@ -36,11 +41,12 @@ pub(super) fn enqueue_change(
     }
     let Some(old) = old.filter(|old| !is_same_object || new.map(owners) != Some(owners(old))) else { return };
     let blocked = owners(old).iter().filter(|owner| owner.block_owner_deletion == Some(true));
-    blocked
-        .filter(|owner| !graph.is_owner_known_alive(owner, old))
-        .for_each(|owner| queue.add(Key::cluster(&owner.uid)));
+    for owner in blocked.filter(|owner| !graph.is_owner_known_alive(owner, old)) {
+        let namespace = if graph.is_known_cluster_scoped(owner) { "" } else { namespace(old) };
+        queue.add(Key::new(namespace, &owner.uid));
+    }
     if let Some(uid) = old.uid.as_deref().filter(|uid| !is_same_object && graph.may_have_dependents(uid)) {
-        queue.add(Key::cluster(format!("{DEPENDENTS_OF}{uid}")));
+        queue.add(Key::new(namespace(old), format!("{DEPENDENTS_OF}{uid}")));
     }
 }
 
@@ -58,4 +64,11 @@ fn garbage_collector_enqueues_only_relevant_changes() {
     };
     assert_eq!([false, true].map(|blocks| queued(object("a", blocks), None)), [0, 1]);
     assert_eq!(["a", "namesake"].map(|uid| queued(object("a", true), Some(object(uid, true)))), [0, 2]);
+}
+
+#[cfg(test)]
+#[test]
+fn garbage_collector_keys_have_the_namespace_of_their_object() {
+    let object = serde_json::json!({"namespace": "shop", "uid": "a", "ownerReferences": [{"uid": "owner"}]});
+    assert_eq!(key_to_process(None, &serde_json::from_value(object).unwrap()), Some(Key::new("shop", "a")));
 }

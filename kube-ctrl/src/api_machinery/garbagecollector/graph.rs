@@ -94,6 +94,13 @@ impl DependencyGraph {
         })
     }
 
+    /// Whether an owner's kind is cluster-scoped. Returns `false` rather than wait for a lock.
+    pub(super) fn is_known_cluster_scoped(&self, owner: &OwnerReference) -> bool {
+        let Some(all) = self.monitors.try_read() else { return false };
+        let monitor = all.iter().find(|monitor| monitor.resource.resource.kind == owner.kind);
+        monitor.is_some_and(|monitor| !monitor.resource.namespaced)
+    }
+
     /// Returns the keys of all objects that may need garbage collection or finalization.
     pub(super) fn candidate_keys(&self) -> Keys {
         let caches: Vec<_> = self.monitors.read().iter().map(|monitor| monitor.objects.clone()).collect();

@@ -1,7 +1,8 @@
 //! Deletes objects whose owners are gone, and carries out foreground and orphan cascading deletion.
 //!
 //! The ownership graph is not a separate structure: it is two indexes on each resource's cache, by UID and by owner.
-//! Keys are UIDs. An owner that is in no cache is looked up on the API server before its dependents are touched.
+//! A key is a namespace and a UID. An owner that is in no cache is looked up on the API server before its dependents
+//! are touched.
 
 mod enqueue;
 mod graph;

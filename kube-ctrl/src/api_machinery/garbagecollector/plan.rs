@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::PropagationPolicy;
 use serde_json::{Value, json};
+use std::collections::HashSet;
 
 pub(super) fn plan(view: &GarbageCollectorReconcileInput) -> Plan {
     // Run the actions independently, so that one failing object does not block the others.
@@ -70,14 +71,13 @@ fn attempt_to_delete(
     dependents: &[GraphNode],
     owners: &[(OwnerReference, OwnerState)],
 ) -> Action {
-    let has_state = |owner: &OwnerReference, expected| {
-        owners.iter().any(|(o, state)| o.uid == owner.uid && *state == expected)
-    };
     let any = |expected| owners.iter().any(|(_, state)| *state == expected);
     if any(OwnerState::Solid) {
         // At least one owner still exists, so keep the object and remove only its references to owners that
         // are absent or being deleted.
-        return retain_owner_references(object, |owner| has_state(owner, OwnerState::Solid));
+        let solid = owners.iter().filter(|(_, state)| *state == OwnerState::Solid);
+        let solid: HashSet<&String> = solid.map(|(owner, _)| &owner.uid).collect();
+        return retain_owner_references(object, |owner| solid.contains(&owner.uid));
     }
     if any(OwnerState::WaitingForDependents) && !dependents.is_empty() {
         let delete = delete(object, PropagationPolicy::Foreground);

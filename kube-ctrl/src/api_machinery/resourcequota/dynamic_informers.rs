@@ -21,6 +21,15 @@ const WITHOUT_MANAGED_FIELDS: JsonProjection = JsonProjection::Within(&[(
     "metadata",
     JsonProjection::Within(&[("managedFields", JsonProjection::Nothing)]),
 )]);
+/// Drops the large metadata of objects that are only counted.
+const COUNTED: JsonProjection = JsonProjection::Within(&[(
+    "metadata",
+    JsonProjection::Within(&[
+        ("annotations", JsonProjection::Nothing),
+        ("labels", JsonProjection::Nothing),
+        ("managedFields", JsonProjection::Nothing),
+    ]),
+)]);
 
 /// How long a quota waits for the first list of a resource before its other resources are counted. The list fails
 /// for as long as a conversion webhook is down.
@@ -109,14 +118,12 @@ impl DynamicInformers {
                 keys.into_iter().for_each(|key| queue.add(key));
             });
         }
+        let read: fn(&str) -> _ =
+            if needs_spec { |text| WITHOUT_MANAGED_FIELDS.decode(text) } else { |text| COUNTED.decode(text) };
         let following = informer.clone();
         let shutdown = self.shutdown.clone();
-        self.tasks.spawn(async move {
-            shutdown
-                .run_until_cancelled(
-                    following.follow_text(source, |text| WITHOUT_MANAGED_FIELDS.decode(text)),
-                )
-                .await;
+        self.informers.critical_tasks().spawn(&self.tasks, async move {
+            shutdown.run_until_cancelled(following.follow_text(source, read)).await;
         });
         StartedInformer { informer, started_at: Instant::now() }
     }

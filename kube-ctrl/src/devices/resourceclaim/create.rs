@@ -4,8 +4,8 @@ use super::PodView;
 use super::references::{self, POD_CLAIM_NAME_ANNOTATION, ResolvedClaim};
 use crate::objects::pods::{self, Pod};
 use crate::runner::{
-    Action, EventToRecord, Patch, Plan, Severity, SuccessFailureEvents, Target, controller_reference,
-    reference,
+    Action, EventToRecord, Patch, Plan, Severity, SuccessFailureEvents, Target, burst_size,
+    controller_reference, reference,
 };
 use k8s_openapi::api::core::v1::PodResourceClaim;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
@@ -24,6 +24,8 @@ pub(super) fn plan(view: &PodView) -> Plan {
     let pod = view.pod.as_ref();
     let mut actions = Vec::new();
     let mut found = BTreeMap::new();
+    let mut created = 0;
+    let mut is_burst_full = false;
     for entry in references::pod_claim_entries(pod) {
         if is_settled(view, entry) {
             continue;
@@ -31,7 +33,14 @@ pub(super) fn plan(view: &PodView) -> Plan {
         let Some(name) = &entry.resource_claim_template_name else { continue };
         match (find_generated_claim(view, entry), view.templates.get(name)) {
             (Some(claim), _) => _ = found.insert(entry.name.as_str(), claim),
-            (None, Some(template)) => actions.push(create_claim(pod, entry, template)),
+            (None, Some(template)) => {
+                // Thousands of entries can name one large template. Those left out follow in the next reconcile.
+                created += 1;
+                is_burst_full = is_burst_full || burst_size(created, &**template) < created;
+                if !is_burst_full {
+                    actions.push(create_claim(pod, entry, template));
+                }
+            }
             (None, None) => actions.push(missing_template_event(pod, entry, name)),
         }
     }

@@ -3,7 +3,7 @@
 use super::node::{DaemonPodNodeConstraints, NodeEligibility};
 use super::{DaemonSetReconcileInput, pod};
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Action, EventToRecord, Patch, Plan, Target};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Target, burst_size};
 use crate::workloads::claim;
 use crate::workloads::replicaset::{delete_pod, pod_create_events};
 use crate::workloads::revisions::{self, ControllerRevisionHistory, REVISION_HASH_LABEL};
@@ -240,7 +240,8 @@ impl<'a> DaemonSetPlanner<'a> {
                 Some(Box::new(pod_create_events(set))),
             )
         };
-        let creates: Vec<Action> = changes.create.iter().take(BURST_REPLICAS).map(create).collect();
+        let burst = burst_size(changes.create.len().min(BURST_REPLICAS), &self.spec.template);
+        let creates: Vec<Action> = changes.create.iter().take(burst).map(create).collect();
         if !creates.is_empty() {
             writes.push(Action::SlowStart(creates));
         }

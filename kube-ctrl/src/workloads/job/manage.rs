@@ -36,10 +36,8 @@ impl JobSyncContext<'_> {
         let missing = desired - terminating - (active - to_i32(delete.len()));
         let mut changes = JobPodChanges { delete, ..JobPodChanges::default() };
         if missing > 0 {
-            self.plan_creations(
-                usize::try_from(missing).unwrap_or(0).min(MAX_POD_CHANGES_PER_SYNC),
-                &mut changes,
-            );
+            let missing = usize::try_from(missing).unwrap_or(0).min(MAX_POD_CHANGES_PER_SYNC);
+            self.plan_creations(missing, &mut changes);
         }
         changes
     }

@@ -4,7 +4,7 @@ use super::replicating::{ReplicaSetLike, ReplicaSpec};
 use super::{ReplicaSetReconcileInput, rank};
 use crate::objects::pods::Pod;
 use crate::runner::{
-    Action, Delete, Kind, Plan, SuccessFailureEvents, Target, controller_reference, reference,
+    Action, Delete, Kind, Plan, SuccessFailureEvents, Target, burst_size, controller_reference, reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
@@ -38,8 +38,9 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: T
         }
 
         let pod = pod_from_template(set, template);
+        let burst = burst_size(missing, &pod);
         let create = Action::Create(pod.into(), Some(Box::new(pod_create_events(set))));
-        actions.push(Action::SlowStart(vec![create; missing]));
+        actions.push(Action::SlowStart(vec![create; burst]));
     } else if active.len() > desired {
         let surplus = (active.len() - desired).min(BURST_REPLICAS);
         let to_delete = rank::select_pods_to_delete(active, &view.pods_per_node, surplus, now);

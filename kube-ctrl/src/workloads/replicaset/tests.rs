@@ -181,3 +181,14 @@ fn replica_failure_names_failed_webhook_but_not_terminating_namespace() {
     assert!(reported(kube::Error::Api(failure.boxed()).into()).contains("failed calling webhook"));
     assert!(!reported(Error::Terminating(Box::default())).contains("ReplicaFailure"));
 }
+
+#[test]
+fn replicaset_burst_of_large_template_is_small() {
+    let mut view = view(2_000_000_000, 0, Vec::new());
+    let spec = kube_ctrl_informer::Field::given_mut(&mut Arc::make_mut(&mut view.set).spec);
+    spec.template.as_mut().unwrap().spec.as_mut().unwrap().hostname = Some("x".repeat(300_000));
+
+    let plan = plan::plan(&view, now());
+    let [Action::SlowStart(creates)] = plan.actions.as_slice() else { panic!("no burst") };
+    assert_eq!(creates.len(), 3);
+}

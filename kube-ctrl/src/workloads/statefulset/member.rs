@@ -2,6 +2,7 @@
 
 use super::claims;
 use crate::objects::pods::Pod;
+use crate::runner::burst_size;
 use crate::workloads::replicaset::pod_from_template;
 use crate::workloads::revisions::REVISION_HASH_LABEL;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
@@ -23,7 +24,10 @@ pub(crate) fn ordinal_range(spec: &StatefulSetSpec) -> Range<i32> {
 /// Returns the ordinals that one reconciliation considers: at most [`BURST_REPLICAS`] more than there are
 /// pods, however large `replicas` is.
 pub(super) fn ordinals_to_sync(spec: &StatefulSetSpec, pods: usize) -> impl Iterator<Item = i32> + use<> {
-    ordinal_range(spec).take(pods.saturating_add(BURST_REPLICAS))
+    let ordinals = ordinal_range(spec);
+    let missing = ordinals.len().saturating_sub(pods).min(BURST_REPLICAS);
+    // The spec is as large as what each ordinal needs: a pod, and a PVC for each claim template.
+    ordinals.take(pods + burst_size(missing, spec))
 }
 
 /// Returns the pod name for an ordinal.

@@ -317,3 +317,13 @@ fn new_default_in_template_starts_no_rollout() {
 
     assert_eq!(plan::plan(&view, now()).actions, []);
 }
+
+#[test]
+fn statefulset_burst_counts_claim_templates() {
+    let claim =
+        |number| json!({"metadata": {"name": format!("c{number}"), "annotations": {"a": "x".repeat(4000)}}});
+    let spec = json!({
+        "replicas": 2_000_000_000, "podManagementPolicy": "Parallel", "volumeClaimTemplates": Vec::from_fn(100, claim),
+    });
+    assert_eq!(pod_changes(&plan::plan(&view(spec, Vec::new()), now()).actions), ["+db-0", "+db-1"]);
+}
