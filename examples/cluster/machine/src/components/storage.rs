@@ -81,17 +81,17 @@ pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerMan
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();
 
     manager
-        .with_account(rbac::PROVISIONER, move |informers| {
+        .with_built_in(rbac::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, [node_name], dirs)
         })
-        .with_account(rbac::PROVISIONER, move |informers| {
+        .with_built_in(rbac::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, simulated_nodes, simulated)
         })
 }
 
 /// Adds the provisioner for all worker nodes.
 pub(super) fn with_worker_provisioner(manager: ControllerManager) -> ControllerManager {
-    manager.with_account(rbac::PROVISIONER, |informers| {
+    manager.with_built_in(rbac::PROVISIONER, |informers| {
         LocalPathProvisioner::new(informers, [], Arc::new(KubeletVolumeClient(informers.client())))
             .with_labelled_nodes(volumes::WORKER)
     })

@@ -206,7 +206,7 @@ pub(crate) fn with_cluster_controllers(
     let on_nodes = spec.load_balancers.on_nodes;
 
     if spec.load_balancers.is_enabled {
-        manager = manager.with_account("service-controller", move |informers| {
+        manager = manager.with_built_in("service-controller", move |informers| {
             let balancers = match explicit_range {
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
                 None => LocalBalancers::new(informers.get(), range),
@@ -217,8 +217,8 @@ pub(crate) fn with_cluster_controllers(
     }
 
     let manager = manager
-        .with(MissingIngressClassController::new)
-        .with_account(bootstrap::rbac::APPROVER, api_server_names::approver(spec.reserved_names.clone()));
+        .with_built_in("", MissingIngressClassController::new)
+        .with_built_in(bootstrap::rbac::APPROVER, api_server_names::approver(spec.reserved_names.clone()));
     if spec.storage.is_enabled { storage::with_worker_provisioner(manager) } else { manager }
 }
 
