@@ -4,6 +4,8 @@ use std::thread::available_parallelism;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use crate::blocking_pool::keep_blocking_thread;
+
 /// The most threads that the controllers and the scheduler keep busy.
 const MAX_THREADS: usize = 8;
 
@@ -34,6 +36,7 @@ impl BackgroundRuntime {
             .on_thread_start(on_thread_start)
             .enable_all()
             .build()?;
+        runtime.spawn(keep_blocking_thread());
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 

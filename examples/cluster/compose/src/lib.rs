@@ -18,7 +18,7 @@
 //! | Modules | Hold |
 //! |---|---|
 //! | `error`, `objects`, `clients`, `client_metrics`, `rbac`, `certificates`, `wrap` | Errors, API access, and the components' identities and permissions |
-//! | `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
+//! | `blocking_pool`, `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
 //! | `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: store compaction, the path to kubelets, and local volumes |
 //! | `endpoint_address`, `policy_gate`, `policies`, `dns`, `node`, `ingress` | A node and its add-ons |
 //! | `cluster`, `serve`, `builder` | The running cluster, its TLS listener, and its startup |
@@ -26,6 +26,7 @@
 
 mod assembly;
 mod background_runtime;
+mod blocking_pool;
 mod builder;
 mod built_in;
 pub mod certificates;
@@ -57,6 +58,8 @@ pub mod wrap;
 pub use assembly::ComponentAssembler;
 #[doc(hidden)]
 pub use background_runtime::BackgroundRuntime;
+#[doc(hidden)]
+pub use blocking_pool::keep_blocking_thread;
 pub use builder::{Builder, StartingCluster};
 #[doc(hidden)]
 pub use client_metrics::{MeasuredService, PendingRequest};

@@ -12,7 +12,7 @@ use kube_ctrl::leader::LeaderConfig;
 use kube_ctrl_informer::Clock;
 use kube_ctrl_informer::events::{EventLog, EventRecord, Severity};
 use kube_ctrl_informer::leader::LeadershipEnd;
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio_util::sync::CancellationToken;
 
 use crate::flags::stock_flags;
@@ -85,6 +85,10 @@ where
         Err(error) => return failed(&error.into()),
     };
     let result = runtime.block_on(async {
+        // A single-threaded program may be about to enter namespaces, which an earlier thread would stay out of.
+        if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            tokio::spawn(kube_cluster_compose::keep_blocking_thread());
+        }
         tokio::spawn(cancel_on_signal(shutdown.clone()));
         tokio::spawn(allocator::delay_purges_after_startup());
         tokio::select! {

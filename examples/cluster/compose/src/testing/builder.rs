@@ -220,7 +220,7 @@ async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -
     let mut starting = builder.start_api_server().await?;
     network.server.get_or_init(|| (starting.cluster().api().clone(), starting.cluster().clock()));
     let supervisor = starting.cluster().assembly().supervisor().clone();
-    // A controller manager survives the panic of a worker, but a test should not.
+    // A controller manager survives the panic of a reconcile, but a test should not.
     let fail_on_panic = move |manager: kube_ctrl::ControllerManager| {
         let mut panics = manager.panics();
         let shutdown = supervisor.shutdown();

@@ -78,6 +78,7 @@ impl Driver {
     fn run_once(&self) -> Result<RunEnd, Failure> {
         let _run = RunGuard::begin();
         let runtime = Builder::new_multi_thread().enable_all().build()?;
+        runtime.spawn(kube_cluster_compose::keep_blocking_thread());
         let cleanup_runtime = Builder::new_current_thread().enable_time().build()?;
         let dir = self.config.data_dir.clone();
         let lifecycle =

@@ -24,6 +24,7 @@ impl ControllerThread {
         #[expect(clippy::disallowed_methods, reason = "tokio's sleep would be woken by each message")]
         let batch_delay = || std::thread::sleep(BATCH_DELAY);
         let runtime = Builder::new_current_thread().enable_all().on_thread_park(batch_delay).build()?;
+        runtime.spawn(kube_cluster_compose::keep_blocking_thread());
         let handle = runtime.handle().clone();
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
