@@ -7,9 +7,8 @@ use std::pin::Pin;
 use futures::{AsyncBufRead, AsyncReadExt};
 use tokio::time::timeout;
 
-use crate::source::IDLE_TIMEOUT;
 use crate::text::JsonScanner;
-use crate::wire::ListWatchStopReason;
+use crate::wire::{IDLE_TIMEOUT, ListWatchStopReason};
 
 /// The number of bytes that are read before the complete items are handed on. A page of ordinary objects is smaller.
 pub(crate) const CHUNK_BYTES: u64 = 2 << 20;

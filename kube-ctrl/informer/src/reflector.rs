@@ -11,9 +11,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::backoff::WatchBackoff;
 use crate::list_body::ListChunk;
-use crate::source::{IDLE_TIMEOUT, WatchLines};
+use crate::source::WatchLines;
 use crate::warnings::WarningLog;
-use crate::wire::{self, ListPage, ListWatchStopReason, WatchEventType};
+use crate::wire::{self, IDLE_TIMEOUT, ListPage, ListWatchStopReason, WatchEventType};
 use crate::{ObjectIdentity, Source, UndecodableObject};
 
 /// An undecoded list or watch event. Objects are byte ranges into [`Reflector::text`], valid until the next

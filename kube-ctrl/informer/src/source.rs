@@ -1,7 +1,6 @@
 //! Selects the objects to list and watch, and sends the list and watch requests.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
 
 use futures::{AsyncBufRead, AsyncBufReadExt};
 use http::header::{ACCEPT_ENCODING, HeaderValue};
@@ -11,16 +10,13 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::list_body::{ListBody, ListChunk};
-use crate::wire::ListWatchStopReason;
+use crate::wire::{IDLE_TIMEOUT, ListWatchStopReason};
 
 /// The number of objects requested per list page.
 const PAGE_SIZE: u32 = 500;
 /// The range of the watch's `timeoutSeconds`. It is randomized so that watches that started together do not
 /// all end together.
 const WATCH_TIMEOUT_SECONDS: std::ops::RangeInclusive<u32> = 200..=290;
-/// The client-side timeout for a response or a watch event. It is longer than any watch lasts, so reaching it
-/// means that the connection is dead.
-pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The lines of a watch response, one per event.
 pub(crate) type WatchLines = futures::io::Lines<std::pin::Pin<Box<dyn AsyncBufRead + Send>>>;
