@@ -7,7 +7,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `reconcile` | the trait a controller implements, and its watches |
+//! | `reconcile`, `fan_out` | the trait a controller implements, and its watches |
 //! | `action`, `pod_status`, `burst` | the API actions that a plan can contain, and how many |
 //! | `object`, `recent_kinds` | the kinds that can be cached and written |
 //! | `discovery`, `discovery_cache` | the resources that the API server serves |
@@ -25,6 +25,7 @@ pub(crate) mod discovery;
 mod discovery_cache;
 mod erased;
 mod executor;
+mod fan_out;
 mod informers;
 mod lean;
 mod live_read;

@@ -1,9 +1,13 @@
 //! The [`Reconcile`] trait that every controller implements, and the setup of its watches.
 
+use super::fan_out::FanOutLimiter;
 use super::refill::{ListKeysFn, refill};
 use super::{Change, Informer, Informers, Key, Keys, Kind, Plan, Queue, ReconcileSummary};
 use crate::error::Result;
 use crate::metrics::MetricSample;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
 use kube::api::ApiResource;
 use parking_lot::Mutex;
@@ -128,6 +132,8 @@ pub struct Wiring {
     informers: Arc<Informers>,
     queue: Arc<Queue>,
     key_sources: Mutex<Vec<ListKeysFn>>,
+    /// For each watch, the loop that handles the changes that it has deferred.
+    deferred_changes: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
 
 /// Maps a watch event to a delay and the keys to enqueue after that delay.
@@ -142,13 +148,15 @@ impl fmt::Debug for Wiring {
 impl Wiring {
     /// Creates the connection between the informers and one controller's work queue.
     pub fn new(informers: Arc<Informers>, queue: Arc<Queue>) -> Self {
-        Self { informers, queue, key_sources: Mutex::default() }
+        Self { informers, queue, key_sources: Mutex::default(), deferred_changes: Mutex::default() }
     }
 
-    /// Requeues the keys of everything that the controller watches whenever the work queue has overflowed. Never
-    /// returns.
+    /// Requeues the keys of everything that the controller watches whenever the work queue has overflowed, and
+    /// handles the changes that were deferred because each enqueues thousands of keys. Never returns.
     pub fn refill(self) -> impl Future<Output = ()> + Send + 'static {
-        refill(self.queue, self.key_sources.into_inner())
+        let mut loops = FuturesUnordered::from_iter(self.deferred_changes.into_inner());
+        loops.push(Box::pin(refill(self.queue, self.key_sources.into_inner())));
+        async move { while loops.next().await.is_some() {} }
     }
 
     /// Returns the controller's work queue, for adding keys from other sources. Register those sources with
@@ -188,10 +196,14 @@ impl Wiring {
                 Box::new(objects.list().into_iter().map(keys));
             Box::new(batches.flatten())
         });
-        informer.on_change(move |change| match keys(change) {
-            (Duration::ZERO, keys) => keys.into_iter().for_each(|key| queue.add(key)),
-            (delay, keys) => keys.into_iter().for_each(|key| queue.add_after(key, delay)),
-        });
+
+        let limiter = Arc::new(FanOutLimiter::new(Box::new(move |change| {
+            let (delay, keys) = keys(change);
+            enqueue(&queue, delay, keys)
+        })));
+        let deferred = limiter.clone();
+        self.deferred_changes.lock().push(Box::pin(async move { deferred.run().await }));
+        informer.on_change(move |change| limiter.handle(change));
         informer
     }
 
@@ -227,4 +239,17 @@ impl Wiring {
         self.queue.add(key.clone());
         self.add_key_source(move || Box::new(std::iter::once(key.clone())));
     }
+}
+
+/// Adds keys to a queue, and returns their number.
+fn enqueue(queue: &Queue, delay: Duration, keys: Vec<Key>) -> usize {
+    let count = keys.len();
+    for key in keys {
+        if delay.is_zero() {
+            queue.add(key);
+        } else {
+            queue.add_after(key, delay);
+        }
+    }
+    count
 }
