@@ -152,7 +152,8 @@ impl ControllerManager {
 
     /// Adds a custom controller, regardless of [`Config::controllers`]. `make` gets the shared informers, and the
     /// controller starts once those that it requested have synced. For kinds that it requests, the caches hold full
-    /// objects; for all others, only the fields that this crate's controllers read.
+    /// objects; for all others, only the fields that this crate's controllers read, which exclude the data of
+    /// most ConfigMaps and Secrets.
     #[must_use]
     pub fn with<R: Reconcile>(self, make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static) -> Self {
         self.with_account("", make)
