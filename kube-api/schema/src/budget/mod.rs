@@ -15,6 +15,8 @@ use std::cell::Cell;
 use std::mem::DropGuard;
 use std::thread::LocalKey;
 
+use kube_store_memory_limit::memory_limit;
+
 pub use cost::MemoryCost;
 
 /// The default maximum size of a request body, in bytes.
@@ -24,6 +26,10 @@ const MEMORY_PER_BYTE: usize = 56;
 /// The bytes of decoded keys and strings allowed per byte of request body, to cover base64 encoding and the
 /// expansion of YAML aliases.
 const TEXT_PER_BYTE: usize = 2;
+/// One step may take a sixteenth of the machine's memory, because a write holds several copies of its object.
+const MACHINE_DIVISOR: u64 = 16;
+/// The memory allowed on the smallest machine, which fits the largest CRDs in use.
+const MIN_MEMORY_BYTES: u64 = 32 << 20;
 
 /// The error when decoding or processing an object exceeds its memory budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -46,12 +52,17 @@ thread_local!(static VALUE_BUDGET: Cell<RemainingMemoryBudget> = const { Cell::n
 /// Runs `step` with the memory budget for decoding a body of `length` bytes.
 pub fn with_decode_budget<T>(length: usize, step: impl FnOnce() -> T) -> Result<T, MemoryBudgetExceeded> {
     let length = length.max(DEFAULT_MAX_BODY_BYTES);
-    let memory = length.saturating_mul(MEMORY_PER_BYTE);
+    let memory = allowed_memory(length, memory_limit());
     let text = length.saturating_mul(TEXT_PER_BYTE);
     match run_with_budget(&VALUE_BUDGET, RemainingMemoryBudget::Limited(MemoryCost { memory, text }), step) {
         (done, true) => Ok(done),
         (_, false) => Err(MemoryBudgetExceeded),
     }
+}
+
+fn allowed_memory(length: usize, machine_bytes: u64) -> usize {
+    let share = (machine_bytes / MACHINE_DIVISOR).max(MIN_MEMORY_BYTES);
+    length.saturating_mul(MEMORY_PER_BYTE).min(usize::try_from(share).unwrap_or(usize::MAX))
 }
 
 /// Runs a step that grows an object, with the default memory budget. On error the object is incomplete and
@@ -116,5 +127,12 @@ mod tests {
             Ok(Err(MemoryBudgetExceeded))
         );
         assert!((0..100).all(|_| spend(large)));
+    }
+
+    #[test]
+    fn memory_budget_shrinks_on_small_machines() {
+        for (machine_mib, allowed_mib) in [(128, 32), (512, 32), (1024, 64), (4096, 168)] {
+            assert_eq!(allowed_memory(DEFAULT_MAX_BODY_BYTES, machine_mib << 20), allowed_mib << 20);
+        }
     }
 }

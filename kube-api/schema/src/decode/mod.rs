@@ -40,7 +40,8 @@ pub struct Decoded {
 ///
 /// # Errors
 /// Returns [`DecodeError`] if the body is malformed, is nested more than 128 levels deep, or needs more
-/// memory than 56 times the larger of its size and 3 MiB.
+/// memory than 56 times the larger of its size and 3 MiB. On a small machine, the limit is a sixteenth of
+/// the memory, and at least 32 MiB.
 ///
 /// ```
 /// use kube_api_schema::decode::{decode, MediaType};
