@@ -279,9 +279,10 @@ impl From<kube_store::Error> for Error {
                 Self::Unstorable(format!("etcdserver: request is too large: {found} bytes, at most {limit}"))
             }
             Store::Corrupt { what } => Self::Unreadable(what),
-            Store::NoSpace { .. } | Store::NotLeader { .. } | Store::Unavailable { .. } => {
-                Self::Unavailable(error.to_string())
-            }
+            Store::NoSpace { .. } => Self::Unavailable(format!(
+                "the cluster's store is full, so objects must be deleted or its quota raised: {error}"
+            )),
+            Store::NotLeader { .. } | Store::Unavailable { .. } => Self::Unavailable(error.to_string()),
             other => Self::Internal(other.to_string()),
         }
     }
