@@ -2,6 +2,7 @@
 
 mod extended_resources;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,23 +26,20 @@ use crate::policy::admission::quota::{
 
 /// The maximum number of attempts when a quota or the namespace changes concurrently.
 const MAX_ATTEMPTS: usize = 20;
-/// The number of lock shards that namespaces are hashed into.
-const LOCK_SHARDS: usize = 64;
 
-/// Sharded locks that serialize writes to a namespace with quotas, which avoids repeated conflicts.
-#[derive(Debug)]
-pub(super) struct QuotaLocks([Mutex<()>; LOCK_SHARDS]);
-
-impl Default for QuotaLocks {
-    fn default() -> Self {
-        Self(std::array::from_fn(|_| Mutex::default()))
-    }
-}
+/// The locks that serialize writes to a namespace with quotas, which avoids repeated conflicts. Each namespace has its
+/// own, because a write holds it while it waits for the store, a KMS plugin or a thread.
+#[derive(Debug, Default)]
+pub(super) struct QuotaLocks(parking_lot::Mutex<HashMap<String, Arc<Mutex<()>>>>);
 
 impl QuotaLocks {
-    fn for_namespace(&self, namespace: &str) -> &Mutex<()> {
-        let hash = namespace.bytes().fold(5381_usize, |hash, byte| hash.wrapping_mul(33) ^ usize::from(byte));
-        &self.0[hash % LOCK_SHARDS]
+    fn for_namespace(&self, namespace: &str) -> Arc<Mutex<()>> {
+        let mut locks = self.0.lock();
+        if let Some(lock) = locks.get(namespace) {
+            return Arc::clone(lock);
+        }
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(locks.entry(namespace.to_owned()).or_default())
     }
 }
 
@@ -94,7 +92,7 @@ impl Registry {
         let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
         let quota_change = self.quota_change(subject, &write).await?;
         let _guard = match &quota_change {
-            Some(_) => Some(self.quota_locks.for_namespace(&subject.namespace).lock().await),
+            Some(_) => Some(self.quota_locks.for_namespace(&subject.namespace).lock_owned().await),
             None => None,
         };
         for attempt in 0..MAX_ATTEMPTS {
@@ -249,5 +247,19 @@ impl Registry {
             Some(OpResult::Range(mut range)) => Swap::Conflict(range.kvs.pop()),
             _ => return Err(Error::internal("the store's response does not match the requested operation")),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_lock_blocks_only_its_own_namespace() {
+        let locks = QuotaLocks::default();
+        let _held = locks.for_namespace("tenant").try_lock_owned().unwrap();
+        assert!((0..1000).all(|name| locks.for_namespace(&name.to_string()).try_lock().is_ok()));
+        assert!(locks.for_namespace("tenant").try_lock().is_err());
+        assert_eq!(locks.0.lock().len(), 2);
     }
 }
