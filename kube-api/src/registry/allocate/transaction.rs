@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::DropGuard;
 use std::pin::Pin;
 
+use bytes::Bytes;
 use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use serde_json::Value;
@@ -22,6 +23,8 @@ pub(crate) struct AllocationTxn<'c> {
     subject: &'c ResourceRequestContext,
     dry_run: bool,
     allocated: BTreeSet<ServiceIpOrPort>,
+    /// The keys of the NodePorts in use, which are read once however many ports the Service has.
+    used_ports: Option<BTreeSet<Bytes>>,
 }
 
 impl Registry {
@@ -33,11 +36,12 @@ impl Registry {
         old: Option<&Value>,
         dry_run: bool,
     ) -> Result<AllocationTxn<'c>> {
-        let mut txn = AllocationTxn { registry: self, subject, dry_run, allocated: BTreeSet::new() };
+        let mut txn =
+            AllocationTxn { registry: self, subject, dry_run, allocated: BTreeSet::new(), used_ports: None };
         if subject.kind.strategy.lifecycle().allocates_ips_and_ports
             && subject.subresource.is_empty()
             && let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object())
-            && let Err(error) = Box::pin(txn.allocate_all(spec, old)).await
+            && let Err(error) = Box::pin(txn.allocate_unless_cancelled(spec, old)).await
         {
             txn.rollback().await;
             return Err(error);
@@ -50,7 +54,9 @@ impl Registry {
         if subject.kind.strategy.lifecycle().allocates_ips_and_ports {
             let allocated = &ServiceIpOrPort::all_in_service(old)
                 - &new.map(ServiceIpOrPort::all_in_service).unwrap_or_default();
-            AllocationTxn { registry: self, subject, dry_run: false, allocated }.rollback().await;
+            AllocationTxn { registry: self, subject, dry_run: false, allocated, used_ports: None }
+                .rollback()
+                .await;
         }
     }
 }
@@ -76,6 +82,10 @@ impl AllocationTxn<'_> {
     /// Releases the allocations that the stored Service does not use. A failed release is repaired when the
     /// value is next requested, or at startup.
     async fn rollback(&self) {
+        self.rollback_if_cancelled(std::pin::pin!(self.release_all())).await;
+    }
+
+    async fn release_all(&self) {
         for share in self.allocated.iter().filter(|_| !self.dry_run) {
             if let Err(error) = Box::pin(self.release_one(*share)).await {
                 tracing::warn!(share = share.name(), %error, "failed to release cluster IP or node port");
@@ -92,7 +102,15 @@ impl AllocationTxn<'_> {
             let dry_run = self.dry_run;
             let allocated = self.allocated.clone();
             runtime.spawn(async move {
-                AllocationTxn { registry: &registry, subject: &subject, dry_run, allocated }.rollback().await;
+                AllocationTxn {
+                    registry: &registry,
+                    subject: &subject,
+                    dry_run,
+                    allocated,
+                    used_ports: None,
+                }
+                .release_all()
+                .await;
             });
         }
     }
@@ -114,6 +132,14 @@ impl AllocationTxn<'_> {
 
     fn owner(&self) -> OwningService<'_> {
         [&self.subject.namespace, &self.subject.name]
+    }
+
+    /// A Service with thousands of ports may outlast its request, and would then leak those that it has taken.
+    async fn allocate_unless_cancelled(&mut self, spec: &mut Value, old: Option<&Value>) -> Result<()> {
+        let mut txn = DropGuard::new(self, |txn| txn.rollback_in_background());
+        let result = txn.allocate_all(spec, old).await;
+        DropGuard::dismiss(txn);
+        result
     }
 
     async fn allocate_all(&mut self, spec: &mut Value, old: Option<&Value>) -> Result<()> {
@@ -194,10 +220,14 @@ impl AllocationTxn<'_> {
                 let is_free = |share: &ServiceIpOrPort| matches!(share, ServiceIpOrPort::Port(port) if bitmap.is_free(*port));
                 return self.allocate_first_free(registry.pool.ports().filter(is_free)).await;
             }
-            let used = registry.port_keys().await?;
-            return self
-                .allocate_first_free(registry.pool.ports().filter(|port| !used.contains(&record_key(*port))))
-                .await;
+            let used = match self.used_ports.take() {
+                Some(used) => used,
+                None => registry.port_keys().await?,
+            };
+            let free = registry.pool.ports().filter(|port| !used.contains(&record_key(*port)));
+            let found = self.allocate_first_free(free).await;
+            self.used_ports = Some(used);
+            return found;
         };
         let cache = registry.watch_source(("networking.k8s.io", "ipaddresses")).map(|(cache, _)| cache);
         let is_free = |share: &ServiceIpOrPort| {
