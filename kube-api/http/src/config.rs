@@ -11,6 +11,7 @@ use kube_api_clock::Clock;
 use kube_api_kinds::lookup::InProcessWebhook;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::FeatureGates;
+use kube_store_memory_limit::memory_limit;
 
 /// In-process webhooks, by host name.
 #[derive(Debug, Clone, Default)]
@@ -59,6 +60,11 @@ pub struct Config {
     pub service_account_key: Option<String>,
     /// The maximum size of a request body, in bytes. Default: 3 MiB.
     pub max_body_bytes: usize,
+    /// The memory of the machine, in bytes, from which the server takes its shares. The histories and watcher queues
+    /// of all kinds get a sixteenth. One client gets a sixteenth for its uploads and streams, beyond which it is
+    /// refused with 429, and another for its large reads and writes, beyond which they wait. The service accounts of
+    /// a namespace count as one client. Default: the machine's memory, or the limit of the process's cgroup.
+    pub memory_bytes: usize,
     /// The timeout for requests other than watches and streams. Default: 60 s.
     pub request_timeout: Duration,
     /// A watch without `timeoutSeconds` ends after a random time between one and two times this value.
@@ -67,7 +73,8 @@ pub struct Config {
     /// The size in bytes of each kind's change history, which lets watches start from a past resourceVersion.
     /// All but the last 100 changes are evicted after five to ten minutes. For Events, and with
     /// `pack_objects`, a sixteenth is kept in memory and the rest is replayed from the store. A kind whose
-    /// objects are larger than this in total keeps at least a sixteenth of their size. Default: 8 MiB.
+    /// objects are larger than this in total keeps at least a sixteenth of their size. When all kinds
+    /// together exceed their share of `memory_bytes`, the one that takes the most keeps less. Default: 8 MiB.
     pub watch_ring_bytes: usize,
     /// Whether the watch cache compresses objects that have not changed recently. An object that resembles
     /// others shrinks to a third or less, and takes about a microsecond longer to read. An in-process store
@@ -128,6 +135,7 @@ impl Default for Config {
             issuer,
             service_account_key: None,
             max_body_bytes: 3 * 1024 * 1024,
+            memory_bytes: usize::try_from(memory_limit()).unwrap_or(usize::MAX),
             request_timeout: Duration::from_secs(60),
             min_watch_timeout: Duration::from_secs(1800),
             watch_ring_bytes: 8 * 1024 * 1024,
@@ -159,6 +167,7 @@ impl Config {
     pub fn validate(&self) -> Result<()> {
         let checks = [
             (self.max_body_bytes > 0, "max_body_bytes must not be 0"),
+            (self.memory_bytes > 0, "memory_bytes must not be 0"),
             (self.watch_queue > 0, "watch_queue must not be 0"),
             (self.watch_ring_bytes > 0, "watch_ring_bytes must not be 0"),
             (!self.bookmark_interval.is_zero(), "bookmark_interval must not be 0"),

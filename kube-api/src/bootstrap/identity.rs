@@ -68,7 +68,7 @@ impl IdentityLease {
                 json!({"kubernetes.io/peer-advertise-address": peer_address});
         }
         let lease = Arc::new(Self { desired: Mutex::new(Some(desired)) });
-        tokio::spawn(Arc::clone(&lease).run(Arc::downgrade(registry)));
+        registry.tasks.spawn("identity Lease", Arc::clone(&lease).run(Arc::downgrade(registry)));
         Some(lease)
     }
 

@@ -5,6 +5,7 @@
 //! documents carry over to the new catalog.
 
 pub(crate) mod aggregated;
+mod background_tasks;
 mod converted;
 mod decode_cache;
 pub mod discovery;

@@ -15,6 +15,7 @@ use kube_store::Store;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use super::background_tasks::BackgroundTasks;
 use super::decode_cache::DecodeCache;
 use super::{ServedApiCatalog, SharedCatalog};
 
@@ -29,6 +30,7 @@ pub(crate) struct ApiStateReader {
     pub(crate) shared_catalog: SharedCatalog,
     /// Cancels the background tasks.
     pub(crate) stop: CancellationToken,
+    pub(crate) tasks: BackgroundTasks,
     pub(super) decode_cache: DecodeCache,
     random: Mutex<fastrand::Rng>,
 }
@@ -39,6 +41,7 @@ impl ApiStateReader {
         let stop = CancellationToken::new();
         Self {
             shared_catalog: SharedCatalog::new(kinds, Arc::clone(&store), config.clone(), stop.clone()),
+            tasks: BackgroundTasks::default(),
             decode_cache: DecodeCache::default(),
             random: Mutex::new(config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed)),
             stop,

@@ -9,7 +9,7 @@ use kube_api_kinds::crd::definition::version_priority;
 use kube_api_kinds::custom_resource::crd_kinds::CrdKinds;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_kinds::shared_map::SharedMap;
-use kube_api_storage::cache::{WatchCache, kind_for_cache};
+use kube_api_storage::cache::{WatchCache, WatchMemoryBudget, kind_for_cache};
 use kube_api_storage::keys;
 use kube_store::Store;
 use parking_lot::{Mutex, RwLock};
@@ -32,6 +32,7 @@ pub(crate) struct SharedCatalog {
     changes: watch::Sender<()>,
     store: Arc<dyn Store>,
     config: Config,
+    watch_memory: WatchMemoryBudget,
     stop: CancellationToken,
 }
 
@@ -107,7 +108,9 @@ impl SharedCatalog {
         };
         let current = RwLock::new(Arc::new(empty));
         let sources = Mutex::default();
-        let shared = Self { current, sources, changes: watch::Sender::default(), store, config, stop };
+        let changes = watch::Sender::default();
+        let watch_memory = WatchMemoryBudget::new(&config);
+        let shared = Self { current, sources, changes, store, config, watch_memory, stop };
         shared.update_kinds(|_| Some(Kinds::clone(&kinds)));
         shared
     }
@@ -258,6 +261,6 @@ impl SharedCatalog {
     fn start_cache(&self, reader: Arc<Kind>) -> WatchCache {
         let prefix = keys::prefix(&reader, "");
         let store = Arc::clone(&self.store);
-        WatchCache::start(reader, prefix, store, &self.config, self.stop.child_token())
+        WatchCache::start(reader, prefix, store, &self.config, &self.watch_memory, self.stop.child_token())
     }
 }

@@ -1,7 +1,7 @@
 //! The `delete` and `deletecollection` verbs.
 
 use futures::{StreamExt, stream};
-use kube_api_http::request::{DeleteOptions, ListOptions};
+use kube_api_http::request::DeleteOptions;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::json_writer;
 use kube_api_schema::object;
@@ -14,12 +14,14 @@ use serde_json::{Value, json};
 use super::commit::AdmittedWrite;
 use super::graceful::{DeletionOutcome, deletion_outcome};
 use super::update::MAX_CONFLICT_ATTEMPTS;
-use super::{Registry, ResourceRequestContext, WriteResult};
+use super::{ListPage, Registry, ResourceRequestContext, WriteResult};
 use crate::policy::admission::{Operation, WebhookVisibleMetadata};
 use crate::policy::flow::FlowController;
 
 /// The number of concurrent deletions in `deletecollection`, so that they share the store's fsyncs.
 const DELETE_CONCURRENCY: usize = 32;
+/// The total size of the objects that are deleted concurrently, each of which is decoded.
+const CONCURRENT_DELETE_BYTES: usize = 2 << 20;
 
 impl Registry {
     /// Deletes an object or sets its `deletionTimestamp`. The result holds the object, or a `Status` where
@@ -112,16 +114,15 @@ impl Registry {
         Ok(revision.map(|revision| WriteResult::new(response, if is_returned { revision } else { 0 })))
     }
 
-    /// Deletes all objects that the list options select, and returns them as a list. With `flow`, each deletion
+    /// Deletes the objects of a list. With `flow`, each deletion
     /// yields to kubelets. That holds for every kind, since a namespace's Events far outnumber its pods.
     pub(crate) async fn delete_collection(
         &self,
         subject: &ResourceRequestContext,
-        list: &ListOptions,
+        page: &ListPage,
         options: &DeleteOptions,
         flow: Option<&FlowController>,
-    ) -> Result<super::ListPage> {
-        let page = self.list(subject, list).await?;
+    ) -> Result<()> {
         let names: Vec<_> = page
             .entries
             .iter()
@@ -133,13 +134,15 @@ impl Registry {
             }
             self.delete(&ResourceRequestContext { namespace, name, ..subject.clone() }, options).await
         });
-        let mut deletions = deletions.buffered(DELETE_CONCURRENCY);
+        let largest = page.entries.iter().map(|entry| entry.size()).max().unwrap_or(1);
+        let mut deletions =
+            deletions.buffered((CONCURRENT_DELETE_BYTES / largest).clamp(1, DELETE_CONCURRENCY));
         let mut first_error = None;
         while let Some(deleted) = deletions.next().await {
             // One failed deletion does not stop the rest of the collection from being deleted.
             first_error = first_error.or(deleted.err().filter(|error| !matches!(error, Error::NotFound(_))));
         }
-        first_error.map_or(Ok(page), Err)
+        first_error.map_or(Ok(()), Err)
     }
 }
 

@@ -23,6 +23,10 @@ use super::{Registry, ResourceRequestContext};
 
 /// The number of keys read from the store per batch while filling a filtered page.
 const SCAN_BATCH_SIZE: usize = 500;
+/// Batches of large objects are shorter, so that they have about this size.
+const SCAN_BATCH_BYTES: usize = 4 << 20;
+/// The number of attempts to read the latest revision before the store compacts it.
+const MAX_LIST_ATTEMPTS: usize = 4;
 /// The number of objects from which collecting a list occupies a thread for milliseconds.
 const LARGE_LIST_OBJECTS: usize = 5_000;
 
@@ -42,11 +46,18 @@ impl Registry {
         subject: &ResourceRequestContext,
         options: &ListOptions,
     ) -> Result<ListPage> {
-        let page = self.list_decodable(subject, options).await?;
-        if let Ok(cache) = self.cache(&subject.kind) {
-            warn_omitted(cache.undecodable(&keys::prefix(&subject.kind, &subject.namespace)));
+        for _ in 0..MAX_LIST_ATTEMPTS {
+            let page = match self.list_decodable(subject, options).await {
+                Err(Error::Expired(_)) if !names_revision(subject, options) => continue,
+                page => page?,
+            };
+            if let Ok(cache) = self.cache(&subject.kind) {
+                warn_omitted(cache.undecodable(&keys::prefix(&subject.kind, &subject.namespace)));
+            }
+            return Ok(page);
         }
-        Ok(page)
+        let message = "the store's history was compacted during the list, please try again later";
+        Err(Error::TooManyRequests(message.to_owned()))
     }
 
     /// Serves a list from the watch cache where possible. Exact revisions, continuation pages and Events are
@@ -144,12 +155,12 @@ impl Registry {
         let mut after = after;
         let mut entries = Vec::new();
         let max_items = if limit == 0 { usize::MAX } else { limit };
+        let (objects, bytes) = self.cache(&filter.kind).map(|cache| cache.size()).unwrap_or_default();
+        let mut batch_size = (SCAN_BATCH_BYTES / (bytes / objects.max(1)).max(1)).clamp(1, SCAN_BATCH_SIZE);
         // Avoid converting more objects than the limit requires.
-        let batch_size = if filter.kind.strategy.converter().is_some() {
-            max_items.min(SCAN_BATCH_SIZE)
-        } else {
-            SCAN_BATCH_SIZE
-        };
+        if filter.kind.strategy.converter().is_some() {
+            batch_size = batch_size.min(max_items);
+        }
         let may_match = filter.prefilter();
         loop {
             let range = self.store.list_page(filter.prefix.clone(), after, batch_size, Some(revision)).await;
@@ -171,6 +182,15 @@ impl Registry {
             }
         }
     }
+}
+
+/// Whether the client has chosen the revision of a list, so that no other will do.
+fn names_revision(subject: &ResourceRequestContext, options: &ListOptions) -> bool {
+    if options.continue_token.is_empty() {
+        return matches!(options.version, ResourceVersionMatch::Exact(_));
+    }
+    let prefix = keys::prefix(&subject.kind, &subject.namespace);
+    ContinueToken::decode(&options.continue_token, &prefix).is_ok_and(|token| token.revision != 0)
 }
 
 fn warn_omitted(count: usize) {
@@ -216,6 +236,11 @@ impl ListPage {
             warn_omitted(listed - self.entries.len());
         }
         self
+    }
+
+    /// Estimates the memory that the page keeps alive once its objects have been replaced, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.entries.iter().map(|entry| entry.size()).sum()
     }
 
     /// Returns the `ListMeta` of the response.

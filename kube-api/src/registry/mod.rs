@@ -25,6 +25,8 @@ mod readable;
 mod stream;
 mod submitted_object;
 pub(crate) mod subresource;
+#[cfg(test)]
+mod tests;
 mod unsafe_delete;
 mod update;
 mod version;

@@ -17,6 +17,7 @@ use tokio::time::Sleep;
 
 use super::present::ResponseRenderer;
 use super::{Registry, ResourceRequestContext};
+use crate::net::tenant_memory::{MIN_RESERVED_READ_BYTES, Reservation, TenantMemory, read_reserved};
 
 /// The state of one open watch request.
 #[derive(Debug)]
@@ -30,12 +31,17 @@ struct WatchSession {
     send_initial_events_end: bool,
     /// A copy of `Kind::is_cached`, which is too slow to call for every event of every watcher.
     is_cached: bool,
+    /// `None` for an in-process caller.
+    memory: Option<TenantMemory>,
+    /// The memory of the initial events while they last, and then of the live event that is being sent.
+    reservation: Option<Reservation>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WatchStage {
     Initial,
     Live,
+    Expired,
 }
 
 impl Registry {
@@ -45,6 +51,7 @@ impl Registry {
         subject: &ResourceRequestContext,
         options: &ListOptions,
         presenter: ResponseRenderer,
+        memory: Option<TenantMemory>,
     ) -> Result<impl Stream<Item = Bytes> + Send + 'static> {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.versioned_cache(&subject.kind)?;
@@ -53,12 +60,15 @@ impl Registry {
         let start = wait_for_start(&cache, options).await;
         let send_initial_events_end = options.bookmarks && matches!(start, Ok(WatchStart::Current));
         let watcher = match start {
-            Ok(start) => self.start_watcher(&cache, filter, start, options.bookmarks).await,
+            Ok(start) => {
+                let begin = || self.start_watcher(&cache, filter.clone(), start, options.bookmarks);
+                read_reserved(memory.as_ref(), begin, CacheWatcher::initial_bytes).await
+            }
             Err(error) => Err(error),
         };
 
         let format = presenter.format();
-        let session = watcher.map(|watcher| WatchSession {
+        let session = watcher.map(|(watcher, reservation)| WatchSession {
             kind: Arc::clone(&subject.kind),
             watcher,
             presenter,
@@ -67,6 +77,8 @@ impl Registry {
             stage: WatchStage::Initial,
             is_cached: subject.kind.is_cached(),
             send_initial_events_end,
+            memory,
+            reservation,
         });
         Ok(match session {
             Ok(session) => futures::future::Either::Left(futures::stream::unfold(
@@ -141,7 +153,17 @@ impl WatchSession {
         loop {
             let delivery = match (self.stage, self.watcher.next_initial()) {
                 (_, Some(delivery)) => delivery,
-                (WatchStage::Live, None) => self.next_live_event().await?,
+                (WatchStage::Live, None) => {
+                    self.reservation = None;
+                    let Some(delivery) = self.next_live_event().await else { return self.last_frame() };
+                    if let Some(memory) = &self.memory
+                        && delivery.size() >= MIN_RESERVED_READ_BYTES
+                    {
+                        self.reservation = Some(Box::pin(memory.reserve(delivery.size())).await.ok()?);
+                    }
+                    delivery
+                }
+                (WatchStage::Expired, None) => return None,
                 (WatchStage::Initial, None) => {
                     self.stage = WatchStage::Live;
                     if !self.send_initial_events_end {
@@ -151,10 +173,26 @@ impl WatchSession {
                     return Some((self.presenter.format().encode_watch_event("BOOKMARK", &bookmark)?, self));
                 }
             };
-            if let Some(bytes) = self.encode_delivery(&delivery) {
+            if let Some(mut bytes) = self.encode_delivery(&delivery) {
+                if let Some(reservation) = &self.reservation
+                    && bytes.len() >= MIN_RESERVED_READ_BYTES
+                {
+                    bytes = reservation.attach_to(bytes);
+                }
                 return Some((bytes, self));
             }
         }
+    }
+
+    /// Returns the error for a watcher whose changes were dropped. Any other watch just ends, and can be resumed.
+    fn last_frame(mut self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
+        if !self.watcher.is_expired() {
+            return None;
+        }
+        self.stage = WatchStage::Expired;
+        let message = "too old resource version: the watch fell too far behind for the server's memory";
+        let status = Error::Expired(message.to_owned()).status();
+        Some((self.presenter.format().encode_watch_event("ERROR", &status)?, self))
     }
 
     /// Returns the next live event, or `None` when the watch has ended.

@@ -127,8 +127,8 @@ impl ApiServerState {
         match &api.backend {
             _ if !api.is_available => Ok(unavailable("service unavailable")),
             ApiBackend::InProcess(service) => {
-                let body = self.read_body(&call, body).await?;
-                let request = in_process_request(call, body);
+                let upload = self.read_body(&call, body).await?;
+                let request = in_process_request(call, upload.bytes);
                 let result = tokio::time::timeout(timeout, service.clone().oneshot(request)).await;
                 result.map_err(|_| timed_out())?.map_err(|never| match never {})
             }

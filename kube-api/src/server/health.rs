@@ -113,6 +113,10 @@ impl ApiServerState {
         checks.extend(keys.map(|is_healthy| {
             ("kms-providers".to_owned(), failure(!is_healthy, "a key management service is not well"))
         }));
+        // Upstream has no such check, so it is listed only when it fails.
+        if self.registry.tasks.has_failed() {
+            checks.push(("background-tasks".to_owned(), Some("a background task has panicked")));
+        }
         if endpoint == "readyz" {
             checks.push(("etcd-readiness".to_owned(), store_failure));
             checks.push((
@@ -156,4 +160,31 @@ fn report(checks: &[HealthCheckResult], excluded: &[&str]) -> (String, bool) {
 
 fn plain(code: StatusCode, text: String) -> Response<Body> {
     respond::no_sniff(respond::text(code, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use http::Request;
+    use kube_store::MemoryStore;
+    use tower::ServiceExt;
+
+    use crate::{ApiServer, Body, User};
+
+    #[tokio::test(start_paused = true)]
+    async fn panic_of_background_task_fails_the_server() {
+        let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await.unwrap();
+        let livez = async || {
+            let request = Request::get("/livez").body(Body::empty()).unwrap();
+            server.as_user(User::admin()).oneshot(request).await.unwrap().status()
+        };
+        server.0.registry.tasks.spawn("finished", async {});
+        assert_eq!(livez().await, 200);
+
+        server.0.registry.tasks.spawn("faulty", async { panic!("a requested panic") });
+        let error = server.failure().await.to_string();
+        assert_eq!(error, r#"Internal error occurred: the background task "faulty" has panicked"#);
+        assert_eq!(livez().await, 500);
+    }
 }

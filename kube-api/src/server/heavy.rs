@@ -2,13 +2,14 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use kube_api_http::request::Verb;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::call::{ApiRequest, timed_out};
 use crate::policy::audit::LatencyTracker;
@@ -18,23 +19,26 @@ use crate::registry::Registry;
 /// encoding such an object takes milliseconds, and much longer for some patches.
 pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_http::body::LARGE_BODY_BYTES;
 
-/// Whether a request may block a thread for long: it has a large body, patches a large object, or fetches an
-/// OpenAPI document, which is built from every kind's schema.
-pub(super) fn is_heavy(registry: &Registry, call: &ApiRequest, body: usize) -> bool {
+/// Returns the size of the object that a request decodes: its body, or the object that it patches if that is larger.
+pub(super) fn object_bytes(registry: &Registry, call: &ApiRequest, body: usize) -> usize {
     let info = &call.info;
-    if body >= HEAVY_MIN_BYTES || info.path.starts_with("/openapi/") {
-        return true;
+    if info.verb != Verb::Patch {
+        return body;
     }
-    info.verb == Verb::Patch && {
-        let cached = registry.kind(&info.group, &info.version, &info.resource).and_then(|kind| {
-            let key = keys::key(&kind, info.object_namespace(), &info.name);
-            Ok(registry.cache(&kind)?.object_len(&key))
-        });
-        cached.is_ok_and(|length| length >= HEAVY_MIN_BYTES)
-    }
+    let cached = registry.kind(&info.group, &info.version, &info.resource).and_then(|kind| {
+        let key = keys::key(&kind, info.object_namespace(), &info.name);
+        Ok(registry.cache(&kind)?.object_len(&key))
+    });
+    cached.unwrap_or(0).max(body)
 }
 
-/// Limits concurrent CPU-heavy requests to half the number of CPU cores. The rest wait in a queue.
+/// Whether a request may block a thread for long: it decodes a large object, or fetches an OpenAPI document, which is
+/// built from every kind's schema.
+pub(super) fn is_heavy(call: &ApiRequest, object_bytes: usize) -> bool {
+    object_bytes >= HEAVY_MIN_BYTES || call.info.path.starts_with("/openapi/")
+}
+
+/// Limits the CPU-heavy requests that compute at the same time to half the number of CPU cores.
 #[derive(Debug)]
 pub(super) struct CpuHeavyRequestPool(Arc<Semaphore>);
 
@@ -44,7 +48,7 @@ impl CpuHeavyRequestPool {
         Self(Arc::new(Semaphore::new(cores.div_ceil(2))))
     }
 
-    /// Runs `work` to completion on a blocking thread, even if the caller is cancelled.
+    /// Runs `work` to completion on blocking threads, even if the caller is cancelled.
     ///
     /// # Errors
     /// Returns the error of `work`, or a timeout if no thread becomes free within `timeout`.
@@ -55,13 +59,39 @@ impl CpuHeavyRequestPool {
     ) -> Result<T> {
         let permit = tokio::time::timeout(timeout, Arc::clone(&self.0).acquire_owned()).await;
         let permit = permit.map_err(|_| timed_out())?.map_err(Error::internal)?;
-        let runtime = Handle::current();
-        let tracker = LatencyTracker::current();
-        let done = tokio::task::spawn_blocking(move || {
+        let work = Box::pin(LatencyTracker::scope(LatencyTracker::current(), work));
+        tokio::spawn(poll_on_blocking_threads(work, permit)).await.map_err(Error::internal)?
+    }
+}
+
+/// Takes a permit and a thread for each poll. With `block_on`, a request would keep both while it waits for a webhook.
+async fn poll_on_blocking_threads<T: Send + 'static>(
+    mut work: BoxFuture<'static, Result<T>>,
+    mut permit: OwnedSemaphorePermit,
+) -> Result<T> {
+    let permits = Arc::clone(permit.semaphore());
+    let woken = Arc::new(WakeSignal(Notify::new()));
+    loop {
+        let waker = Waker::from(Arc::clone(&woken));
+        let polled = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            runtime.block_on(LatencyTracker::scope(tracker, work))
+            (work.as_mut().poll(&mut Context::from_waker(&waker)), work)
         });
-        done.await.map_err(Error::internal)?
+        work = match polled.await.map_err(Error::internal)? {
+            (Poll::Ready(result), _) => return result,
+            (Poll::Pending, work) => work,
+        };
+
+        woken.0.notified().await;
+        permit = Arc::clone(&permits).acquire_owned().await.map_err(Error::internal)?;
+    }
+}
+
+struct WakeSignal(Notify);
+
+impl Wake for WakeSignal {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 
@@ -78,5 +108,17 @@ mod tests {
         assert_eq!(late.code().as_u16(), 504);
         drop(taken);
         assert_eq!(heavy.run(Duration::from_secs(60), async { Ok(7) }).await.unwrap(), 7);
+    }
+
+    #[tokio::test]
+    async fn cpu_heavy_request_holds_no_permit_while_it_waits() {
+        let heavy = CpuHeavyRequestPool(Arc::new(Semaphore::new(1)));
+        let timeout = Duration::from_secs(10);
+        let (answer, webhook) = tokio::sync::oneshot::channel();
+        let waiting = heavy.run(timeout, async { webhook.await.map_err(Error::internal) });
+        let answering = heavy.run(timeout, async { Ok(answer.send(7)) });
+
+        let (waited, answered) = tokio::join!(biased; waiting, answering);
+        assert_eq!((waited.unwrap(), answered.unwrap()), (7, Ok(())));
     }
 }

@@ -14,10 +14,12 @@ mod input;
 mod kinds;
 mod level;
 mod metrics;
+mod namespace_usage;
 mod node;
 mod non_resource;
 mod pipe;
 mod read;
+mod request_memory;
 mod resource;
 mod respond;
 mod review;
@@ -69,6 +71,8 @@ use crate::server::metrics::ApiServerMetrics;
 /// survive a lost connection to the store and can resume after a restart, unless the store has compacted their
 /// revision meanwhile or is restored from a backup. A compressed watch list has only its initial events compressed.
 ///
+/// A watcher whose unread changes no longer fit into [`Config::memory_bytes`](crate::Config::memory_bytes) gets 410.
+///
 /// When a hundred or more watchers receive the same events, events in close succession are batched, so that
 /// writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
 /// four times that while events keep coming, and 800 ms at most.
@@ -84,6 +88,7 @@ struct ApiServerState {
     node_tunnels: NodeTunnels,
     in_flight: inflight::InFlightLimiter,
     heavy_pool: heavy::CpuHeavyRequestPool,
+    memory: request_memory::RequestMemory,
     metrics: ApiServerMetrics,
     /// `None` if audit logging is disabled.
     audit: Option<Arc<Auditor>>,
@@ -120,6 +125,12 @@ impl ApiServer {
     /// through it as they do over a socket.
     pub fn as_user(&self, user: User) -> AsUser {
         AsUser { server: self.clone(), user }
+    }
+
+    /// Resolves if a background task that the server needs has panicked. The server then works from stale state and
+    /// fails `/livez`, so the caller should restart it. The future does not keep the server alive.
+    pub fn failure(&self) -> impl Future<Output = kube_api_schema::error::Error> + Send + use<> {
+        self.0.registry.tasks.failure()
     }
 }
 

@@ -17,6 +17,7 @@ use kube_api_storage::encode;
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
+use super::namespace_usage::largest_namespaces;
 use super::{ApiServerState, respond};
 use crate::catalog::ServedApiCatalog;
 use crate::catalog::discovery;
@@ -102,6 +103,9 @@ impl ApiServerState {
                     .response(call.parts.headers.get(http::header::ACCEPT).filter(|_| has_protobuf)))
             }
             ["metrics", "slis"] => Ok(self.health_metrics().await),
+            ["debug", "storage", "namespaces"] => {
+                Ok(respond::value(StatusCode::OK, &largest_namespaces(&catalog)))
+            }
             ["statusz"] => Ok(self.zpage(call, ZPage::Statusz)),
             ["flagz"] => Ok(self.zpage(call, ZPage::Flagz)),
             ["openid", "v1", "jwks"] => {

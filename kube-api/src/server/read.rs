@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 use kube_api_http::body::Body;
-use kube_api_http::format::ResponseFormat;
 use kube_api_http::request::{ListOptions, ObjectRepresentation};
 use kube_api_kinds::table::IncludeObject;
 use kube_api_schema::error::{Error, Result};
@@ -11,8 +10,10 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::nesting;
 
 use super::call::ApiRequest;
+use super::request_memory::pass_on;
 use super::{ApiServerState, respond};
 use crate::catalog::validate_field_selector;
+use crate::net::tenant_memory::{MIN_RESERVED_READ_BYTES, Reservation, read_reserved};
 use crate::registry::{ListPage, ResourceRequestContext, ResponseRenderer};
 
 /// The media types that a watch supports.
@@ -41,17 +42,35 @@ impl ApiServerState {
 
         let bytes = match self.registry.get_cached_consistent(subject).await? {
             Some(object) if object.is_large() && call.accept.form == ObjectRepresentation::Object => {
-                let ty = HeaderValue::from_static(ResponseFormat::Json.media_type());
-                return Ok(respond::with_content_type(
-                    StatusCode::OK,
-                    ty,
-                    Body::chunks(object.into_chunks().into_iter().chain([respond::NEWLINE])),
-                ));
+                let reservation = self.reserve_object(call, object.stored.len()).await?;
+                let body = Body::chunks(object.into_chunks().into_iter().chain([respond::NEWLINE]));
+                return Ok(pass_on(respond::json(StatusCode::OK, body), reservation));
             }
             Some(object) => object.line(),
             None => Box::pin(self.registry.get(subject)).await?.served(&subject.kind)?,
         };
-        self.object_response(call, subject, StatusCode::OK, bytes)
+        let reservation = self.reserve_object(call, bytes.len()).await?;
+        Ok(pass_on(self.object_response(call, subject, StatusCode::OK, bytes)?, reservation))
+    }
+
+    async fn reserve_object(&self, call: &ApiRequest, bytes: usize) -> Result<Option<Reservation>> {
+        if bytes >= MIN_RESERVED_READ_BYTES
+            && let Some(memory) = self.memory.for_reads(call)
+        {
+            return Box::pin(memory.reserve(bytes)).await.map(Some);
+        }
+        Ok(None)
+    }
+
+    /// Lists one page, and reserves the memory that it keeps alive.
+    pub(super) async fn list_reserved(
+        &self,
+        call: &ApiRequest,
+        subject: &ResourceRequestContext,
+        options: &ListOptions,
+    ) -> Result<(ListPage, Option<Reservation>)> {
+        let memory = self.memory.for_reads(call);
+        read_reserved(memory.as_ref(), || self.registry.list(subject, options), ListPage::size).await
     }
 
     pub(super) async fn list(
@@ -60,7 +79,7 @@ impl ApiServerState {
         subject: &ResourceRequestContext,
     ) -> Result<Response<Body>> {
         let options = ListOptions::parse(&call.query(), false)?;
-        let page = match self.registry.list(subject, &options).await {
+        let (page, reservation) = match self.list_reserved(call, subject, &options).await {
             Err(expired @ Error::Expired(_)) if !options.continue_token.is_empty() => {
                 let mut status = expired.status();
                 status["metadata"]["continue"] =
@@ -69,7 +88,7 @@ impl ApiServerState {
             }
             page => page?,
         };
-        self.list_response(call, subject, &page).await
+        Ok(pass_on(self.list_response(call, subject, &page).await?, reservation))
     }
 
     pub(super) async fn list_response(
@@ -100,7 +119,10 @@ impl ApiServerState {
             .format
             .stream_type()
             .ok_or_else(|| Error::NotAcceptable(WATCH_MEDIA_TYPES.to_owned()))?;
-        let stream = self.registry.watch(subject, &options, self.presenter(call)?).await?;
+        let stream = self
+            .registry
+            .watch(subject, &options, self.presenter(call)?, self.memory.for_reads(call))
+            .await?;
         Ok(respond::with_content_type(
             StatusCode::OK,
             HeaderValue::from_static(content_type),

@@ -11,6 +11,7 @@ use kube_api_schema::object::meta;
 
 use super::call::ApiRequest;
 use super::input::{delete_options, parse};
+use super::request_memory::pass_on;
 use super::{ApiServerState, respond, unsafe_delete, write};
 use crate::catalog::validate_field_selector;
 use crate::registry::subresource;
@@ -196,7 +197,8 @@ impl ApiServerState {
         }
 
         warn_of_orphans(&subject.kind, &options);
-        let page = self.registry.delete_collection(subject, &list, &options, self.flow.as_ref()).await?;
-        self.list_response(call, subject, &page).await
+        let (page, reservation) = self.list_reserved(call, subject, &list).await?;
+        self.registry.delete_collection(subject, &page, &options, self.flow.as_ref()).await?;
+        Ok(pass_on(self.list_response(call, subject, &page).await?, reservation))
     }
 }

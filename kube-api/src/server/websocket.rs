@@ -21,6 +21,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 use crate::net::node::relay::linger;
+use crate::net::tenant_memory::Reservation;
 
 /// Subprotocols with their chunk encoders. The first is the default for a client that names none.
 type Subprotocols = &'static [(&'static str, fn(Bytes) -> Message)];
@@ -55,6 +56,7 @@ pub(super) struct WebSocketUpgrade {
     protocol: Option<HeaderValue>,
     encode_message: fn(Bytes) -> Message,
     accept: HeaderValue,
+    reservation: Option<Reservation>,
 }
 
 impl WebSocketUpgrade {
@@ -91,12 +93,22 @@ impl WebSocketUpgrade {
         let upgrade = parts.extensions.remove::<OnUpgrade>();
         let upgrade = upgrade.ok_or_else(|| upgrade_error("this connection can't become something else"))?;
         let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes())).map_err(Error::internal)?;
-        Ok(Self { upgrade, protocol, encode_message: message, accept })
+        Ok(Self {
+            upgrade,
+            protocol,
+            encode_message: message,
+            accept,
+            reservation: parts.extensions.remove(),
+        })
     }
 
     /// Returns the 101 response, and streams `chunks` once the upgrade completes.
     pub(super) fn send(self, chunks: impl Stream<Item = Bytes> + Send + 'static) -> Response<Body> {
-        tokio::spawn(stream_messages(self.upgrade, chunks.map(self.encode_message)));
+        let messages = chunks.map(self.encode_message);
+        tokio::spawn(async move {
+            let _reservation = self.reservation;
+            stream_messages(self.upgrade, messages).await;
+        });
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = response.headers_mut();

@@ -23,3 +23,10 @@ pub fn namespace_and_name(kind: &Kind, key: &[u8]) -> Option<(String, String)> {
     let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
     Some((namespace.to_owned(), name.to_owned()))
 }
+
+/// Returns the namespace in a storage key of any kind, or `None` if the object is cluster-scoped.
+pub(crate) fn namespace(key: &[u8]) -> Option<&[u8]> {
+    let mut segments = key.strip_prefix(b"/registry/")?.splitn(4, |byte| *byte == b'/');
+    let namespace = segments.nth(2)?;
+    segments.next().and(Some(namespace))
+}

@@ -79,7 +79,7 @@ impl EndpointAdvertiser {
     pub(crate) fn spawn_reconcile_loop(self: &Arc<Self>, registry: &Arc<Registry>) {
         let stop = registry.stop.clone();
         let work = Arc::clone(self).run(Arc::downgrade(registry));
-        tokio::spawn(async move { stop.run_until_cancelled(work).await });
+        registry.tasks.spawn("endpoint reconciler", async move { stop.run_until_cancelled(work).await });
     }
 
     async fn run(self: Arc<Self>, registry: Weak<Registry>) {

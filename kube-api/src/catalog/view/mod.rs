@@ -127,7 +127,7 @@ impl ApiStateReader {
         let (sender, receiver) = watch::channel(first);
         let task = compile_loop(stream::select_all(events), objects, unlisted, compile, sender);
         let stop = self.stop.clone();
-        tokio::spawn(stop.run_until_cancelled_owned(task.boxed()));
+        self.tasks.spawn("materialized view", stop.run_until_cancelled_owned(task.boxed()));
         MaterializedView(receiver)
     }
 

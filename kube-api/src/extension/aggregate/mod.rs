@@ -74,11 +74,10 @@ pub(crate) async fn start(
         Arc::downgrade(registry),
     );
     routes.sync(registry, &api_services.get());
-    tokio::spawn(routes.run(api_services.clone()));
-    tokio::spawn(auto_register::run(
-        Arc::downgrade(registry),
-        api_services,
-        registry.shared_catalog.changes(),
-    ));
+    registry.tasks.spawn("aggregated API routes", routes.run(api_services.clone()));
+    registry.tasks.spawn(
+        "APIService registration",
+        auto_register::run(Arc::downgrade(registry), api_services, registry.shared_catalog.changes()),
+    );
     Ok(())
 }

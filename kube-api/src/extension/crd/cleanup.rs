@@ -112,7 +112,8 @@ async fn delete_instances(
     let everything = ListOptions::parse(&QueryParams::default(), false)?;
     // Skip admission, because the webhooks for custom resources are often deleted before the resources.
     let options = DeleteOptions { skip_admission: true, ..DeleteOptions::default() };
-    registry.delete_collection(&all, &everything, &options, None).await?;
+    let page = registry.list(&all, &everything).await?;
+    registry.delete_collection(&all, &page, &options, None).await?;
     if registry.list(&all, &everything).await?.entries.is_empty() {
         return finish_cleanup(
             registry,

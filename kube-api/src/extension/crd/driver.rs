@@ -47,7 +47,7 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     // updates may run in this same cluster.
     let changes = controller.update_cache().await;
     registry.shared_catalog.update_crd_kinds(&changes);
-    tokio::spawn(controller.run(Arc::downgrade(registry)));
+    registry.tasks.spawn("CRD controller", controller.run(Arc::downgrade(registry)));
     Ok(())
 }
 

@@ -82,7 +82,7 @@ impl PeerProxy {
             lease: None,
         };
         sync.sync(registry).await;
-        tokio::spawn(sync.run(Arc::downgrade(registry)));
+        registry.tasks.spawn("peer discovery", sync.run(Arc::downgrade(registry)));
         Ok(proxy)
     }
 

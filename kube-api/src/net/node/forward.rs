@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use super::upgrade::ProtocolUpgrade;
 use super::{Connection, NodeAddress, NodeConnector, NodeError, tunnel};
 use crate::net::outbound::http1_builder;
+use crate::net::tenant_memory::Reservation;
 
 /// The streaming body of a kubelet's response.
 pub type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
@@ -21,6 +22,18 @@ pub type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
 /// A request extension for a kubelet that declares `ExtendWebSocketsToKubelet`, and so unwraps tunneled SPDY itself.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KubeletAcceptsWebSockets;
+
+/// The client's side of an upgrade, and the memory that is reserved for as long as it is relayed.
+pub(super) struct ClientUpgrade {
+    connection: OnUpgrade,
+    reservation: Option<Reservation>,
+}
+
+impl ClientUpgrade {
+    pub(super) fn take<B>(request: &mut Request<B>) -> Self {
+        Self { reservation: request.extensions_mut().remove(), connection: hyper::upgrade::on(request) }
+    }
+}
 
 /// Proxies `request` to `path` (path and query) on the kubelet at `node`, and returns the response. The
 /// caller must have authorized the request; its credentials are not forwarded. See [the module's
@@ -44,7 +57,7 @@ where
         Some(_) => upgrade.map(ProtocolUpgrade::without_tunnel),
         None => upgrade,
     };
-    let client = hyper::upgrade::on(&mut request);
+    let client = ClientUpgrade::take(&mut request);
     let path: PathAndQuery = path.parse().map_err(|_| NodeError::Path { path: path.into() })?;
     let connection = connector
         .connect(node)
@@ -121,12 +134,13 @@ pub(crate) fn strip_identity_headers(headers: &mut HeaderMap) {
 pub(super) fn complete_upgrade(
     mut response: Response<Incoming>,
     upgrade: ProtocolUpgrade,
-    client: OnUpgrade,
+    client: ClientUpgrade,
 ) -> Option<Response<NodeBody>> {
     let switching = upgrade.switching_response(response.headers())?;
     let backend = hyper::upgrade::on(&mut response);
     tokio::spawn(async move {
-        let (client, backend) = match tokio::try_join!(client, backend) {
+        let _reservation = client.reservation;
+        let (client, backend) = match tokio::try_join!(client.connection, backend) {
             Ok(both) => both,
             Err(error) => return tracing::debug!(%error, "connection upgrade failed"),
         };

@@ -7,7 +7,9 @@ use http::{Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
-use super::forward::{complete_upgrade, rejected_upgrade_response, send, strip_identity_headers};
+use super::forward::{
+    ClientUpgrade, complete_upgrade, rejected_upgrade_response, send, strip_identity_headers,
+};
 use super::upgrade::{ProtocolUpgrade, header_tokens};
 use super::{Connection, NodeAddress, NodeBody, NodeError};
 
@@ -57,7 +59,7 @@ where
     let upgrade = ProtocolUpgrade::from_request(&request)
         .map_err(|why| NodeError::Upgrade { why })?
         .map(ProtocolUpgrade::without_tunnel);
-    let client = hyper::upgrade::on(&mut request);
+    let client = ClientUpgrade::take(&mut request);
     let (mut parts, body) = request.into_parts();
     parts.uri = path.parse::<Uri>().map_err(|_| NodeError::Path { path: path.to_owned() })?;
     sanitize_headers(&mut parts.headers);

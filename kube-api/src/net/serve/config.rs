@@ -1,9 +1,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_store_memory_limit::memory_limit;
 use tokio::sync::watch;
 
 use super::FrontProxies;
+
+/// The machine's memory for each connection that is allowed by default. An idle one takes about an eighth of that.
+const MEMORY_PER_CONNECTION: u64 = 256 << 10;
+/// The ratio of the machine's memory to a socket's unsent bytes.
+const UNSENT_BYTES_DIVISOR: u64 = 4096;
 
 /// Connection limits, timeouts and TLS settings. The limits keep one client from exhausting the server.
 #[derive(Clone, Debug)]
@@ -11,12 +17,15 @@ use super::FrontProxies;
 pub struct ServeConfig {
     /// The maximum number of open connections. At the limit, an idle connection is closed to admit a new one;
     /// if none is idle, new connections wait in the kernel's backlog. Default: 30,000, which is six for each
-    /// of 5,000 nodes.
+    /// of 5,000 nodes, or 4 for each MiB of the machine's memory if that is less.
     pub max_connections: usize,
     /// The maximum number of open connections per IPv4 address or IPv6 /64. At the limit, a new connection
     /// replaces an idle one, or is closed if none is idle. Raise the limit if many clients share one address.
-    /// Default: 2,500.
+    /// Default: 2,500, or a quarter of the default for `max_connections` if that is less.
     pub max_connections_per_peer: usize,
+    /// The maximum bytes that the kernel buffers for a client that is not reading, on Linux. They count against the
+    /// memory of the process's cgroup. Default: 256 for each MiB of the machine's memory.
+    pub max_unsent_bytes: u32,
     /// The timeout for the TLS handshake. Default: 10 seconds.
     pub handshake_timeout: Duration,
     /// The timeout for a connected client to send the headers of its first request. Default: 30 seconds.
@@ -57,9 +66,17 @@ impl std::panic::RefUnwindSafe for ServeConfig {}
 
 impl Default for ServeConfig {
     fn default() -> Self {
+        Self::for_memory(memory_limit())
+    }
+}
+
+impl ServeConfig {
+    fn for_memory(bytes: u64) -> Self {
+        let max_connections = (bytes / MEMORY_PER_CONNECTION).min(30_000) as usize;
         Self {
-            max_connections: 30_000,
-            max_connections_per_peer: 2_500,
+            max_connections,
+            max_connections_per_peer: (max_connections / 4).min(2_500),
+            max_unsent_bytes: (bytes / UNSENT_BYTES_DIVISOR).min(1 << 30) as u32,
             handshake_timeout: Duration::from_secs(10),
             header_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(90),
@@ -72,6 +89,22 @@ impl Default for ServeConfig {
             front_proxies: None,
             tls: None,
             client_ca: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_limits_follow_the_machines_memory() {
+        for (mebibytes, expected) in [(512, (2048, 512, 128 << 10)), (8192, (30_000, 2_500, 2 << 20))] {
+            let config = ServeConfig::for_memory(mebibytes << 20);
+            assert_eq!(
+                (config.max_connections, config.max_connections_per_peer, config.max_unsent_bytes),
+                expected
+            );
         }
     }
 }

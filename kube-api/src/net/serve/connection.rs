@@ -105,6 +105,10 @@ impl ConnectionServer {
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&keepalive) {
             tracing::debug!(%peer, %error, "failed to enable TCP keepalive");
         }
+        #[cfg(target_os = "linux")]
+        if let Err(error) = SockRef::from(&stream).set_tcp_notsent_lowat(self.config.max_unsent_bytes) {
+            tracing::debug!(%peer, %error, "failed to limit the socket's unsent bytes");
+        }
         let reloaded = self.config.tls.as_ref().map(|tls| tls.borrow().clone());
         let accepting = client_auth::accept(reloaded.unwrap_or_else(|| Arc::clone(&self.tls)), stream);
         let accepted = tokio::time::timeout(self.config.handshake_timeout, accepting);

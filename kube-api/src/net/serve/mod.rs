@@ -62,6 +62,7 @@ pub use identity_files::IdentityFiles;
 pub use process_metrics::write_process_metrics;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
+use crate::net::log_throttle::LogThrottle;
 use crate::net::turnstile::{Turnstile, next_round};
 use connection::ConnectionServer;
 use limiter::ConnectionLimiter;
@@ -111,19 +112,18 @@ async fn accept_loop(listener: TcpListener, server: Arc<ConnectionServer>) {
     let limiter = ConnectionLimiter::new(config.max_connections, config.max_connections_per_peer);
     let tasks = TaskTracker::new();
     let accepting = async {
-        let mut refusing = false;
         for in_round in (1..=CONNECTIONS_PER_ROUND).cycle() {
             if in_round == CONNECTIONS_PER_ROUND {
                 next_round().await;
             }
             let (stream, peer) = accept(&listener, &limiter).await;
             let Some(permit) = limiter.acquire(peer.ip()).await else {
-                if !std::mem::replace(&mut refusing, true) {
+                static THROTTLE: LogThrottle = LogThrottle::new();
+                if THROTTLE.allows() {
                     tracing::warn!(%peer, "refusing connections: too many active connections from this address");
                 }
                 continue;
             };
-            refusing = false;
             let server = Arc::clone(&server);
             tasks.spawn(async move { server.serve_connection(stream, peer, permit).await });
         }
@@ -141,7 +141,10 @@ async fn accept(listener: &TcpListener, limiter: &ConnectionLimiter) -> (TcpStre
             Err(error) => {
                 // Either file descriptors ran out or the client already disconnected. Neither is fatal, but
                 // the first calls for a pause.
-                tracing::warn!(%error, "failed to accept connection");
+                static THROTTLE: LogThrottle = LogThrottle::new();
+                if THROTTLE.allows() {
+                    tracing::warn!(%error, "failed to accept connection");
+                }
                 if error.kind() != ErrorKind::ConnectionAborted {
                     limiter.evict_idle();
                 }

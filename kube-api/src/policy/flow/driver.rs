@@ -71,7 +71,9 @@ impl FlowController {
             view = reader.synced_view(KINDS, compile).await?;
         }
         let stop = reader.stop.clone();
-        tokio::spawn(async move { stop.run_until_cancelled(rebalance_loop(levels)).await });
+        reader
+            .tasks
+            .spawn("seat rebalancing", async move { stop.run_until_cancelled(rebalance_loop(levels)).await });
         Ok(Self {
             view,
             queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4),

@@ -23,6 +23,7 @@ use crate::registry::Registry;
 use crate::server::heavy::CpuHeavyRequestPool;
 use crate::server::inflight::InFlightLimiter;
 use crate::server::metrics::{ApiServerMetrics, InstrumentedStore};
+use crate::server::request_memory::RequestMemory;
 use crate::server::shutdown::ShutdownState;
 use crate::server::{ApiServer, ApiServerState, zpages};
 
@@ -108,7 +109,6 @@ impl Builder {
         let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
-        let has_rbac = self.has_rbac();
         let bootstrap_options = self.bootstrap_options();
         let (plain, calls) = InstrumentedStore::wrap(self.store);
         let encrypted = self.encryption.map(|keys| Arc::new(EncryptedStore::new(Arc::clone(&plain), keys)));
@@ -128,12 +128,13 @@ impl Builder {
         let authorizer = auth::start(chain, reader, &self.authorization_steps, self.authorizer, config_file);
         let authorizer = timed_phase("authorization", authorizer).await?;
         timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;
-        let aggregator = has_rbac.then(|| ClusterRoleAggregator::new(&registry));
+        let aggregator =
+            bootstrap_options.create_rbac_defaults.then(|| ClusterRoleAggregator::new(&registry));
         let registry = registry.into_shared();
         timed_phase("definitions", crate::extension::crd::start(&registry)).await?;
         register_in_process_apis(&registry, self.apis).await;
         advertiser.iter().for_each(|advertiser| advertiser.spawn_reconcile_loop(&registry));
-        tokio::spawn(self.trust.publish(Arc::downgrade(&registry)));
+        registry.tasks.spawn("authentication ConfigMap", self.trust.publish(Arc::downgrade(&registry)));
         let peers =
             self.peer_proxy.map(|config| PeerProxy::start(&registry, config, self.proxy_client.clone()));
         let peers = OptionFuture::from(peers).await.transpose()?;
@@ -148,6 +149,7 @@ impl Builder {
             identity_lease: self.identity.start_lease(&registry),
             zpages: zpages::describe(&registry.config, self.flags),
             in_flight: InFlightLimiter::new(&registry.config),
+            memory: RequestMemory::new(&registry.config),
             registry,
             authenticator,
             authorizer,
@@ -194,10 +196,11 @@ fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
 fn spawn_reconcilers(server: ApiServer, aggregator: Option<ClusterRoleAggregator>) -> ApiServer {
     let inner = &server.0;
     if let Some(flow) = &inner.flow {
-        tokio::spawn(bootstrap::flow::FlowControlConfigController::new(flow).run(Arc::downgrade(inner)));
+        let controller = bootstrap::flow::FlowControlConfigController::new(flow);
+        inner.registry.tasks.spawn("flow control configuration", controller.run(Arc::downgrade(inner)));
     }
     if let Some(aggregator) = aggregator {
-        tokio::spawn(aggregator.run(Arc::downgrade(inner)));
+        inner.registry.tasks.spawn("ClusterRole aggregation", aggregator.run(Arc::downgrade(inner)));
     }
     server
 }

@@ -12,6 +12,7 @@ mod queue;
 mod route;
 mod trace;
 mod unread;
+mod upload;
 
 use std::sync::Arc;
 

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{HeaderValue, Response};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use kube_api_http::body::Body;
 use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate;
 
+use super::upload::Upload;
 use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out, trace};
 use crate::extension::peer::PEER_PROXIED;
+use crate::net::tenant_memory::Reservation;
+use crate::server::request_memory::{MIN_RESERVED_WRITE_BYTES, hold, pass_on};
 use crate::server::websocket::{self, WATCHES, WebSocketUpgrade};
 use crate::server::{heavy, node, watch_gzip};
 
@@ -36,15 +39,17 @@ impl ApiServerState {
             return self.accept_tunnel(call);
         }
 
+        let stream = self.memory.reserve_stream(&mut call)?;
         if node::is_for_node(&call.info) {
-            return Box::pin(self.node_request(call, body)).await;
+            return Ok(hold(Box::pin(self.node_request(call, body)).await?, stream));
         }
 
         if let Some(api) = self.registry.catalog().apis.for_request(&call.info).cloned() {
             // Its own server counts the request. Here its failures would use up this server's error budget.
             record.is_routed = false;
             forward_correlation_ids(&mut call, &record.audit_id);
-            return Box::pin(self.proxy_to_aggregated(&api, call, body, (permit, seat))).await;
+            let response = Box::pin(self.proxy_to_aggregated(&api, call, body, (permit, seat))).await?;
+            return Ok(hold(response, stream));
         }
 
         if let Some(peers) = &self.peers
@@ -55,31 +60,38 @@ impl ApiServerState {
             forward_correlation_ids(&mut call, &record.audit_id);
             let response = Box::pin(self.proxy_to_aggregated(&peer, call, body, (permit, seat))).await?;
             peers.record_request(&info, response.status());
-            return Ok(response);
+            return Ok(hold(response, stream));
         }
-
-        let bytes = self.read_body(&call, body).await?;
-        record.trail.record_request_body(&mut call.parts, &bytes).await;
 
         if call.info.verb == Verb::Watch {
             // A watch holds its APF seats only until it has started.
-            return Box::pin(self.begin_watch(call)).await;
+            return Ok(hold(Box::pin(self.begin_watch(call)).await?, stream));
         }
 
+        let Upload { bytes, reservation: upload } = self.read_body(&call, body).await?;
+        let object_bytes = heavy::object_bytes(&self.registry, &call, bytes.len());
+        let mut write = None;
+        if object_bytes >= MIN_RESERVED_WRITE_BYTES {
+            write = Some(Box::pin(self.memory.reserve_write(&call, object_bytes)).await?);
+        }
+        drop(upload);
+        record.trail.record_request_body(&mut call.parts, &bytes).await;
+
         let span = trace::handler_span(&call, &record.audit_id);
-        let response = if heavy::is_heavy(&self.registry, &call, bytes.len()) {
+        let mut response = if heavy::is_heavy(&call, object_bytes) {
             let this = Arc::clone(self);
-            let timeout = self.registry.config.request_timeout;
-            Box::pin(self.heavy_pool.run(
-                timeout,
-                span.instrument(async move { this.dispatch_with_timeout(&mut call, bytes).await }),
-            ))
-            .await?
+            // The work goes on if the client leaves, so it owns the reservation.
+            let work = async move { Ok(pass_on(this.dispatch_with_timeout(&mut call, bytes).await?, write)) };
+            Box::pin(self.heavy_pool.run(self.registry.config.request_timeout, span.instrument(work))).await?
         } else {
-            span.instrument(std::pin::pin!(self.dispatch_with_timeout(&mut call, bytes))).await?
+            pass_on(
+                span.instrument(std::pin::pin!(self.dispatch_with_timeout(&mut call, bytes))).await?,
+                write,
+            )
         };
 
-        Ok(response.map(|body| body.with_permit(permit).with_guard(seat)))
+        let reservation = response.extensions_mut().remove::<Reservation>();
+        Ok(hold(response, reservation).map(|body| body.with_permit(permit).with_guard(seat)))
     }
 
     async fn begin_watch(&self, mut call: ApiRequest) -> Result<Response<Body>> {
@@ -108,30 +120,6 @@ impl ApiServerState {
 
         let work = std::pin::pin!(self.dispatch(call, body));
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
-    }
-
-    /// Reads the request body. The body of a read-only request is skipped, since a client that announced a
-    /// body and never sent it would hold a max-in-flight permit.
-    pub(in crate::server) async fn read_body(&self, call: &ApiRequest, body: RequestBody) -> Result<Bytes> {
-        if matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Http(_)) {
-            return Ok(Bytes::new());
-        }
-
-        let limit = self.registry.config.max_body_bytes;
-        let header = call.parts.headers.get(http::header::CONTENT_LENGTH);
-        let length = header.and_then(|l| l.to_str().ok()).and_then(|l| l.parse::<usize>().ok());
-        if length.is_some_and(|l| l > limit) {
-            return Err(Error::TooLarge(limit));
-        }
-
-        let collecting = Limited::new(body, limit).collect();
-        let collected = tokio::time::timeout(self.registry.config.request_timeout, collecting).await;
-        let collected = collected.map_err(|_| timed_out())?;
-
-        collected.map(http_body_util::Collected::to_bytes).map_err(|error| {
-            let too_large = error.is::<http_body_util::LengthLimitError>();
-            if too_large { Error::TooLarge(limit) } else { Error::bad_request(error) }
-        })
     }
 }
 

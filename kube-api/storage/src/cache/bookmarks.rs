@@ -9,8 +9,8 @@ use std::time::Duration;
 use kube_store::Revision;
 use tokio::time::Instant;
 
-use super::broadcast_queue::WatchQueueLimits;
-use super::watcher::{WatchChannel, WatchMessage};
+use super::broadcast_queue::{QueuedMessage, WatchQueueLimits};
+use super::watcher::WatchChannel;
 
 /// The number of batches in which a round of bookmarks is sent at most. A round takes up to half of the bookmark
 /// interval.
@@ -40,7 +40,7 @@ impl BookmarkRound {
         let batch = self.pending.len().saturating_sub(self.batch_size);
         let mut terminated = 0;
         for (channel, limits) in self.pending.drain(batch..) {
-            terminated += channel.queue.lock().push(WatchMessage::Bookmark(revision), limits);
+            terminated += channel.queue.lock().push(QueuedMessage::bookmark(revision), limits);
             channel.notify.notify_waiters();
         }
         terminated
@@ -82,7 +82,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::cache::{ObjectFilter, WatchCache, WatchStart};
+    use crate::cache::{ObjectFilter, WatchCache, WatchMessage, WatchStart};
 
     #[tokio::test(start_paused = true)]
     async fn bookmarks_for_many_watchers_are_spread_over_time() {
@@ -90,7 +90,8 @@ mod tests {
         let kind = Kinds::builtin().find("", "v1", "secrets").unwrap().clone();
         let config = Config::default();
         let stop = CancellationToken::new();
-        let cache = WatchCache::start(kind.clone(), "/x/".into(), store.clone(), &config, stop);
+        let cache =
+            WatchCache::start(kind.clone(), "/x/".into(), store.clone(), &config, &<_>::default(), stop);
         tokio::time::sleep(Duration::from_secs(1)).await;
         let watch = |number| {
             let fields = FieldSelector::parse(&format!("metadata.name={number}")).unwrap();

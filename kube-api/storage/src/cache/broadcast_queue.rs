@@ -2,7 +2,11 @@
 //! last watcher has read it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
+use kube_store::Revision;
+
+use super::memory_budget::QueueCharge;
 use super::watcher::WatchMessage;
 
 /// The number of bytes after which a watcher stops taking messages from the queue in one read.
@@ -15,20 +19,40 @@ pub(super) struct WatchQueueLimits {
     pub(super) bytes: usize,
 }
 
-/// A reader's position: the sequence number of the next message that it receives.
-pub(super) type QueueReadCursor = u64;
+/// A reader's position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct QueueReadCursor {
+    /// The sequence number of the next message. It stops advancing when the reader is terminated.
+    next: u64,
+    /// The number of messages read since then.
+    drained: usize,
+}
+
+/// A message, and for a change its part of the memory budget.
+#[derive(Debug, Clone)]
+pub(super) struct QueuedMessage {
+    pub(super) message: WatchMessage,
+    pub(super) _charge: Option<Arc<QueueCharge>>,
+}
+
+impl QueuedMessage {
+    pub(super) fn bookmark(revision: Revision) -> Self {
+        Self { message: WatchMessage::Bookmark(revision), _charge: None }
+    }
+}
 
 /// A bounded multi-reader queue of watch messages that terminates readers that fall behind.
 #[derive(Debug, Default)]
 pub(super) struct BroadcastQueue {
     /// Queued messages, each with the number of readers that have not read it yet.
-    unread: VecDeque<(WatchMessage, usize)>,
-    first: QueueReadCursor,
+    unread: VecDeque<(QueuedMessage, usize)>,
+    /// The sequence number of the first queued message.
+    first: u64,
     bytes: usize,
     readers: usize,
-    /// The readers that were terminated for falling behind, grouped by cursor. Each group has its reader
-    /// count and the messages that its readers still receive.
-    terminated: BTreeMap<QueueReadCursor, (usize, Vec<WatchMessage>)>,
+    /// The readers that were terminated for falling behind, grouped by their next sequence number. Each group has
+    /// its reader count and the messages that its readers still receive.
+    terminated: BTreeMap<u64, (usize, Vec<QueuedMessage>)>,
     is_closed: bool,
 }
 
@@ -36,7 +60,7 @@ impl BroadcastQueue {
     /// Adds a reader that starts at the next message, and returns its cursor.
     pub(super) fn join(&mut self) -> QueueReadCursor {
         self.readers += 1;
-        self.first + self.unread.len() as QueueReadCursor
+        QueueReadCursor { next: self.first + self.unread.len() as u64, drained: 0 }
     }
 
     /// Returns the number of active readers.
@@ -60,14 +84,14 @@ impl BroadcastQueue {
     }
 
     /// Enqueues a message, and returns how many readers were terminated because their queue was full.
-    pub(super) fn push(&mut self, message: WatchMessage, limits: WatchQueueLimits) -> usize {
+    pub(super) fn push(&mut self, queued: QueuedMessage, limits: WatchQueueLimits) -> usize {
         let before = self.readers;
         while !self.unread.is_empty() && (self.unread.len() >= limits.changes || self.bytes > limits.bytes) {
             self.terminate_slowest();
         }
         if self.readers > 0 {
-            self.bytes += message.size();
-            self.unread.push_back((message, self.readers));
+            self.bytes += queued.message.size();
+            self.unread.push_back((queued, self.readers));
         }
         before - self.readers
     }
@@ -76,9 +100,32 @@ impl BroadcastQueue {
     /// recent resourceVersion.
     fn terminate_slowest(&mut self) {
         let slowest = self.unread.front().map_or(0, |(_, readers)| *readers);
-        let rest = self.unread.iter().map(|(message, _)| message.clone()).collect();
+        let rest = self.unread.iter().map(|(queued, _)| queued.clone()).collect();
         self.terminated.insert(self.first, (slowest, rest));
         self.remove_readers(0, slowest);
+    }
+
+    /// Returns the revision of the oldest message that any reader has yet to read.
+    pub(super) fn oldest_revision(&self) -> Option<Revision> {
+        let oldest = match self.terminated.first_key_value() {
+            Some((_, (_, rest))) => rest.first(),
+            None => self.unread.front().map(|(queued, _)| queued),
+        };
+        oldest.map(|queued| queued.message.revision())
+    }
+
+    /// Removes the readers that have yet to read a message up to `revision`, and drops their messages.
+    pub(super) fn expire_through(&mut self, revision: Revision) {
+        while self.oldest_revision().is_some_and(|oldest| oldest <= revision) {
+            if self.terminated.pop_first().is_none() {
+                self.remove_readers(0, self.unread.front().map_or(0, |(_, readers)| *readers));
+            }
+        }
+    }
+
+    /// Returns whether a reader's messages were dropped.
+    pub(super) fn is_expired(&self, cursor: QueueReadCursor) -> bool {
+        self.offset(cursor).is_none() && !self.terminated.contains_key(&cursor.next)
     }
 
     /// Moves a batch of a reader's unread messages to `into`. Returns its next cursor, or `None` if this was
@@ -88,15 +135,11 @@ impl BroadcastQueue {
         cursor: QueueReadCursor,
         into: &mut VecDeque<WatchMessage>,
     ) -> Option<QueueReadCursor> {
-        let Some(skipped) = self.offset(cursor) else {
-            into.extend(self.terminated.get(&cursor).into_iter().flat_map(|(_, rest)| rest).cloned());
-            self.leave(cursor);
-            return None;
-        };
+        let Some(skipped) = self.offset(cursor) else { return self.read_terminated(cursor, into) };
         let mut next = cursor;
         let mut bytes = 0;
-        for (message, readers) in self.unread.range_mut(skipped..) {
-            next += 1;
+        for (QueuedMessage { message, .. }, readers) in self.unread.range_mut(skipped..) {
+            next.next += 1;
             bytes += message.size();
             *readers -= 1;
             into.push_back(message.clone());
@@ -112,20 +155,40 @@ impl BroadcastQueue {
         Some(next)
     }
 
+    /// Reads in batches too, because the messages that a reader has taken no longer count against the budget.
+    fn read_terminated(
+        &mut self,
+        mut cursor: QueueReadCursor,
+        into: &mut VecDeque<WatchMessage>,
+    ) -> Option<QueueReadCursor> {
+        let (_, rest) = self.terminated.get(&cursor.next)?;
+        let mut bytes = 0;
+        for QueuedMessage { message, .. } in &rest[cursor.drained..] {
+            if bytes >= MAX_READ_BYTES {
+                return Some(cursor);
+            }
+            cursor.drained += 1;
+            bytes += message.size();
+            into.push_back(message.clone());
+        }
+        self.leave(cursor);
+        None
+    }
+
     /// Removes a reader.
     pub(super) fn leave(&mut self, cursor: QueueReadCursor) {
         if let Some(skipped) = self.offset(cursor) {
             return self.remove_readers(skipped, 1);
         }
-        match self.terminated.get_mut(&cursor) {
+        match self.terminated.get_mut(&cursor.next) {
             Some((readers @ 2.., _)) => *readers -= 1,
-            _ => _ = self.terminated.remove(&cursor),
+            _ => _ = self.terminated.remove(&cursor.next),
         }
     }
 
     /// Converts a cursor to a queue index, or returns `None` if its reader was terminated.
     fn offset(&self, cursor: QueueReadCursor) -> Option<usize> {
-        usize::try_from(cursor.checked_sub(self.first)?).ok()
+        usize::try_from(cursor.next.checked_sub(self.first)?).ok()
     }
 
     /// Removes `count` readers from the queue, each of which has read the first `skipped` queued messages.
@@ -136,7 +199,7 @@ impl BroadcastQueue {
     }
 
     fn trim(&mut self) {
-        while let Some((message, 0)) = self.unread.front() {
+        while let Some((QueuedMessage { message, .. }, 0)) = self.unread.front() {
             self.first += 1;
             self.bytes -= message.size();
             self.unread.pop_front();
@@ -178,7 +241,7 @@ mod tests {
                             *is_cut = due.len() == limits.changes;
                             if *is_cut { cut += 1 } else { due.push(revision) }
                         }
-                        assert_eq!(queue.push(WatchMessage::Bookmark(revision), limits), cut, "seed {seed}");
+                        assert_eq!(queue.push(QueuedMessage::bookmark(revision), limits), cut, "seed {seed}");
                     }
                 }
             }
@@ -195,7 +258,7 @@ mod tests {
         let mut queue = BroadcastQueue::default();
         let mut got = VecDeque::new();
         let cursor = queue.join();
-        queue.push(WatchMessage::Bookmark(1), WatchQueueLimits { changes: 1, bytes: 0 });
+        queue.push(QueuedMessage::bookmark(1), WatchQueueLimits { changes: 1, bytes: 0 });
         queue.close();
         let cursor = queue.read(cursor, &mut got).unwrap();
         assert_eq!((got.len(), queue.read(cursor, &mut got), queue.readers()), (1, None, 0));

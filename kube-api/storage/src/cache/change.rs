@@ -97,6 +97,12 @@ impl ObjectChange {
         Ok(Self::from_event(event, revision, previous, read))
     }
 
+    /// Estimates the memory that the change keeps alive, in bytes. The previous object usually belongs to an earlier
+    /// change too, so it counts only if it is the larger one.
+    pub(super) fn size(&self) -> usize {
+        self.entry.size().max(self.previous.as_ref().map_or(0, |previous| previous.size()))
+    }
+
     /// Builds the watch event of the given type for this change. An object that stops matching a watcher's
     /// selectors is reported in its last matching state, with the revision of the change.
     pub(super) fn to_watch_event(&self, view: WatchEventType) -> Arc<SharedWatchEvent> {

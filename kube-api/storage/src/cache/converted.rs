@@ -30,6 +30,7 @@ use super::bookmarks::BookmarkBatchTimer;
 use super::change::{ObjectChange, WatchEventType};
 use super::entry::CacheEntry;
 use super::filter::ObjectFilter;
+use super::follow::catch_panic;
 use super::handle::{WatchCache, WatchCacheInner};
 use super::state::WatchStart;
 use super::watcher::{CacheWatcher, WatchMessage};
@@ -73,7 +74,10 @@ impl WatchCache {
         let source = ConversionSource { cache: self.clone(), converter, services, retry: Notify::new() };
         let prefix = self.0.prefix.clone();
         let store = Arc::clone(&self.0.store);
-        let shared = Arc::new(WatchCacheInner::new(kind, prefix, store, config, stop.clone(), Some(source)));
+        let shared = Arc::new_cyclic(|cache| {
+            let memory = self.0.budget.open_account(cache.clone());
+            WatchCacheInner::new(kind, prefix, store, config, memory, stop.clone(), Some(source))
+        });
         let task = Arc::clone(&shared);
         tokio::spawn(async move {
             if let Some(source) = &task.source {
@@ -108,7 +112,7 @@ impl WatchCacheInner {
     async fn follow_source(&self, source: &ConversionSource) {
         let mut backoff = INITIAL_BACKOFF;
         loop {
-            match self.list_and_convert(source).await {
+            match catch_panic(self.list_and_convert(source)).await.flatten() {
                 Ok(()) => backoff = INITIAL_BACKOFF,
                 Err(error) => {
                     tracing::warn!(kind = %self.kind.kind, version = %self.kind.version, %error, "watch cache conversion failed");
@@ -215,6 +219,7 @@ impl WatchCacheInner {
         }
         state.advance_to(revision);
         drop(state);
+        self.budget.enforce();
         self.publish_revision(revision);
         Ok(())
     }

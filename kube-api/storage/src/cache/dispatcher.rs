@@ -8,9 +8,10 @@ use std::sync::Arc;
 use kube_api_kinds::kinds::Kind;
 
 use super::bookmarks::BookmarkRound;
-use super::broadcast_queue::WatchQueueLimits;
-use super::change::{ObjectChange, SharedWatchEvent};
+use super::broadcast_queue::{QueuedMessage, WatchQueueLimits};
+use super::change::ObjectChange;
 use super::filter::ObjectFilter;
+use super::memory_budget::CacheMemoryAccount;
 use super::watcher::{WatchChannel, WatchMessage};
 
 /// Watchers with the same filter and bookmark setting, which share one queue.
@@ -24,7 +25,7 @@ struct WatcherGroup {
 
 impl WatcherGroup {
     /// Queues a message for the watchers that share this filter, and returns whether any of them remain.
-    fn send(&self, message: WatchMessage, stats: &mut DispatchStats) -> bool {
+    fn send(&self, message: QueuedMessage, stats: &mut DispatchStats) -> bool {
         let mut feed = self.channel.queue.lock();
         stats.terminated += feed.push(message, self.limits);
         let readers = feed.readers();
@@ -71,9 +72,21 @@ pub(super) struct WatchDispatcher {
     /// that this cleanup kept.
     created_since_cleanup: usize,
     kept_at_cleanup: usize,
+    pub(super) memory: Arc<CacheMemoryAccount>,
 }
 
 impl WatchDispatcher {
+    pub(super) fn new(memory: Arc<CacheMemoryAccount>) -> Self {
+        Self {
+            indexes: Vec::new(),
+            unindexed: Vec::new(),
+            bookmarks: BookmarkRound::default(),
+            created_since_cleanup: 0,
+            kept_at_cleanup: 0,
+            memory,
+        }
+    }
+
     /// Returns the channel for a new watcher, reusing a group with the same filter if there is one.
     pub(super) fn channel_for(
         &mut self,
@@ -93,6 +106,7 @@ impl WatchDispatcher {
         let channel = Arc::<WatchChannel>::default();
         groups.push(WatcherGroup { filter, bookmarks, channel: Arc::clone(&channel), limits });
         self.created_since_cleanup += 1;
+        self.memory.add_channel(&channel);
         channel
     }
 
@@ -112,11 +126,15 @@ impl WatchDispatcher {
     /// Sends a change to all watchers whose filter it matches.
     pub(super) fn dispatch(&mut self, change: &ObjectChange) -> DispatchStats {
         let mut stats = DispatchStats::default();
-        let mut views = [const { None::<Arc<SharedWatchEvent>> }; 3];
+        let mut views = [const { None::<QueuedMessage> }; 3];
+        let memory = &self.memory;
         let mut offer = |group: &WatcherGroup| {
             let Some(view) = group.filter.event_type(change) else { return true };
-            let event = views[view as usize].get_or_insert_with(|| change.to_watch_event(view));
-            group.send(WatchMessage::Change(Arc::clone(event)), &mut stats)
+            let queued = views[view as usize].get_or_insert_with(|| {
+                let message = WatchMessage::Change(change.to_watch_event(view));
+                QueuedMessage { _charge: Some(memory.charge_queued(message.size())), message }
+            });
+            group.send(queued.clone(), &mut stats)
         };
         self.unindexed.retain(&mut offer);
         for WatcherGroupIndex { kind, field, groups } in &mut self.indexes {

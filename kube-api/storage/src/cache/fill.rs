@@ -91,7 +91,14 @@ mod tests {
         store.put("/x/corrupt", "{").await.unwrap();
         let kind = Arc::clone(Kinds::builtin().find("", "v1", plural).unwrap());
         let config = Config { pack_objects: true, ..Config::default() };
-        let cache = WatchCache::start(kind, "/x/".into(), store.clone(), &config, CancellationToken::new());
+        let cache = WatchCache::start(
+            kind,
+            "/x/".into(),
+            store.clone(),
+            &config,
+            &<_>::default(),
+            CancellationToken::new(),
+        );
         cache.wait_ready().await.unwrap();
         (store, cache)
     }

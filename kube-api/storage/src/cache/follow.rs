@@ -3,11 +3,12 @@
 #[cfg(test)]
 mod tests;
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures::{StreamExt, TryFutureExt};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use kube_api_schema::error::{Error, Result};
 use kube_store::{
     KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse, WatchStream,
@@ -31,11 +32,15 @@ impl WatchCacheInner {
         let mut last_resumed = 0;
         let mut outage = Outage::default();
         loop {
-            let result = self.list_and_watch(&mut last_resumed, &mut outage).await;
+            let result = catch_panic(self.list_and_watch(&mut last_resumed, &mut outage)).await;
+            if result.is_err() {
+                // A change may be half applied, so the watch must not resume.
+                last_resumed = self.state.lock().revision;
+            }
             if self.state.lock().mark_disconnected() {
                 backoff = INITIAL_BACKOFF;
             }
-            if let Err(error) = result {
+            if let Err(error) = result.flatten() {
                 self.report_error(error, &mut outage);
             }
             tokio::time::sleep(backoff).await;
@@ -182,6 +187,7 @@ impl WatchCacheInner {
         state.advance_to(response.revision);
         let revision = state.revision;
         drop(state);
+        self.budget.enforce();
         self.publish_revision(revision);
         let elapsed = received.elapsed().as_secs_f64();
         (0..events).for_each(|_| self.activity.dispatches.observe(elapsed));
@@ -201,4 +207,9 @@ impl WatchCacheInner {
         }
         entry.ok()
     }
+}
+
+/// Turns a panic into an error, after which a cache lists again. Without its task, it would be stale for good.
+pub(super) async fn catch_panic<T>(work: impl Future<Output = T>) -> Result<T> {
+    AssertUnwindSafe(work).catch_unwind().await.map_err(|_| Error::internal("the watch cache has panicked"))
 }

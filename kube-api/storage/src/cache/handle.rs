@@ -19,6 +19,7 @@ use super::broadcast_queue::WatchQueueLimits;
 use super::converted::ConversionSource;
 use super::entry::CacheEntry;
 use super::filter::ObjectFilter;
+use super::memory_budget::{CacheMemoryAccount, WatchMemoryBudget};
 use super::replay::{IN_MEMORY_HISTORY_DIVISOR, MAX_FIELD_WATCH_REPLAYS};
 use super::state::{WatchCacheState, WatchCacheStats, WatchStart};
 use super::watcher::CacheWatcher;
@@ -59,6 +60,7 @@ pub(super) struct WatchCacheInner {
     pub(super) history_bytes: usize,
     pub(super) replay_bytes: usize,
     pub(super) field_watch_replays: Arc<Semaphore>,
+    pub(super) budget: WatchMemoryBudget,
     pub(super) queue_limits: WatchQueueLimits,
     pub(super) bookmark_interval: Duration,
     read_wait_seconds: AtomicHistogram,
@@ -84,9 +86,13 @@ impl WatchCache {
         prefix: Bytes,
         store: Arc<dyn Store>,
         config: &Config,
+        budget: &WatchMemoryBudget,
         shutdown: CancellationToken,
     ) -> Self {
-        let shared = Arc::new(WatchCacheInner::new(kind, prefix, store, config, shutdown.clone(), None));
+        let shared = Arc::new_cyclic(|cache| {
+            let memory = budget.open_account(cache.clone());
+            WatchCacheInner::new(kind, prefix, store, config, memory, shutdown.clone(), None)
+        });
         let task = Arc::clone(&shared);
         tokio::spawn(async move { shutdown.run_until_cancelled(task.run_reflector()).await });
         Self(shared)
@@ -213,6 +219,11 @@ impl WatchCache {
         self.0.state.lock().size()
     }
 
+    /// Returns the total size of the objects in each namespace, in bytes.
+    pub fn namespace_bytes(&self) -> Vec<(String, usize)> {
+        self.0.state.lock().totals.namespace_bytes()
+    }
+
     /// Returns the cache's sizes and counters. Visits all watchers while it holds the cache's lock.
     pub fn stats(&self) -> WatchCacheStats {
         self.0.state.lock().stats()
@@ -245,6 +256,7 @@ impl WatchCacheInner {
         prefix: Bytes,
         store: Arc<dyn Store>,
         config: &Config,
+        memory: Arc<CacheMemoryAccount>,
         stop: CancellationToken,
         source: Option<ConversionSource>,
     ) -> Self {
@@ -256,7 +268,8 @@ impl WatchCacheInner {
             prefix,
             store,
             source,
-            state: Mutex::new(WatchCacheState::new(is_history_only, config.pack_objects)),
+            budget: memory.budget.clone(),
+            state: Mutex::new(WatchCacheState::new(is_history_only, config.pack_objects, memory)),
             undecodable: Mutex::default(),
             progress: Mutex::default(),
             revision: watch::Sender::new(0),

@@ -64,9 +64,16 @@ impl ChangeHistory {
         self.indexes.retain(|index| !index.is_oversized());
         self.indexes.iter_mut().for_each(|index| index.record(&change));
 
-        self.bytes += change.entry.size();
+        self.bytes += change.size();
         self.changes.push_back(change);
         while self.bytes > budget && self.changes.len() > 1 {
+            self.evict_oldest(&mut on_evict);
+        }
+    }
+
+    /// Evicts the oldest changes until at most `bytes` are left.
+    pub(super) fn shrink_to(&mut self, bytes: usize, mut on_evict: impl FnMut(ObjectChange)) {
+        while self.bytes > bytes && !self.changes.is_empty() {
             self.evict_oldest(&mut on_evict);
         }
     }
@@ -77,7 +84,7 @@ impl ChangeHistory {
         // Of a revision with several changes, only some may have been evicted.
         let is_partly_evicted =
             self.changes.front().is_some_and(|first| first.revision <= self.evicted_through);
-        let bytes = self.bytes + changes.iter().map(|change| change.entry.size()).sum::<usize>();
+        let bytes = self.bytes + changes.iter().map(ObjectChange::size).sum::<usize>();
         if after >= self.evicted_through || is_partly_evicted || bytes > budget {
             return false;
         }
@@ -164,7 +171,7 @@ impl ChangeHistory {
 
     fn evict_oldest(&mut self, on_evict: &mut impl FnMut(ObjectChange)) {
         if let Some(oldest) = self.changes.pop_front() {
-            self.bytes = self.bytes.saturating_sub(oldest.entry.size());
+            self.bytes = self.bytes.saturating_sub(oldest.size());
             self.evicted_through = oldest.revision;
             on_evict(oldest);
         }

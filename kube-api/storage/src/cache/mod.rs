@@ -4,7 +4,7 @@
 //! kept in key order as their stored bytes, with a small index. Changes of the last five to ten minutes are
 //! kept within a byte limit, so that a watch can start from a past resourceVersion. Watchers with the same
 //! filter share one queue (`dispatcher`). A slow watcher is terminated when its queue is full, and never
-//! blocks the cache.
+//! blocks the cache. The histories and queues of all caches share one limit (`memory_budget`).
 //!
 //! Events are the most numerous objects and are rarely read, so their cache is history-only: it holds no
 //! objects, and lists go to the store. Such a cache, like one that compresses its objects, keeps only the
@@ -32,6 +32,7 @@ mod filter;
 mod follow;
 mod handle;
 mod history;
+mod memory_budget;
 mod own_writes;
 mod pending_writes;
 mod protobuf_cache;
@@ -51,5 +52,6 @@ pub use change::{SharedWatchEvent, WatchEventType};
 pub use entry::CacheEntry;
 pub use filter::ObjectFilter;
 pub use handle::{CachedList, WatchCache};
+pub use memory_budget::WatchMemoryBudget;
 pub use state::{WatchCacheStats, WatchStart};
 pub use watcher::{CacheWatcher, WatchMessage};

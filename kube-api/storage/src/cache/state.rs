@@ -19,6 +19,7 @@ use super::entry::CacheEntry;
 use super::field_index::FieldIndexes;
 use super::filter::ObjectFilter;
 use super::history::ChangeHistory;
+use super::memory_budget::CacheMemoryAccount;
 use super::pending_writes::PendingWrites;
 use super::replay::IN_MEMORY_HISTORY_DIVISOR;
 use super::totals::CachedObjectTotals;
@@ -57,7 +58,7 @@ pub(crate) struct WatchCacheState {
     fields: FieldIndexes,
     /// Whether the cache keeps only changes, so that `objects` stays empty.
     is_history_only: bool,
-    totals: CachedObjectTotals,
+    pub(super) totals: CachedObjectTotals,
     /// The compressor for objects whose last change has been evicted from the history. `None` if compression
     /// is disabled.
     packer: Option<ValueCompressor>,
@@ -76,12 +77,14 @@ pub(crate) struct WatchCacheState {
 }
 
 impl WatchCacheState {
-    pub(super) fn new(is_history_only: bool, packs: bool) -> Self {
-        Self { is_history_only, packer: packs.then(ValueCompressor::default), ..Self::default() }
+    pub(super) fn new(is_history_only: bool, packs: bool, memory: Arc<CacheMemoryAccount>) -> Self {
+        let packer = packs.then(ValueCompressor::default);
+        Self { is_history_only, packer, dispatcher: WatchDispatcher::new(memory), ..Self::default() }
     }
 
     /// Drops all state and rejects new watches.
     pub(super) fn stop(&mut self) {
+        self.dispatcher.memory.set_history(0);
         *self = Self { revision: self.revision, is_stopped: true, ..Self::default() };
     }
 
@@ -246,6 +249,12 @@ impl WatchCacheState {
         self.weak_entries.sweep();
     }
 
+    /// Evicts the older half of the history.
+    pub(super) fn halve_history(&mut self) {
+        self.history
+            .shrink_to(self.history.bytes / 2, compress_on_evict(&mut self.objects, &mut self.packer));
+    }
+
     pub(super) fn size(&self) -> (usize, usize) {
         (self.totals.objects, self.totals.bytes)
     }
@@ -267,13 +276,14 @@ impl WatchCacheState {
 
     /// Terminates all watches. Clients have to start new ones.
     pub(super) fn terminate_watchers(&mut self) {
-        self.dispatcher = WatchDispatcher::default();
+        self.dispatcher = WatchDispatcher::new(Arc::clone(&self.dispatcher.memory));
     }
 
     /// Advances the cache's revision after a progress notification or a batch of changes.
     pub(super) fn advance_to(&mut self, revision: Revision) {
         self.revision = self.revision.max(revision);
         self.pending_writes.advance_to(self.revision);
+        self.dispatcher.memory.set_history(self.history.bytes);
     }
 
     /// Starts a round of bookmarks and sends its first batch. Returns whether the round is complete.

@@ -21,7 +21,14 @@ async fn write_and_wait() {
     let stop = CancellationToken::new();
     let kind = kinds.find("", "v1", "configmaps").expect("it is built in");
     let config = Config::default();
-    let cache = WatchCache::start(Arc::clone(kind), "/x/".into(), Arc::clone(&store), &config, stop.clone());
+    let cache = WatchCache::start(
+        Arc::clone(kind),
+        "/x/".into(),
+        Arc::clone(&store),
+        &config,
+        &<_>::default(),
+        stop.clone(),
+    );
     let writer = |number: usize| {
         let cache = cache.clone();
         let store = Arc::clone(&store);
@@ -49,6 +56,7 @@ async fn cache_serves_latest_revision_and_shares_store_bytes() {
         "/x/".into(),
         Arc::clone(&store),
         &Config::default(),
+        &<_>::default(),
         stop.clone(),
     );
     let revision = store.put("/x/a", r#"{"metadata":{"name":"a"}}"#).await.expect("written");
@@ -67,7 +75,8 @@ async fn stopped_cache_reports_error_instead_of_empty() {
     let kind = Kinds::builtin().find("", "v1", "configmaps").expect("it is built in");
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let stop = CancellationToken::new();
-    let cache = WatchCache::start(Arc::clone(kind), "/x/".into(), store, &Config::default(), stop);
+    let cache =
+        WatchCache::start(Arc::clone(kind), "/x/".into(), store, &Config::default(), &<_>::default(), stop);
     cache.wait_ready().await.expect("it begins");
     cache.ensure_running().expect("it has not ended");
     cache.stop();

@@ -1,10 +1,13 @@
 //! Running totals over the objects of a resource.
 
+use std::collections::BTreeMap;
+
 use kube_api_schema::chunked::ChunkedListItem;
 use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::{KeyValue, Revision};
 
 use super::entry::CacheEntry;
+use crate::keys;
 
 /// The count, size and revision checksum of all objects, maintained without keeping the objects.
 #[derive(Debug, Default)]
@@ -13,32 +16,51 @@ pub(super) struct CachedObjectTotals {
     /// The total size of the objects as served to clients, in bytes.
     pub(super) bytes: usize,
     revision_sum: Revision,
+    /// A history-only cache has no objects to add these up from.
+    namespace_bytes: BTreeMap<Box<[u8]>, usize>,
 }
 
 impl CachedObjectTotals {
     /// Returns the totals of objects that are served as they are stored.
     pub(super) fn of_stored(objects: Vec<KeyValue>) -> Self {
         let mut totals = Self::default();
-        for KeyValue { value, mod_revision, .. } in objects {
-            totals.count(VersionedObject::new(value, mod_revision).length(), mod_revision);
+        for KeyValue { key, value, mod_revision, .. } in objects {
+            totals.count(&key, VersionedObject::new(value, mod_revision).length(), mod_revision);
         }
         totals
     }
 
     pub(super) fn add(&mut self, entry: &CacheEntry) {
-        self.count(entry.length(), entry.revision());
+        self.count(&entry.key, entry.length(), entry.revision());
     }
 
-    fn count(&mut self, length: usize, revision: Revision) {
+    fn count(&mut self, key: &[u8], length: usize, revision: Revision) {
         self.objects += 1;
         self.bytes += length;
         self.revision_sum = self.revision_sum.wrapping_add(revision);
+
+        let Some(namespace) = keys::namespace(key) else { return };
+        match self.namespace_bytes.get_mut(namespace) {
+            Some(bytes) => *bytes += length,
+            None => _ = self.namespace_bytes.insert(namespace.into(), length),
+        }
     }
 
     pub(super) fn remove(&mut self, entry: &CacheEntry) {
         self.objects = self.objects.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(entry.length());
         self.revision_sum = self.revision_sum.wrapping_sub(entry.revision());
+
+        let Some(namespace) = keys::namespace(&entry.key) else { return };
+        match self.namespace_bytes.get_mut(namespace) {
+            Some(bytes) if *bytes > entry.length() => *bytes -= entry.length(),
+            _ => _ = self.namespace_bytes.remove(namespace),
+        }
+    }
+
+    pub(super) fn namespace_bytes(&self) -> Vec<(String, usize)> {
+        let sizes = self.namespace_bytes.iter();
+        sizes.map(|(name, bytes)| (String::from_utf8_lossy(name).into_owned(), *bytes)).collect()
     }
 
     /// Returns whether the count and revision checksum match `objects`.

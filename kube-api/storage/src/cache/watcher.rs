@@ -45,7 +45,7 @@ impl WatchMessage {
     }
 
     /// Estimates the memory that this message keeps alive, in bytes.
-    pub(super) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         if let Self::Change(event) = self { event.entry.size() } else { size_of::<Self>() }
     }
 }
@@ -69,6 +69,7 @@ pub struct CacheWatcher {
     /// The position in the shared queue, or `None` once the watch has ended.
     cursor: Option<QueueReadCursor>,
     buffered: VecDeque<WatchMessage>,
+    is_expired: bool,
     /// The number of watchers that received the last change.
     last_fanout: Arc<AtomicUsize>,
 }
@@ -81,12 +82,31 @@ impl CacheWatcher {
         last_fanout: Arc<AtomicUsize>,
     ) -> Self {
         let cursor = Some(channel.queue.lock().join());
-        Self { revision, initial, after, channel, cursor, buffered: VecDeque::new(), last_fanout }
+        Self {
+            revision,
+            initial,
+            after,
+            channel,
+            cursor,
+            buffered: VecDeque::new(),
+            is_expired: false,
+            last_fanout,
+        }
     }
 
     /// Replaces the events that the watcher receives before any live change.
     pub fn set_initial(&mut self, initial: VecDeque<WatchMessage>) {
         self.initial = initial;
+    }
+
+    /// Estimates the memory that the remaining initial events keep alive, in bytes.
+    pub fn initial_bytes(&self) -> usize {
+        self.initial.iter().map(WatchMessage::size).sum()
+    }
+
+    /// Returns whether the watch has ended because its unread changes were dropped to free memory.
+    pub fn is_expired(&self) -> bool {
+        self.is_expired
     }
 
     /// Returns the next initial event, if any remain.
@@ -107,7 +127,9 @@ impl CacheWatcher {
                 None => {}
             }
             let cursor = self.cursor.ok_or(TryRecvError::Disconnected)?;
-            self.cursor = self.channel.queue.lock().read(cursor, &mut self.buffered);
+            let mut queue = self.channel.queue.lock();
+            self.is_expired = queue.is_expired(cursor);
+            self.cursor = queue.read(cursor, &mut self.buffered);
             if self.cursor == Some(cursor) {
                 return Err(TryRecvError::Empty);
             }

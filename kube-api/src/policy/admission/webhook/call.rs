@@ -11,6 +11,7 @@ use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::AdmissionWebhook;
 use super::metrics::CallMeter;
 use super::review::{self, AdmissionResponse};
+use crate::net::log_throttle::LogThrottle;
 
 /// The reason why a webhook call did not admit the request.
 #[derive(Debug)]
@@ -110,7 +111,10 @@ impl AdmissionWebhook {
     /// metrics and the audit event.
     pub(super) fn fail_open(&self, failure: &str, prefix: &str, index: usize) -> bool {
         if self.ignores_failures {
-            tracing::warn!(webhook = self.name, failure, "admission webhook call failed, failing open");
+            static THROTTLE: LogThrottle = LogThrottle::new();
+            if THROTTLE.allows() {
+                tracing::warn!(webhook = self.name, failure, "admission webhook call failed, failing open");
+            }
             self.metrics.webhooks.fail_open.with_label_values([&self.name, self.metric_type]).inc();
             admission_context::annotate(
                 format!("failed-open.{prefix}round_0_index_{index}"),

@@ -89,7 +89,7 @@ impl SyncedGraph {
                 shared.apply_event(plural, &prefix, event).await;
             }
         };
-        tokio::spawn(async move { stop.run_until_cancelled(task).await });
+        reader.tasks.spawn("node authorizer", async move { stop.run_until_cancelled(task).await });
         synced
     }
 
@@ -223,7 +223,14 @@ mod tests {
         store.put("/pods/n/p", pod).await.unwrap();
 
         let kind = Arc::clone(Kinds::builtin().find("", "v1", "pods").unwrap());
-        let cache = WatchCache::start(kind.clone(), "/pods/".into(), store, &<_>::default(), <_>::default());
+        let cache = WatchCache::start(
+            kind.clone(),
+            "/pods/".into(),
+            store,
+            &<_>::default(),
+            &<_>::default(),
+            <_>::default(),
+        );
         cache.wait_ready().await.unwrap();
 
         let fields = FieldSelector::parse("spec.nodeName!=").unwrap();

@@ -14,6 +14,7 @@ use super::cache::WebhookResponseCache;
 use super::conditions::AuthzMatchConditions;
 use super::review::{build_review, review_spec};
 use super::send::send_review;
+use crate::net::log_throttle::LogThrottle;
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{
@@ -149,7 +150,10 @@ impl Authorizer for WebhookAuthorizer {
         let result = self.try_authorize(request).await;
         result.unwrap_or_else(|error| {
             let WebhookSettings { name, denies_on_failure, .. } = &self.settings;
-            tracing::error!(name, error, denies_on_failure, "authorization webhook call failed");
+            static THROTTLE: LogThrottle = LogThrottle::new();
+            if THROTTLE.allows() {
+                tracing::error!(name, error, denies_on_failure, "authorization webhook call failed");
+            }
             match denies_on_failure {
                 true => AuthorizationResult::Deny(Arc::default()),
                 false => AuthorizationResult::NoOpinion(Arc::default()),

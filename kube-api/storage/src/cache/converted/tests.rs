@@ -52,7 +52,14 @@ async fn converted_cache_recovers_from_failure_without_blocking_source() {
     let config = Config::default();
     let stop = CancellationToken::new();
     let stored = Arc::new(Kind { version: "v1".into(), ..kind.clone() });
-    let first = WatchCache::start(stored, "/x/".into(), Arc::clone(&store), &config, stop.clone());
+    let first = WatchCache::start(
+        stored,
+        "/x/".into(),
+        Arc::clone(&store),
+        &config,
+        &Default::default(),
+        stop.clone(),
+    );
     let with = (
         Arc::clone(&labels) as Arc<dyn Converter>,
         Arc::new(StoreLookup::new(Arc::clone(&store), &Config::default())),

@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use futures::{StreamExt, stream};
@@ -13,9 +14,10 @@ use tokio_util::sync::CancellationToken;
 use crate::cache::{CacheWatcher, ObjectFilter, WatchCache, WatchStart};
 use kube_api_http::config::Config;
 
-/// A store wrapper whose connection can be dropped or redirected to another store.
+/// A store wrapper whose connection can be dropped or redirected to another store. Its next read panics if the flag
+/// is set.
 #[derive(Debug)]
-struct DisconnectableStore(watch::Sender<Option<Arc<MemoryStore>>>);
+struct DisconnectableStore(watch::Sender<Option<Arc<MemoryStore>>>, AtomicBool);
 
 fn connection_lost() -> Error {
     Error::Unavailable { reason: "no connection".into() }
@@ -30,6 +32,7 @@ impl DisconnectableStore {
 #[async_trait]
 impl Store for DisconnectableStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        assert!(!self.1.swap(false, Ordering::Relaxed), "a requested panic");
         self.store()?.range(request).await
     }
 
@@ -70,12 +73,13 @@ async fn put(store: &MemoryStore, names: &str) -> Revision {
 async fn disconnected_cache() -> (Arc<MemoryStore>, Arc<DisconnectableStore>, WatchCache, CacheWatcher) {
     let store = Arc::new(MemoryStore::new());
     let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
-    let connection = Arc::new(DisconnectableStore(watch::Sender::new(Some(store.clone()))));
+    let connection = Arc::new(DisconnectableStore(watch::Sender::new(Some(store.clone())), false.into()));
     let cache = WatchCache::start(
         kind.clone(),
         "/x/".into(),
         connection.clone(),
         &Config::default(),
+        &<_>::default(),
         CancellationToken::new(),
     );
     cache.wait_for(put(&store, "ab").await).await.unwrap();
@@ -144,4 +148,15 @@ async fn cache_assumes_key_exists_after_pending_writes_overflow() {
     assert!(!cache.may_contain_prefix(b"/x/c"));
     cache.record_write("/x/c".into(), put(&store, "c").await, Some(vec![0; 9 << 20].into()));
     assert!(cache.may_contain_prefix(b"/x/c"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn cache_relists_after_panic() {
+    let (store, connection, cache, _) = disconnected_cache().await;
+    let revision = put(&store, "c").await;
+    connection.1.store(true, Ordering::Relaxed);
+    connection.0.send_replace(Some(store));
+
+    cache.wait_for(revision).await.unwrap();
+    assert_eq!((cache.stats().counts.lists, cache.stats().objects), (2, 3));
 }

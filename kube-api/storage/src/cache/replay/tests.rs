@@ -23,8 +23,14 @@ async fn cache(
 ) -> (WatchCache, ObjectFilter) {
     let kind = Kinds::builtin().find("", "v1", plural).unwrap().clone();
     let config = Config { watch_ring_bytes: ring, pack_objects, ..Config::default() };
-    let cache =
-        WatchCache::start(kind.clone(), "/x/".into(), store.clone(), &config, CancellationToken::new());
+    let cache = WatchCache::start(
+        kind.clone(),
+        "/x/".into(),
+        store.clone(),
+        &config,
+        &<_>::default(),
+        CancellationToken::new(),
+    );
     cache.wait_ready().await.unwrap();
     let labels = LabelSelector::parse("a").unwrap();
     (cache, ObjectFilter { kind, prefix: "/x/".into(), labels, fields: <_>::default() })

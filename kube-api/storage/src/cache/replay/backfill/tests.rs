@@ -87,8 +87,14 @@ async fn start_cache(store: &Arc<ObservedStore>, watch_ring_bytes: usize) -> Wat
     store.put("/other", "").await.unwrap();
 
     let config = Config { watch_ring_bytes, ..Config::default() };
-    let cache =
-        WatchCache::start(on_node(0).kind, "/x/".into(), store.clone(), &config, CancellationToken::new());
+    let cache = WatchCache::start(
+        on_node(0).kind,
+        "/x/".into(),
+        store.clone(),
+        &config,
+        &<_>::default(),
+        CancellationToken::new(),
+    );
     cache.wait_ready().await.unwrap();
     cache
 }

@@ -1,0 +1,166 @@
+//! Divides memory for requests in flight among tenants, so that none can take it from another.
+//!
+//! A semaphore of bytes would be simpler, but one tenant's slow clients or webhooks could then hold all of it. Here
+//! each tenant has a minimum that does not depend on the others.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kube_api_schema::error::{Error, Result};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// A tenant may take half of a pool while there is room, and a sixteenth always.
+const MAX_SHARE_DIVISOR: usize = 2;
+const MIN_SHARE_DIVISOR: usize = 16;
+/// Smaller responses and watch events need no reservation. The limits on requests and streams bound them.
+pub(crate) const MIN_RESERVED_READ_BYTES: usize = 128 << 10;
+
+/// An amount of memory that tenants share.
+#[derive(Debug)]
+pub(crate) struct MemoryPool {
+    /// The plural noun for the pool's requests in error messages.
+    purpose: &'static str,
+    limit: usize,
+    max_wait: Duration,
+    usage: Mutex<PoolUsage>,
+    released: Notify,
+}
+
+#[derive(Debug, Default)]
+struct PoolUsage {
+    total: usize,
+    by_tenant: HashMap<Arc<str>, usize>,
+}
+
+/// One tenant's access to a pool.
+#[derive(Debug, Clone)]
+pub(crate) struct TenantMemory {
+    pool: Arc<MemoryPool>,
+    tenant: Arc<str>,
+}
+
+/// Reserved memory, which is released when the last clone is dropped.
+#[derive(Debug, Clone)]
+pub(crate) struct Reservation {
+    _reserved: Arc<ReservedMemory>,
+}
+
+#[derive(Debug)]
+struct ReservedMemory {
+    owner: TenantMemory,
+    bytes: usize,
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _reservation: Reservation,
+}
+
+impl MemoryPool {
+    pub(crate) fn new(purpose: &'static str, limit: usize, max_wait: Duration) -> Arc<Self> {
+        Arc::new(Self { purpose, limit, max_wait, usage: Mutex::default(), released: Notify::new() })
+    }
+
+    /// Returns the access of a tenant, whose description also appears in error messages.
+    pub(crate) fn for_tenant(self: &Arc<Self>, tenant: String) -> TenantMemory {
+        TenantMemory { pool: Arc::clone(self), tenant: tenant.into() }
+    }
+}
+
+impl TenantMemory {
+    /// Reserves memory, or fails with 429. The request that fills a share may exceed it, so that none is too large.
+    pub(crate) fn try_reserve(&self, bytes: usize) -> Result<Reservation> {
+        self.reserve_if_free(bytes).ok_or_else(|| self.exhausted())
+    }
+
+    /// Reserves memory, and fails with 429 if none becomes free in time.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Reservation> {
+        let wait = async {
+            loop {
+                let released = self.pool.released.notified();
+                if let Some(reservation) = self.reserve_if_free(bytes) {
+                    return reservation;
+                }
+                released.await;
+            }
+        };
+        tokio::time::timeout(self.pool.max_wait, wait).await.map_err(|_| self.exhausted())
+    }
+
+    fn reserve_if_free(&self, bytes: usize) -> Option<Reservation> {
+        let limit = self.pool.limit;
+        let mut usage = self.pool.usage.lock();
+        let held = usage.by_tenant.get(&self.tenant).copied().unwrap_or(0);
+        let has_room = usage.total < limit && held < limit / MAX_SHARE_DIVISOR;
+        if !has_room && held > limit / MIN_SHARE_DIVISOR {
+            return None;
+        }
+
+        usage.total += bytes;
+        usage.by_tenant.insert(Arc::clone(&self.tenant), held + bytes);
+        Some(Reservation { _reserved: Arc::new(ReservedMemory { owner: self.clone(), bytes }) })
+    }
+
+    fn exhausted(&self) -> Error {
+        Error::TooManyRequests(format!(
+            "Too many requests: the open {} of {} take their whole share of the server's memory",
+            self.pool.purpose, self.tenant
+        ))
+    }
+}
+
+/// Reads objects, and reserves the memory that they keep alive unless `memory` is `None`. A read that has to wait is
+/// dropped and repeated, because its objects may be replaced meanwhile.
+pub(crate) async fn read_reserved<T, F: Future<Output = Result<T>>>(
+    memory: Option<&TenantMemory>,
+    read: impl Fn() -> F,
+    size: fn(&T) -> usize,
+) -> Result<(T, Option<Reservation>)> {
+    let objects = read().await?;
+    let Some(memory) = memory else { return Ok((objects, None)) };
+
+    let bytes = size(&objects);
+    if bytes < MIN_RESERVED_READ_BYTES {
+        return Ok((objects, None));
+    }
+    if let Some(reservation) = memory.reserve_if_free(bytes) {
+        return Ok((objects, Some(reservation)));
+    }
+
+    drop(objects);
+    let reservation = memory.reserve(bytes).await?;
+    Ok((read().await?, Some(reservation)))
+}
+
+impl Reservation {
+    /// Keeps the reservation for as long as `bytes` wait in a connection's buffer.
+    pub(crate) fn attach_to(&self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(ReservedBytes { bytes, _reservation: self.clone() })
+    }
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for ReservedMemory {
+    fn drop(&mut self) {
+        let TenantMemory { pool, tenant } = &self.owner;
+        let mut usage = pool.usage.lock();
+        usage.total -= self.bytes;
+        match usage.by_tenant.get_mut(tenant) {
+            Some(held) if *held > self.bytes => *held -= self.bytes,
+            _ => _ = usage.by_tenant.remove(tenant),
+        }
+        drop(usage);
+        pool.released.notify_waiters();
+    }
+}

@@ -1,0 +1,169 @@
+//! Limits the memory that the histories and watcher queues of all watch caches take together.
+//!
+//! The cache that takes the most gives way. Making the cache that is being written give way would be simpler, but
+//! a kind that has filled the budget and gone quiet would then cost all others their history and their watchers.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+
+use kube_api_http::config::Config;
+use parking_lot::Mutex;
+
+use super::handle::WatchCacheInner;
+use super::watcher::WatchChannel;
+
+/// The budget is a sixteenth of the machine's memory.
+const MACHINE_DIVISOR: usize = 16;
+
+/// The memory for past revisions of objects that the watch caches of one server share. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct WatchMemoryBudget(Arc<SharedBudget>);
+
+#[derive(Debug)]
+struct SharedBudget {
+    limit: usize,
+    used: AtomicUsize,
+    accounts: Mutex<Vec<Weak<CacheMemoryAccount>>>,
+}
+
+/// One cache's part of the budget. It outlives the cache while a watcher has unread changes.
+#[derive(Debug, Default)]
+pub(super) struct CacheMemoryAccount {
+    pub(super) budget: WatchMemoryBudget,
+    cache: Weak<WatchCacheInner>,
+    history: AtomicUsize,
+    queued: AtomicUsize,
+    /// The dispatcher forgets a channel whose watches have ended, although it may still hold changes.
+    channels: Mutex<Vec<Weak<WatchChannel>>>,
+}
+
+/// Counts a change once, for as long as any queue holds it.
+#[derive(Debug)]
+pub(super) struct QueueCharge {
+    account: Arc<CacheMemoryAccount>,
+    bytes: usize,
+}
+
+impl WatchMemoryBudget {
+    /// Creates a budget of a sixteenth of [`Config::memory_bytes`].
+    pub fn new(config: &Config) -> Self {
+        let limit = config.memory_bytes / MACHINE_DIVISOR;
+        Self(Arc::new(SharedBudget { limit, used: AtomicUsize::new(0), accounts: Mutex::default() }))
+    }
+
+    pub(super) fn open_account(&self, cache: Weak<WatchCacheInner>) -> Arc<CacheMemoryAccount> {
+        let account = Arc::new(CacheMemoryAccount {
+            budget: self.clone(),
+            cache,
+            history: AtomicUsize::new(0),
+            queued: AtomicUsize::new(0),
+            channels: Mutex::default(),
+        });
+        push_weak(&mut self.0.accounts.lock(), &account);
+        account
+    }
+
+    /// Frees memory until the budget holds. The caller must not hold the lock of any cache.
+    pub(super) fn enforce(&self) {
+        while self.is_exceeded() {
+            let accounts: Vec<_> = self.0.accounts.lock().iter().filter_map(Weak::upgrade).collect();
+            let Some(largest) = accounts.iter().max_by_key(|account| account.bytes()) else { return };
+
+            let before = largest.bytes();
+            if largest.history.load(Relaxed) >= largest.queued.load(Relaxed) {
+                largest.halve_history();
+            } else {
+                largest.expire_slowest_watchers();
+            }
+
+            // The cache is growing on another thread, which enforces the budget next.
+            if largest.bytes() >= before {
+                return;
+            }
+        }
+    }
+
+    fn is_exceeded(&self) -> bool {
+        self.0.used.load(Relaxed) > self.0.limit
+    }
+}
+
+impl Default for WatchMemoryBudget {
+    fn default() -> Self {
+        Self::new(&Config::default())
+    }
+}
+
+impl CacheMemoryAccount {
+    /// Records the size of the history. The caller holds the cache's lock, which orders the calls.
+    pub(super) fn set_history(&self, bytes: usize) {
+        let before = self.history.swap(bytes, Relaxed);
+        // The addition wraps around, so this also subtracts.
+        self.budget.0.used.fetch_add(bytes.wrapping_sub(before), Relaxed);
+    }
+
+    pub(super) fn add_channel(&self, channel: &Arc<WatchChannel>) {
+        push_weak(&mut self.channels.lock(), channel);
+    }
+
+    pub(super) fn charge_queued(self: &Arc<Self>, bytes: usize) -> Arc<QueueCharge> {
+        self.queued.fetch_add(bytes, Relaxed);
+        self.budget.0.used.fetch_add(bytes, Relaxed);
+        Arc::new(QueueCharge { account: Arc::clone(self), bytes })
+    }
+
+    fn bytes(&self) -> usize {
+        self.history.load(Relaxed) + self.queued.load(Relaxed)
+    }
+
+    fn halve_history(&self) {
+        let Some(cache) = self.cache.upgrade() else { return self.set_history(0) };
+        let mut state = cache.state.lock();
+        state.halve_history();
+        self.set_history(state.history.bytes);
+    }
+
+    /// Expires watchers, starting with the one that is furthest behind, until a quarter of the queued bytes is free.
+    fn expire_slowest_watchers(&self) {
+        let target = self.queued.load(Relaxed) / 4 * 3;
+        let channels: Vec<_> = self.channels.lock().iter().filter_map(Weak::upgrade).collect();
+        let position = |at: usize| Some(Reverse((channels[at].queue.lock().oldest_revision()?, at)));
+        let mut slowest: BinaryHeap<_> = (0..channels.len()).filter_map(position).collect();
+
+        while self.queued.load(Relaxed) > target
+            && let Some(Reverse((revision, at))) = slowest.pop()
+        {
+            channels[at].queue.lock().expire_through(revision);
+            channels[at].notify.notify_waiters();
+            slowest.extend(position(at));
+        }
+    }
+}
+
+impl Drop for CacheMemoryAccount {
+    fn drop(&mut self) {
+        self.set_history(0);
+    }
+}
+
+impl Drop for QueueCharge {
+    fn drop(&mut self) {
+        self.account.queued.fetch_sub(self.bytes, Relaxed);
+        self.account.budget.0.used.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+/// Appends a reference, and removes the dead ones whenever the list would have to grow.
+fn push_weak<T>(list: &mut Vec<Weak<T>>, item: &Arc<T>) {
+    if list.len() == list.capacity() {
+        list.retain(|item| item.strong_count() > 0);
+        list.reserve(list.len());
+    }
+    list.push(Arc::downgrade(item));
+}
