@@ -75,6 +75,10 @@ impl StartingCluster {
             running_nodes: Arc::default(),
             _stop,
         };
+        let supervisor = &cluster.assembly.supervisor;
+        let failure = supervisor.shutdown().run_until_cancelled_owned(cluster.api.failure());
+        supervisor.spawn("kube-apiserver", async { failure.await.map_or(Ok(()), Err) });
+
         let interval = builder.compaction_interval.unwrap_or(compaction::DEFAULT_INTERVAL);
         // The default store compacts itself.
         if let Some(store) = builder.store.take().filter(|_| !interval.is_zero()) {
