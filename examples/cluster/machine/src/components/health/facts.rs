@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use jiff::{SignedDuration, Timestamp};
 use kube_cluster_backup::BackupFileName;
 use kube_cluster_compose::certificates::CertificateFile;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::MachineHealth;
@@ -74,6 +74,18 @@ pub struct StoreFacts {
     pub members: Vec<MemberFacts>,
     /// The errors and alarms of etcd's status response.
     pub errors: Vec<String>,
+    /// The largest namespaces in descending order, if the store is nearly full and the API server names them.
+    #[serde(skip)]
+    pub(crate) largest_namespaces: Vec<NamespaceUsage>,
+}
+
+/// The size of a namespace's current objects.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct NamespaceUsage {
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+    pub(crate) largest_resource: String,
 }
 
 /// The status of an etcd member.

@@ -21,9 +21,9 @@ use serde_json::{Value, json};
 
 use super::facts::{
     ApiFacts, ApiFailure, BackupFacts, DiskFacts, FileFacts, MachineFacts, MemberFacts, MemberState,
-    StoreFacts,
+    NamespaceUsage, StoreFacts,
 };
-use super::{MachineHealth, leaders};
+use super::{MachineHealth, checks, leaders};
 use crate::components::admin_client::admin_client_at;
 use crate::components::control_plane::version;
 use crate::components::ha::EtcdMembershipClient;
@@ -46,7 +46,7 @@ pub(crate) async fn machine(spec: &HealthSpec, client: Option<&Client>) -> Machi
     let files = tokio::task::spawn_blocking(move || files(&owned)).await.unwrap_or_default();
 
     let has_store = is_control_plane(dir) && !DataDirState::read(dir).unwrap_or_default().external_store;
-    let store = match has_store {
+    let mut store = match has_store {
         true => Some(store(dir).await.map_err(|error| reach::explained(&*error))),
         false => None,
     };
@@ -64,7 +64,18 @@ pub(crate) async fn machine(spec: &HealthSpec, client: Option<&Client>) -> Machi
     {
         api.missing_leaders = leaders::missing(dir, client).await;
     }
+
+    if let (Some(client), Some(Ok(store)), Some(Ok(_))) = (client, &mut store, &api)
+        && checks::store_size(store).is_some()
+    {
+        // An API server of an earlier release does not name them.
+        store.largest_namespaces = within(PEER_TIMEOUT, largest_namespaces(client)).await.unwrap_or_default();
+    }
     MachineFacts { files, store, api }
+}
+
+async fn largest_namespaces(client: &Client) -> Result<Vec<NamespaceUsage>, Failure> {
+    Ok(serde_json::from_slice(&get(client, "/debug/storage/namespaces").await?)?)
 }
 
 pub(crate) fn is_control_plane(dir: &Path) -> bool {
@@ -167,6 +178,7 @@ async fn store(dir: &Path) -> Result<StoreFacts, Failure> {
         has_quorum,
         members,
         errors: serde_json::from_value(status["errors"].clone()).unwrap_or_default(),
+        largest_namespaces: Vec::new(),
     })
 }
 

@@ -10,7 +10,9 @@ use kube_cluster_compose::certificates::CertificateFile;
 use kube_node::network::mesh::DEGRADED_CONDITION;
 use serde_json::Value;
 
-use super::facts::{ApiFacts, ApiFailure, BackupFacts, DiskFacts, MachineFacts, MemberState, StoreFacts};
+use super::facts::{
+    ApiFacts, ApiFailure, BackupFacts, DiskFacts, MachineFacts, MemberState, NamespaceUsage, StoreFacts,
+};
 use super::{Condition, Reason};
 use crate::components::store::quota;
 
@@ -23,6 +25,8 @@ const BACKUP_DELAY: SignedDuration = SignedDuration::from_mins(15);
 const STABLE_RUN: SignedDuration = SignedDuration::from_secs(60);
 /// An exit after a run of this length, as at a reboot, is no crash loop. The kubelet resets its back-off then too.
 const LONG_RUN: SignedDuration = SignedDuration::from_mins(10);
+/// The number of namespaces that a full store names at most.
+const MAX_NAMED_NAMESPACES: usize = 3;
 
 /// Returns all conditions that follow from `facts`, causes before their consequences.
 pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
@@ -86,15 +90,15 @@ pub(crate) fn certificates(files: &[CertificateFile], now: Timestamp) -> Vec<Con
 }
 
 fn store(facts: &StoreFacts) -> Vec<Condition> {
-    let has_alarm = |name: &str| facts.errors.iter().any(|error| error.contains(&format!("alarm:{name}")));
     let failures =
         facts.errors.iter().filter(|error| !error.contains("alarm:") && !error.contains("no leader"));
     let unreachable = facts.members.iter().filter(|member| member.state == MemberState::Unreachable);
 
     let conditions = [
-        has_alarm("CORRUPT").then(|| Reason::StoreCorrupt.because("the store has raised the alarm CORRUPT")),
+        has_alarm(facts, "CORRUPT")
+            .then(|| Reason::StoreCorrupt.because("the store has raised the alarm CORRUPT")),
         Reason::StoreWritesFailing.because_of_any(failures.map(|error| format!("the store fails: {error}"))),
-        store_size(facts, has_alarm("NOSPACE")),
+        store_size(facts),
         (!facts.has_quorum).then(|| Reason::QuorumLost.because("etcd has no quorum")),
         Reason::MemberUnreachable
             .because_of_any(unreachable.map(|member| format!("etcd member {} is unreachable", member.name))),
@@ -102,18 +106,35 @@ fn store(facts: &StoreFacts) -> Vec<Condition> {
     conditions.into_iter().flatten().collect()
 }
 
-fn store_size(facts: &StoreFacts, has_alarm: bool) -> Option<Condition> {
+fn has_alarm(facts: &StoreFacts, name: &str) -> bool {
+    facts.errors.iter().any(|error| error.contains(&format!("alarm:{name}")))
+}
+
+pub(super) fn store_size(facts: &StoreFacts) -> Option<Condition> {
     let used = facts.size_bytes;
     let quota = facts.quota_bytes;
-    let usage = format!("the store uses {} of its {}", format_bytes(used), format_bytes(quota));
-
-    if has_alarm {
-        Some(Reason::StoreQuotaExceeded.because(format!("{usage}, and has raised the alarm NOSPACE")))
+    let (reason, effect) = if has_alarm(facts, "NOSPACE") {
+        (Reason::StoreQuotaExceeded, ", and has raised the alarm NOSPACE")
     } else if quota::is_near_quota(used, quota) {
-        Some(Reason::StoreQuotaExceeded.because(format!("{usage}, and refuses objects that do not fit")))
+        (Reason::StoreQuotaExceeded, ", and refuses objects that do not fit")
+    } else if quota > 0 && used >= quota / 5 * 4 {
+        (Reason::StoreNearQuota, "")
     } else {
-        (quota > 0 && used >= quota / 5 * 4).then(|| Reason::StoreNearQuota.because(usage))
-    }
+        return None;
+    };
+
+    let usage = format!("the store uses {} of its {}", format_bytes(used), format_bytes(quota));
+    Some(reason.because(format!("{usage}{effect}{}", largest_namespaces(&facts.largest_namespaces))))
+}
+
+/// Names the largest namespace, and others that have at least a tenth of its size.
+fn largest_namespaces(namespaces: &[NamespaceUsage]) -> String {
+    let Some(largest) = namespaces.first() else { return String::new() };
+    let comparable = namespaces.iter().take(MAX_NAMED_NAMESPACES).filter(|it| it.bytes >= largest.bytes / 10);
+    let names = Vec::from_iter(comparable.map(|it| {
+        format!("namespace {} ({}, mostly {})", it.name, format_bytes(it.bytes), it.largest_resource)
+    }));
+    format!("; the most is in {}", names.join(", "))
 }
 
 fn backups(facts: &BackupFacts, now: Timestamp) -> Option<Condition> {

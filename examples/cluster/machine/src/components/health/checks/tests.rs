@@ -64,6 +64,26 @@ fn store_errors_size_and_members_give_conditions() {
 }
 
 #[test]
+fn full_store_names_the_namespaces_that_use_the_most() {
+    let usage = |name: &str, mebibytes: u64| NamespaceUsage {
+        name: name.to_owned(),
+        bytes: mebibytes << 20,
+        largest_resource: "configmaps".to_owned(),
+    };
+    let facts = StoreFacts {
+        size_bytes: 85 << 20,
+        quota_bytes: 100 << 20,
+        largest_namespaces: vec![usage("a", 70), usage("b", 10), usage("c", 1)],
+        ..StoreFacts::default()
+    };
+    assert_eq!(
+        store_size(&facts).unwrap().cause,
+        "the store uses 85.0 MiB of its 100.0 MiB; the most is in namespace a (70.0 MiB, mostly configmaps), \
+         namespace b (10.0 MiB, mostly configmaps)"
+    );
+}
+
+#[test]
 fn backup_is_stale_only_after_running_machine_missed_two() {
     for (last, interval, running_for, is_stale) in [
         (Some("20260109T120000Z"), 12, Some(99), false),
