@@ -109,7 +109,7 @@ impl Builder {
         let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();
-        let bootstrap_options = self.bootstrap_options();
+        let bootstrap = self.bootstrap_options();
         let (plain, calls) = InstrumentedStore::wrap(self.store);
         let encrypted = self.encryption.map(|keys| Arc::new(EncryptedStore::new(Arc::clone(&plain), keys)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
@@ -120,7 +120,7 @@ impl Builder {
         let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
         registry.encrypted = encrypted;
         registry.pool.has_bitmap = is_stock;
-        let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, bootstrap_options)).await?;
+        let (advertiser, flow) = timed_phase("objects", bootstrap::run(&registry, bootstrap)).await?;
         let authenticator = Authenticator::start(&registry, self.authentication, self.headers).await?;
         let chain = &mut registry.admission;
         let reader = &registry.reader;
@@ -128,8 +128,7 @@ impl Builder {
         let authorizer = auth::start(chain, reader, &self.authorization_steps, self.authorizer, config_file);
         let authorizer = timed_phase("authorization", authorizer).await?;
         timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;
-        let aggregator =
-            bootstrap_options.create_rbac_defaults.then(|| ClusterRoleAggregator::new(&registry));
+        let aggregator = bootstrap.create_rbac_defaults.then(|| ClusterRoleAggregator::new(&registry));
         let registry = registry.into_shared();
         timed_phase("definitions", crate::extension::crd::start(&registry)).await?;
         register_in_process_apis(&registry, self.apis).await;
