@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+use crate::limits::memory_share;
 use crate::{Error, Result};
 
 /// The configuration for compiling Service rules and syncing them to the dataplane.
@@ -42,6 +43,10 @@ pub struct Config {
     pub min_sync_period: Duration,
     /// Delay before a failed sync is retried. Default: 1 s.
     pub retry_period: Duration,
+    /// The most dataplane entries for the Services of one namespace. Beyond it, the largest Services get no rules, and an
+    /// Event. Each port takes, at each of its addresses, 4 entries and one for each endpoint; at a load balancer's
+    /// address also 8 for each source range. Default: one for each 8 KiB of memory, at most 2,097,152.
+    pub namespace_entries: usize,
 }
 
 impl Default for Config {
@@ -59,6 +64,7 @@ impl Default for Config {
             ignores_external_ips: false,
             min_sync_period: Duration::from_millis(10),
             retry_period: Duration::from_secs(1),
+            namespace_entries: memory_share(8 << 10).min(1 << 21),
         }
     }
 }

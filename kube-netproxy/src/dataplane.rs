@@ -127,6 +127,16 @@ pub trait Dataplane: Debug + Send + Sync {
         false
     }
 
+    /// The dataplane's own bound on [`Config::namespace_entries`](crate::Config::namespace_entries). Default: none.
+    fn max_namespace_entries(&self) -> usize {
+        usize::MAX
+    }
+
+    /// The dataplane's own bound on [`namespace_rules`](crate::policy::EnforcerConfig::namespace_rules). Default: none.
+    fn max_namespace_rules(&self) -> usize {
+        usize::MAX
+    }
+
     /// Atomically replaces the network policy rules with `rules`. Established connections are not affected,
     /// except for the ingress proxy's.
     ///

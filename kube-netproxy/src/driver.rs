@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use kube::Client;
-use kube_ctrl_informer::{Pacer, seed_for};
+use kube_ctrl_informer::events::Recorder;
+use kube_ctrl_informer::{Clock, Pacer, seed_for};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::compile::NodeBalancer;
+use crate::limits::LimitReporter;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::status::ProxySyncStatus;
 use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
@@ -165,11 +167,21 @@ impl Proxy {
     /// Returns only permanent errors: [`Error::Invalid`], [`Error::Denied`], [`Error::Unsupported`].
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         // Boxing the future compiles it once, in this crate, instead of in every crate that polls it.
-        Box::pin(self.sync_loop(shutdown))
+        Box::pin(async move {
+            let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
+            let reporter = LimitReporter::new("kube-proxy", Some(recorder));
+            tokio::select! {
+                biased;
+                result = self.sync_loop(reporter, shutdown) => result,
+                () = events.run(CancellationToken::new()) => Err(Error::Stopped),
+            }
+        })
     }
 
-    async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
+    async fn sync_loop(mut self, mut reporter: LimitReporter, shutdown: CancellationToken) -> Result<()> {
         self.config.validate()?;
+        self.config.namespace_entries =
+            self.config.namespace_entries.min(self.dataplane.max_namespace_entries());
         let seed = seed_for(&self.config.node_name);
         let mut ranges = self.load_service_cidrs(seed).await?;
         self.prepare().await?;
@@ -189,7 +201,7 @@ impl Proxy {
                 () = tokio::time::sleep_until(next_sync), if waiting => {
                     // The initial sync is not paced: its duration says nothing about the cost of a change.
                     let started = self.status.borrow().ready.then(Instant::now);
-                    dirty = !self.sync(&mut tracker).await?;
+                    dirty = !self.sync(&mut tracker, &mut reporter).await?;
                     let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
                     next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause.max(self.config.min_sync_period) };
                 }
@@ -279,7 +291,7 @@ impl Proxy {
     }
 
     /// Applies the current ruleset to the dataplane. Returns whether the sync succeeded.
-    async fn sync(&mut self, tracker: &mut ChangeTracker) -> Result<bool> {
+    async fn sync(&mut self, tracker: &mut ChangeTracker, reporter: &mut LimitReporter) -> Result<bool> {
         let started = Instant::now();
         if let Some(host_ports) = self.host_ports.as_ref().map(|ports| ports.borrow().clone()) {
             tracker
@@ -287,7 +299,10 @@ impl Proxy {
                 .set_node_balancer(NodeBalancer { addresses: self.node_addresses.clone(), host_ports });
         }
 
-        let ruleset = tracker.compiler.refresh();
+        tracker.compiler.refresh();
+        tracker.compiler.report_oversized(reporter);
+
+        let ruleset = tracker.compiler.ruleset();
         if !self.dataplane.honours_sources() {
             for service in ruleset.guarded_services() {
                 tracing::debug!(

@@ -35,6 +35,7 @@
 //! | module | what belongs there |
 //! |---|---|
 //! | `error`, `config`, `settings` | [`Error`], [`Config`], and [`Settings`], a `KubeProxyConfiguration` |
+//! | `limits` | the machine's resources, each namespace's share of them, and Events for objects beyond it |
 //! | `ruleset` | the compiled rules of Services and NetworkPolicies as plain values, and the journal of changes |
 //! | `compile` | pure compilation of Services and EndpointSlices to rules; [`Compiler`] does it incrementally |
 //! | `dataplane` | the backend trait |
@@ -56,6 +57,7 @@ pub mod dns;
 mod driver;
 mod error;
 mod health;
+mod limits;
 mod metrics;
 #[cfg(target_os = "linux")]
 mod netlink;

@@ -9,11 +9,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
 use kube_ctrl_informer::{Event, Source, Versioned, decode};
 
-use crate::compile::key;
+use crate::compile::{SOURCE_RANGES_ANNOTATION, key};
 
 /// Label selector that excludes objects handled by other proxies, and the EndpointSlices of headless Services.
 const PROXY_LABEL_SELECTOR: &str =
     "!service.kubernetes.io/headless,!service.kubernetes.io/service-proxy-name";
+
+/// Annotation with the time of the pod or Service change that triggered an EndpointSlice update.
+pub(crate) const TRIGGER_TIME_ANNOTATION: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
 /// Receives Service and EndpointSlice changes. Objects are keyed by `namespace/name`.
 pub(crate) trait ServiceSink {
@@ -87,12 +90,12 @@ impl ServiceWatcher {
         };
         let services = select_from(Source::all::<Service>(client.clone(), seed)).events(|text| {
             let mut service: Box<Service> = decode(text)?;
-            service.metadata.managed_fields = None;
+            trim_metadata(&mut service.metadata);
             Ok(WatchedObject::Service(service))
         });
         let slices = select_from(Source::all::<EndpointSlice>(client.clone(), seed ^ 1)).events(|text| {
             let mut slice: Box<EndpointSlice> = decode(text)?;
-            slice.metadata.managed_fields = None;
+            trim_metadata(&mut slice.metadata);
             Ok(WatchedObject::Slice(slice))
         });
         let events = select(
@@ -151,5 +154,28 @@ impl ListProgress {
     fn finish(&mut self) -> BTreeSet<String> {
         self.synced = true;
         self.names.take().unwrap_or_default()
+    }
+}
+
+/// Drops the metadata that neither the proxy nor DNS reads, since each keeps its own copy of every object.
+fn trim_metadata(metadata: &mut ObjectMeta) {
+    metadata.managed_fields = None;
+    if let Some(annotations) = &mut metadata.annotations {
+        annotations.retain(|key, _| key == SOURCE_RANGES_ANNOTATION || key == TRIGGER_TIME_ANNOTATION);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn watched_services_keep_only_the_annotations_in_use() {
+        let keys = ["note", TRIGGER_TIME_ANNOTATION, SOURCE_RANGES_ANNOTATION];
+        let annotations = Some(keys.map(|key| (key.to_owned(), String::new())).into());
+        let mut metadata = ObjectMeta { annotations, ..ObjectMeta::default() };
+
+        trim_metadata(&mut metadata);
+        assert_eq!(Vec::from_iter(metadata.annotations.unwrap().into_keys()), keys[1..]);
     }
 }

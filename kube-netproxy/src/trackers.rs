@@ -12,11 +12,9 @@ use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::Client;
 use kube_ctrl_informer::{Event, Source, decode, seed_for};
 
-use crate::service_watcher::ServiceSink;
+use crate::service_watcher::{ServiceSink, TRIGGER_TIME_ANNOTATION};
 use crate::{Compiler, Config, Metrics};
 
-/// Annotation with the time of the pod or Service change that triggered an EndpointSlice update.
-const TRIGGER_TIME_ANNOTATION: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 /// Maximum number of EndpointSlice `last-change-trigger-time` values recorded per sync, for the network
 /// programming latency metric.
 const MAX_TRIGGER_TIMES: usize = 1000;
@@ -103,6 +101,7 @@ impl NodeState {
 pub(crate) struct NodeWatcher {
     events: Option<BoxStream<'static, Event<Node>>>,
     synced: bool,
+    last: Option<NodeState>,
 }
 
 impl NodeWatcher {
@@ -111,7 +110,7 @@ impl NodeWatcher {
             let source = Source::all::<Node>(client.clone(), seed_for(node) ^ 2);
             source.fields(format!("metadata.name={node}")).events(decode::<Node>)
         });
-        Self { synced: events.is_none(), events }
+        Self { synced: events.is_none(), events, last: None }
     }
 
     /// Whether the initial list has completed, or the Node is not watched.
@@ -119,12 +118,12 @@ impl NodeWatcher {
         self.synced
     }
 
-    /// Waits for the next watch event, and returns the Node's state if the event carries one.
+    /// Waits for the next watch event, and returns the Node's state if the event changes it.
     pub(crate) async fn next(&mut self) -> Option<NodeState> {
         let Some(events) = &mut self.events else { return std::future::pending().await };
         match events.next().await {
-            Some(Event::Applied(node)) => Some(NodeState::from_node(&node)),
-            Some(Event::Deleted(_)) => Some(NodeState::default()),
+            Some(Event::Applied(node)) => self.update(NodeState::from_node(&node)),
+            Some(Event::Deleted(_)) => self.update(NodeState::default()),
             Some(Event::Listed(_) | Event::Absent) => {
                 self.synced = true;
                 None
@@ -132,6 +131,14 @@ impl NodeWatcher {
             Some(_) => None,
             None => std::future::pending().await,
         }
+    }
+
+    fn update(&mut self, state: NodeState) -> Option<NodeState> {
+        if self.last.as_ref() == Some(&state) {
+            return None;
+        }
+        self.last = Some(state.clone());
+        Some(state)
     }
 }
 
@@ -198,5 +205,26 @@ impl ServiceCidrWatcher {
         ranges.sort_unstable();
         ranges.dedup();
         ranges
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn node_heartbeat_is_no_change_for_the_proxy() {
+        let events = [("a", "1"), ("a", "2"), ("b", "3")].map(|(zone, version)| {
+            let node = json!({"metadata": {"labels": {ZONE_LABEL: zone}, "resourceVersion": version}});
+            Event::Applied(serde_json::from_value(node).unwrap())
+        });
+        let mut watcher =
+            NodeWatcher { events: Some(futures::stream::iter(events).boxed()), synced: true, last: None };
+
+        for expected in [Some("a"), None, Some("b")] {
+            assert_eq!(watcher.next().await.map(|state| state.zone).as_deref(), expected);
+        }
     }
 }

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Resource;
 
 use super::NodeBalancer;
 use super::health::{HealthCheck, NoLocalEndpointsCounts};
-use super::service::{CompiledService, compile_all};
+use super::service::{CompiledService, compile_all, count_entries};
+use crate::limits::{LimitReporter, NamespaceShares, Oversized};
 use crate::{Config, Ruleset};
 
 /// The EndpointSlice label that names its Service.
@@ -48,6 +50,7 @@ pub struct Compiler {
     /// The Service that each EndpointSlice belongs to, keyed by the slice's `namespace/name`.
     slice_owners: HashMap<String, String>,
     dirty: BTreeSet<String>,
+    shares: NamespaceShares,
     ruleset: Ruleset,
     health_checks: BTreeMap<String, HealthCheck>,
     /// The number of ports without local endpoints, for each Service that has any.
@@ -60,6 +63,7 @@ impl Compiler {
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
+            shares: NamespaceShares::new(config.namespace_entries),
             config,
             node_balancer: NodeBalancer::default(),
             services: HashMap::new(),
@@ -147,15 +151,48 @@ impl Compiler {
     }
 
     /// Recompiles the changed Services and returns the current ruleset.
+    ///
+    /// Services beyond [`Config::namespace_entries`] get no rules.
     pub fn refresh(&mut self) -> &Ruleset {
-        for name in std::mem::take(&mut self.dirty) {
-            let slices: Vec<_> = self.slices.get(&name).into_iter().flat_map(BTreeMap::values).collect();
-            let service = self.services.get(&name);
-            let compiled =
-                service.and_then(|service| compile_all(service, &slices, &self.config, &self.node_balancer));
+        let mut dirty = std::mem::take(&mut self.dirty);
+        let mut displaced = BTreeSet::new();
+        for name in &dirty {
+            let service = self.services.get(name);
+            let entries =
+                service.map_or(0, |service| count_entries(service, &self.slices_of(name), &self.config));
+            displaced.extend(self.shares.set(name, entries));
+        }
+        dirty.extend(displaced.iter().map(ToString::to_string));
+
+        for name in dirty {
+            let mut compiled = None;
+            if let Some(service) = self.services.get(&name)
+                && !self.shares.is_refused(&name)
+            {
+                compiled = compile_all(service, &self.slices_of(&name), &self.config, &self.node_balancer);
+            }
             self.store_compiled(&name, compiled);
         }
         &self.ruleset
+    }
+
+    fn slices_of(&self, service: &str) -> Vec<&EndpointSlice> {
+        self.slices.get(service).into_iter().flat_map(BTreeMap::values).collect()
+    }
+
+    /// Reports the Services that the last [`Compiler::refresh`] has left without rules.
+    pub(crate) fn report_oversized(&self, reporter: &mut LimitReporter) {
+        for (name, entries) in self.shares.refused() {
+            reporter.report(name, || {
+                let message = format!(
+                    "not served on node {}: its ports, addresses, endpoints and source ranges multiply to {entries} \
+                     entries, and the Services of a namespace may have {} together",
+                    self.config.node_name,
+                    self.shares.limit()
+                );
+                Some(Oversized { object: self.services.get(name)?.object_ref(&()), message })
+            });
+        }
     }
 
     fn store_compiled(&mut self, name: &str, compiled: Option<CompiledService>) {

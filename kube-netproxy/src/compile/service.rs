@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube_ctrl_informer::Field;
 
 use super::NodeBalancer;
 use super::endpoints::PortEndpoints;
@@ -19,7 +20,11 @@ use crate::{
 /// The session affinity timeout, in seconds, if the Service sets none: three hours, the API's default.
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
 /// The annotation that stands in for an empty `loadBalancerSourceRanges`.
-const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+pub(crate) const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+
+/// The sizes of a frontend and of a source range, relative to that of an endpoint.
+const FRONTEND_ENTRIES: usize = 4;
+const SOURCE_RANGE_ENTRIES: usize = 8;
 
 /// The full result of compiling one Service.
 #[derive(Debug, Default)]
@@ -78,6 +83,30 @@ pub(super) fn compile_all(
     Some(out)
 }
 
+/// Estimates the dataplane entries of a Service without compiling it; see [`Config::namespace_entries`].
+pub(super) fn count_entries(service: &Service, slices: &[&EndpointSlice], config: &Config) -> usize {
+    let Some(spec) = &service.spec else { return 0 };
+    let families = cluster_ips(spec).len();
+    if families == 0 {
+        return 0;
+    }
+
+    // Of the addresses with `ipMode: Proxy`, a node serves only its own.
+    let listed = load_balancer_ingress(service);
+    let proxied = listed.iter().filter(|entry| entry.ip_mode.as_deref() == Some("Proxy")).count();
+    let balancers = listed.len() - proxied + proxied.min(families);
+    let external =
+        if config.ignores_external_ips { 0 } else { spec.external_ips.as_ref().map_or(0, Vec::len) };
+    let ports = spec.ports.as_deref().unwrap_or_default();
+    let has_node_ports = ports.iter().any(|port| port.node_port.is_some());
+    let addresses = families * (1 + usize::from(has_node_ports)) + balancers + external;
+
+    let endpoints: usize = slices.iter().map(|slice| slice.endpoints.items().len().max(1)).sum();
+    let forwarding = addresses.saturating_mul(FRONTEND_ENTRIES + endpoints.div_ceil(families));
+    let filtering = balancers.saturating_mul(SOURCE_RANGE_ENTRIES * listed_source_ranges(service).len());
+    ports.len().saturating_mul(forwarding.saturating_add(filtering))
+}
+
 /// Returns a Service's cluster IPs, at most one per IP family. A headless Service has none.
 fn cluster_ips(spec: &ServiceSpec) -> BTreeMap<Family, IpAddr> {
     let list = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
@@ -100,6 +129,7 @@ struct PortCompiler<'a> {
     masquerade: Masquerade,
     ingress: Vec<IpAddr>,
     external_ips: &'a [String],
+
     /// The source ranges allowed to use the load balancer IPs; empty allows all sources.
     source_ranges: Vec<IpNet>,
 }
@@ -204,6 +234,10 @@ impl<'a> PortCompiler<'a> {
     }
 
     fn key(&self, destination: Destination, port: i32) -> Option<FrontendKey> {
+        // nftables keys node ports by the unspecified address, and would reject the whole transaction for a duplicate.
+        if matches!(destination, Destination::Address(address) if address.is_unspecified()) {
+            return None;
+        }
         let port = u16::try_from(port).ok().filter(|port| *port > 0)?;
         Some(FrontendKey { destination, protocol: self.protocol, port })
     }
@@ -218,12 +252,16 @@ fn affinity(spec: &ServiceSpec) -> Option<u32> {
     Some(configured.and_then(|seconds| u32::try_from(seconds).ok()).unwrap_or(DEFAULT_AFFINITY_SECONDS))
 }
 
+fn load_balancer_ingress(service: &Service) -> &[LoadBalancerIngress] {
+    let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
+    status.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default()
+}
+
 /// Returns the load balancer IPs that packets still carry as their destination on arrival, which excludes
 /// `ipMode: Proxy`.
 fn ingress_ips(service: &Service, family: Family) -> Vec<IpAddr> {
-    let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    let ingress = status.into_iter().flat_map(|balancer| balancer.ingress.iter().flatten());
-    ingress
+    load_balancer_ingress(service)
+        .iter()
         .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
         .filter_map(|ingress| ingress.ip.as_ref()?.parse().ok())
         .filter(|address| Family::of(*address) == family)
@@ -237,6 +275,10 @@ fn allowed_source_ranges(
     family: Family,
     config: &Config,
 ) -> Vec<IpNet> {
+    if load_balancer_ingress(service).is_empty() {
+        return Vec::new();
+    }
+
     let mut ranges: Vec<IpNet> = listed_source_ranges(service)
         .into_iter()
         .filter_map(|range| range.trim().parse().ok())

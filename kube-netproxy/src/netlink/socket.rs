@@ -6,6 +6,7 @@ use kube_netproxy_netlink::conntrack::{self, Flow};
 use kube_netproxy_netlink::message::{NetlinkBatch, ProtocolFamily};
 use kube_netproxy_netlink::socket::{NetlinkError, NetlinkSocket, NetlinkSubsystem};
 use rustix::io::Errno;
+use rustix::net::sockopt;
 
 use crate::{Error, Result};
 
@@ -25,6 +26,16 @@ impl NetfilterSocket {
     /// Returns the socket's netlink port ID, which identifies it as the sender in nftables events.
     pub(crate) fn port_id(&self) -> Result<u32> {
         self.0.port_id().map_err(convert_error)
+    }
+
+    /// Returns the size of the largest batch. Only root of the whole machine may exceed `net.core.wmem_max`.
+    pub(crate) fn max_batch_bytes(&self) -> usize {
+        const LARGE: usize = 1 << 29;
+        if sockopt::set_socket_send_buffer_size_force(&self.0, LARGE).is_ok() {
+            return usize::MAX;
+        }
+        let granted = sockopt::set_socket_send_buffer_size(&self.0, LARGE);
+        granted.and_then(|()| sockopt::socket_send_buffer_size(&self.0)).unwrap_or(usize::MAX)
     }
 
     /// Sends a batch and checks the acknowledgements.

@@ -15,6 +15,7 @@ use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTabl
 use super::ingress_proxy::HostNetwork;
 use super::object::{POLICY_TABLE, TABLE};
 use super::policy::PolicyTable;
+use super::worker::WorkerThread;
 use crate::netlink::{NetfilterSocket, NftablesMonitor, ethernet_subnets};
 use crate::ruleset::PolicyRules;
 use crate::{
@@ -39,6 +40,8 @@ pub struct Nftables {
     services: TableOwnership,
     policies: TableOwnership,
     sweeper: ConntrackSweeper,
+    worker: WorkerThread,
+    max_transaction_bytes: usize,
     /// Serializes syncs in the order in which they were requested.
     sync_lock: tokio::sync::Mutex<()>,
 }
@@ -78,6 +81,10 @@ struct CachedServiceTables {
     tables: [ServiceTable; 2],
 }
 
+/// The approximate sizes of an element and of a policy's rule in a transaction, of which one namespace may fill half.
+const ELEMENT_BYTES: usize = 48;
+const RULE_BYTES: usize = 512;
+
 const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
 impl CachedServiceTables {
@@ -106,6 +113,7 @@ impl Nftables {
         let socket = NetfilterSocket::open()?;
         let monitor = Arc::new(NftablesMonitor::open()?);
         let port_id = socket.port_id()?;
+        let max_transaction_bytes = socket.max_batch_bytes();
 
         // The subnets are read now, since later calls may run in another network namespace.
         let subnets = ethernet_subnets().map_err(Error::io("list the network interfaces"))?;
@@ -126,6 +134,8 @@ impl Nftables {
             services: TableOwnership::default(),
             policies: TableOwnership::default(),
             sweeper: ConntrackSweeper::open()?,
+            worker: WorkerThread::default(),
+            max_transaction_bytes,
             sync_lock: tokio::sync::Mutex::new(()),
         })
     }
@@ -135,8 +145,7 @@ impl Nftables {
         work: impl FnOnce(&mut NftablesState) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = self.inner.clone();
-        let result = tokio::task::spawn_blocking(move || work(&mut inner.lock())).await;
-        result.map_err(|_| Error::Stopped)?
+        self.worker.run(move || work(&mut inner.lock())).await.ok_or(Error::Stopped)?
     }
 }
 
@@ -189,6 +198,14 @@ impl Dataplane for Nftables {
 
     fn honours_ingress_proxy(&self) -> bool {
         true
+    }
+
+    fn max_namespace_entries(&self) -> usize {
+        self.max_transaction_bytes / (2 * ELEMENT_BYTES)
+    }
+
+    fn max_namespace_rules(&self) -> usize {
+        self.max_transaction_bytes / (2 * RULE_BYTES)
     }
 
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {

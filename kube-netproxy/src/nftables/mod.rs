@@ -39,9 +39,11 @@ mod diff;
 mod element;
 mod expr;
 mod ingress_proxy;
+mod ip_block;
 mod layout;
 mod map;
 mod object;
 mod policy;
+mod worker;
 
 pub use dataplane::Nftables;

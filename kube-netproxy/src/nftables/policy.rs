@@ -22,7 +22,8 @@ use super::diff::ElementChangeCount;
 use super::element::{EncodedElements, encode_address, encode_address_verdict, encode_hairpin};
 use super::expr::{AddressField, Expr, Verdict};
 use super::ingress_proxy::{self, HostNetwork, PROXY_BACKENDS, REMOTE_BACKENDS};
-use super::layout::{host_order_bytes, match_cidr, reject_rules};
+use super::ip_block::match_ip_block;
+use super::layout::{host_order_bytes, reject_rules};
 use super::object::{MapSpec, NftMessageType, POLICY_TABLE, TableWriter, hooks};
 use crate::Family;
 use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange};
@@ -310,7 +311,7 @@ fn create_pod_chain(name: &str, kind: ChainKind, allowances: &[AllowRule], write
     writer.chain(name, None);
     let peer = if kind == ChainKind::Egress { AddressField::Destination } else { AddressField::Source };
     for allowance in allowances {
-        if let Some(rule) = allow_rule(allowance, peer, writer.family) {
+        for rule in allow_rules(allowance, peer, writer.family) {
             writer.rule_with_comment(name, &rule, &allowance.policy);
         }
     }
@@ -324,22 +325,21 @@ fn create_pod_chain(name: &str, kind: ChainKind, allowances: &[AllowRule], write
     }
 }
 
-/// Builds the nftables rule for an allow rule. Returns `None` for an `ipBlock` of the other IP family.
-fn allow_rule(allowance: &AllowRule, side: AddressField, family: Family) -> Option<Vec<Expr>> {
-    let mut rule = match &allowance.peers {
-        Peers::Anybody => vec![],
+/// Builds the nftables rules for an allow rule. An `ipBlock` of the other IP family has none.
+fn allow_rules(allowance: &AllowRule, side: AddressField, family: Family) -> Vec<Vec<Expr>> {
+    let peers = match &allowance.peers {
+        Peers::Anybody => vec![vec![]],
         Peers::Group(group) => {
-            vec![Expr::Address(0, family, side), Expr::InNamedSet(0, hashed_name("peers", group))]
+            vec![vec![Expr::Address(0, family, side), Expr::InNamedSet(0, hashed_name("peers", group))]]
         }
-        Peers::Range { range, .. } if Family::of(range.addr()) != family => return None,
-        Peers::Range { range, except } => {
-            let except = except.iter().flat_map(|part| match_cidr(family, side, part, false));
-            // A `/0` CIDR matches every address and needs no comparison.
-            let inside = if range.prefix_len() == 0 { vec![] } else { match_cidr(family, side, range, true) };
-            inside.into_iter().chain(except).collect()
-        }
+        Peers::Range { range, .. } if Family::of(range.addr()) != family => vec![],
+        Peers::Range { range, except } => match_ip_block(side, range, except),
     };
-    if let Some(PortRange { protocol, first, last }) = allowance.ports {
+    peers.into_iter().map(|rule| accept_ports(rule, allowance.ports)).collect()
+}
+
+fn accept_ports(mut rule: Vec<Expr>, ports: Option<PortRange>) -> Vec<Expr> {
+    if let Some(PortRange { protocol, first, last }) = ports {
         rule.extend([Expr::Protocol(0), Expr::Equal(0, vec![protocol.number()])]);
         let bytes = |port: u16| port.to_be_bytes().to_vec();
         match (first, last) {
@@ -349,7 +349,7 @@ fn allow_rule(allowance: &AllowRule, side: AddressField, family: Family) -> Opti
         }
     }
     rule.push(Expr::Verdict(Verdict::Accept));
-    Some(rule)
+    rule
 }
 
 /// Elements to add or remove, keyed by set name.

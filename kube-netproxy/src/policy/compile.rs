@@ -4,102 +4,171 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::budget::{RuleBudget, default_namespace_rules};
 use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
-use super::rule::{ParsedRule, PodPeer, RulePeer, RulePort};
+use super::rule::{ParsedPolicy, ParsedRule, PodPeer, RulePeer, RulePort};
 use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange, Protocol};
 
 type NamedPeerIpSet = (Arc<str>, BTreeSet<IpAddr>);
 
+/// The policies that select a pod for one direction, with their rules.
+pub(super) type Selection<'p> = [(&'p ParsedPolicy, &'p Vec<ParsedRule>)];
+
+/// Everything that a pod's compiled rules depend on. Pods with equal keys share their rules.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct RulesKey<'p> {
+    direction: PolicyDirection,
+    policies: Vec<&'p str>,
+    named_ports: Option<&'p BTreeMap<(String, Protocol), u16>>,
+}
+
+impl<'p> RulesKey<'p> {
+    pub(super) fn new(pod: &'p PodInfo, direction: PolicyDirection, selecting: &Selection<'p>) -> Self {
+        let uses_ports = direction == PolicyDirection::Ingress
+            && selecting.iter().any(|(policy, _)| policy.has_named_ingress_ports);
+        let policies = selecting.iter().map(|(policy, _)| &*policy.name).collect();
+        Self { direction, policies, named_ports: uses_ports.then_some(&pod.ports) }
+    }
+}
+
 impl Policies {
-    /// Compiles the policies into the rules for the pods of `node`.
+    /// Compiles the policies into the rules for the pods of `node`, within the default of
+    /// [`namespace_rules`](super::EnforcerConfig::namespace_rules).
     #[must_use]
     pub fn rules_for(&self, node: &str) -> PolicyRules {
+        self.rules_within(node, default_namespace_rules()).0
+    }
+
+    /// Compiles at most `limit` rules for each namespace. Also returns the policies that did not fit.
+    pub(super) fn rules_within(&self, node: &str, limit: usize) -> (PolicyRules, BTreeSet<Arc<str>>) {
         let mut rules = PolicyRules::default();
         if self.policies.is_empty() {
-            return rules;
+            return (rules, BTreeSet::new());
         }
-        rules.egress_to_node = self.egress_to_node;
-        rules.ingress_proxy = self.ingress_proxy_rules(node);
-        // Replicas have the same rules, which are compiled once.
+
+        let mut budget = RuleBudget::default();
+        let mut namespace = None;
         let mut compiled = HashMap::new();
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
-            for direction in [PolicyDirection::Ingress, PolicyDirection::Egress] {
+            // Pods are sorted by `namespace/name`.
+            if namespace.replace(&pod.namespace) != Some(&pod.namespace) {
+                budget.remaining = limit;
+            }
+
+            for (direction, pods) in
+                [(PolicyDirection::Ingress, &mut rules.ingress), (PolicyDirection::Egress, &mut rules.egress)]
+            {
+                let mut selecting = self.selecting_policies(pod, direction);
+                if selecting.is_empty() {
+                    continue;
+                }
                 let allowances = compiled
-                    .entry((direction, &pod.namespace, &pod.labels, &pod.ports))
-                    .or_insert_with(|| self.allowances(pod, direction, &mut rules.groups));
-                let Some(allowances) = allowances else { continue };
-                let pods = match direction {
-                    PolicyDirection::Ingress => &mut rules.ingress,
-                    PolicyDirection::Egress => &mut rules.egress,
-                };
+                    .entry(RulesKey::new(pod, direction, &selecting))
+                    .or_insert_with(|| self.allowances(pod, direction, &mut selecting, &mut budget));
                 pods.extend(self.addresses_of(name, pod).map(|ip| (ip, allowances.clone())));
             }
         }
-        rules
+
+        rules.egress_to_node = self.egress_to_node;
+        rules.ingress_proxy = self.ingress_proxy_rules(node, &budget.oversized);
+        rules.groups = budget.groups;
+        (rules, budget.oversized)
     }
 
-    /// Returns a pod's allow rules for one direction, or `None` if the pod is non-isolated in that direction.
+    /// Returns a pod's allow rules for one direction. The largest policies are the first to be left out.
     fn allowances(
         &self,
         pod: &PodInfo,
         direction: PolicyDirection,
-        groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
-    ) -> Option<Arc<[AllowRule]>> {
-        let selecting = self.selecting_policies(pod, direction);
-        let mut allowances = BTreeSet::new();
-        for (policy, rules) in &selecting {
-            for rule in *rules {
-                for (peers, ports) in self.expand_rule(rule, pod, direction, groups) {
-                    allowances.insert(AllowRule { policy: policy.name.clone(), peers, ports });
-                }
-            }
-        }
-        (!selecting.is_empty()).then(|| allowances.into_iter().collect())
-    }
+        selecting: &mut Selection<'_>,
+        budget: &mut RuleBudget,
+    ) -> Arc<[AllowRule]> {
+        selecting.sort_by_cached_key(|(_, rules)| size_of_rules(rules));
 
-    /// Expands a policy rule of `pod` into every pair of peers and ports that it allows.
-    pub(super) fn expand_rule(
-        &self,
-        rule: &ParsedRule,
-        pod: &PodInfo,
-        direction: PolicyDirection,
-        groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
-    ) -> Vec<(Peers, Option<PortRange>)> {
-        let peers: Vec<Option<&RulePeer>> = match &rule.peers {
-            None => vec![None],
-            Some(peers) => peers.iter().map(Some).collect(),
-        };
-        let mut pairs = Vec::new();
-        for peer in peers {
-            for builtin in self.builtins.iter().filter(|_| direction == PolicyDirection::Egress) {
-                pairs.extend(self.expand_builtin(rule, peer, builtin, groups));
-            }
-            let Some(ports) = &rule.ports else {
-                pairs.push((self.compile_peer(peer, groups), None));
+        let mut allowances = BTreeSet::new();
+        for (policy, rules) in selecting.iter() {
+            let Some(expanded) = self.expand_rules(rules, pod, direction, budget) else {
+                budget.oversized.insert(policy.name.clone());
                 continue;
             };
-            for port in ports {
-                match (port, direction) {
-                    (RulePort::Range(protocol, first, last), _) => {
-                        let range = PortRange { protocol: *protocol, first: *first, last: *last };
-                        pairs.push((self.compile_peer(peer, groups), Some(range)));
+            for (peers, ports) in expanded {
+                allowances.insert(AllowRule { policy: policy.name.clone(), peers, ports });
+            }
+        }
+        allowances.into_iter().collect()
+    }
+
+    /// Expands the rules of one policy into every pair of peers and ports that they allow. Returns `None` if those
+    /// exceed the budget.
+    fn expand_rules(
+        &self,
+        rules: &[ParsedRule],
+        pod: &PodInfo,
+        direction: PolicyDirection,
+        budget: &mut RuleBudget,
+    ) -> Option<Vec<(Peers, Option<PortRange>)>> {
+        // Refusing a policy before it is expanded leaves the budget to the others.
+        if size_of_rules(rules) > budget.remaining {
+            return None;
+        }
+
+        let mut pairs = Vec::new();
+        for rule in rules {
+            let peers: Vec<Option<&RulePeer>> = match &rule.peers {
+                None => vec![None],
+                Some(peers) => peers.iter().map(Some).collect(),
+            };
+            for peer in peers {
+                let expanded = self.expand_peer(rule, peer, pod, direction, budget);
+                // A named port that no pod has yields no rule, but has been searched for.
+                let count = expanded.len().max(rule.ports.as_ref().map_or(0, BTreeSet::len));
+                if !budget.spend(count.saturating_mul(peer.map_or(1, RulePeer::size))) {
+                    return None;
+                }
+                pairs.extend(expanded);
+            }
+        }
+        Some(pairs)
+    }
+
+    /// Pairs one peer of a rule of `pod` with each of the rule's ports. A `peer` of `None` is anybody.
+    pub(super) fn expand_peer(
+        &self,
+        rule: &ParsedRule,
+        peer: Option<&RulePeer>,
+        pod: &PodInfo,
+        direction: PolicyDirection,
+        budget: &mut RuleBudget,
+    ) -> Vec<(Peers, Option<PortRange>)> {
+        let mut pairs = Vec::new();
+        if direction == PolicyDirection::Egress {
+            for builtin in &self.builtins {
+                pairs.extend(self.expand_builtin(rule, peer, builtin, budget));
+            }
+        }
+
+        let Some(ports) = &rule.ports else {
+            pairs.push((self.compile_peer(peer, budget), None));
+            return pairs;
+        };
+        for port in ports {
+            match (port, direction) {
+                (RulePort::Range(protocol, first, last), _) => {
+                    let range = PortRange { protocol: *protocol, first: *first, last: *last };
+                    pairs.push((self.compile_peer(peer, budget), Some(range)));
+                }
+                (RulePort::Named(protocol, name), PolicyDirection::Ingress) => {
+                    if let Some(number) = pod.ports.get(&(name.clone(), *protocol)) {
+                        pairs.push((self.compile_peer(peer, budget), Some(single_port(*protocol, *number))));
                     }
-                    (RulePort::Named(protocol, name), PolicyDirection::Ingress) => {
-                        if let Some(number) = pod.ports.get(&(name.clone(), *protocol)) {
-                            pairs.push((
-                                self.compile_peer(peer, groups),
-                                Some(single_port(*protocol, *number)),
-                            ));
-                        }
-                    }
-                    // A named port resolves separately for each destination pod.
-                    (RulePort::Named(protocol, name), PolicyDirection::Egress) => {
-                        for (number, (group, members)) in self.group_by_named_port(peer, *protocol, name) {
-                            groups.insert(group.clone(), members);
-                            pairs.push((Peers::Group(group), Some(single_port(*protocol, number))));
-                        }
+                }
+                // A named port resolves separately for each destination pod.
+                (RulePort::Named(protocol, name), PolicyDirection::Egress) => {
+                    for (number, (group, members)) in self.group_by_named_port(peer, *protocol, name) {
+                        budget.add_group(&group, || members);
+                        pairs.push((Peers::Group(group), Some(single_port(*protocol, number))));
                     }
                 }
             }
@@ -114,7 +183,7 @@ impl Policies {
         rule: &ParsedRule,
         peer: Option<&RulePeer>,
         (name, builtin): (&String, &BuiltinComponent),
-        groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
+        budget: &mut RuleBudget,
     ) -> Vec<(Peers, Option<PortRange>)> {
         let pod = (&builtin.pod, self.labels_of(NAMESPACE));
         let group: Arc<str> = match peer {
@@ -135,18 +204,12 @@ impl Policies {
             .collect();
         if !pairs.is_empty() {
             let is_selected = |address: &IpAddr| peer.is_none_or(|peer| peer.matches(*address, Some(pod)));
-            groups
-                .entry(group)
-                .or_insert_with(|| builtin.addresses.iter().copied().filter(is_selected).collect());
+            budget.add_group(&group, || builtin.addresses.iter().copied().filter(is_selected).collect());
         }
         pairs
     }
 
-    fn compile_peer(
-        &self,
-        peer: Option<&RulePeer>,
-        groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
-    ) -> Peers {
+    fn compile_peer(&self, peer: Option<&RulePeer>, budget: &mut RuleBudget) -> Peers {
         match peer {
             None => Peers::Anybody,
             Some(RulePeer::IpBlock { range, except }) => {
@@ -156,7 +219,7 @@ impl Policies {
                 let members = || {
                     self.selected_pods(pods).flat_map(|(name, pod)| self.addresses_of(name, pod)).collect()
                 };
-                groups.entry(pods.key.clone()).or_insert_with(members);
+                budget.add_group(&pods.key, members);
                 Peers::Group(pods.key.clone())
             }
         }
@@ -203,6 +266,10 @@ impl Policies {
         }
         groups
     }
+}
+
+fn size_of_rules(rules: &[ParsedRule]) -> usize {
+    rules.iter().map(ParsedRule::size).fold(0, usize::saturating_add)
 }
 
 fn single_port(protocol: Protocol, number: u16) -> PortRange {

@@ -1,6 +1,6 @@
 //! Watches the cluster and enforces NetworkPolicies on one node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,18 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
-use kube_ctrl_informer::{Event, Pacer, Source, Versioned, decode, seed_for};
+use kube_ctrl_informer::events::Recorder;
+use kube_ctrl_informer::{Clock, Event, Pacer, Source, Versioned, decode, seed_for};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::budget::default_namespace_rules;
 use super::builtin::{MANAGED_BY, NAMESPACE};
 use super::gate::{PodStartGate, PolicyEnforcementRequest};
 use super::policies::Policies;
 use crate::compile::key;
+use crate::limits::LimitReporter;
 use crate::{Dataplane, Error, Result};
 
 /// Settings of an [`Enforcer`].
@@ -38,6 +41,11 @@ pub struct EnforcerConfig {
     /// Default: 20 s.
     #[doc(alias = "timeout")]
     pub patience: Duration,
+    /// The most rules for the pods of one namespace on this node. Beyond it, the largest policies isolate their pods but
+    /// allow nothing, and get an Event. A policy takes one rule for each port of each peer and `except` entry, and one for
+    /// every 16 peer pods; pods with the same policies share them. Default: one for each 64 KiB of memory, from 4,096 to
+    /// 65,536.
+    pub namespace_rules: usize,
 }
 
 impl Default for EnforcerConfig {
@@ -47,6 +55,7 @@ impl Default for EnforcerConfig {
             min_sync_period: Duration::from_millis(10),
             retry_period: Duration::from_secs(1),
             patience: Duration::from_secs(20),
+            namespace_rules: default_namespace_rules(),
         }
     }
 }
@@ -114,7 +123,7 @@ impl Versioned for WatchedObject {
 impl Enforcer {
     /// Creates an enforcer, which does nothing until it is run. The client needs cluster-wide permission to read Pods,
     /// Namespaces and NetworkPolicies, and for [built-in DNS and ingress](Policies::set_endpoint_slice) the
-    /// Nodes and the EndpointSlices in `kube-system`.
+    /// Nodes and the EndpointSlices in `kube-system`. It writes Events if it may.
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
         let (sender, admissions) = mpsc::channel(ADMISSION_QUEUE_SIZE);
@@ -147,10 +156,18 @@ impl Enforcer {
     /// # Errors
     /// Returns only permanent errors: [`Error::Denied`], [`Error::Unsupported`].
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
-        Box::pin(self.sync_loop(shutdown))
+        Box::pin(async move {
+            let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
+            let reporter = LimitReporter::new("network-policies", Some(recorder));
+            tokio::select! {
+                biased;
+                result = self.sync_loop(reporter, shutdown) => result,
+                () = events.run(CancellationToken::new()) => Err(Error::Stopped),
+            }
+        })
     }
 
-    async fn sync_loop(mut self, shutdown: CancellationToken) -> Result<()> {
+    async fn sync_loop(mut self, mut reporter: LimitReporter, shutdown: CancellationToken) -> Result<()> {
         let mut events = self.events();
         let mut state = EnforcerState { policies: self.policies.clone(), ..EnforcerState::default() };
         let mut dirty = true;
@@ -178,7 +195,7 @@ impl Enforcer {
                 () = tokio::time::sleep_until(next_sync), if synced && dirty => {
                     self.process_deletions(&mut state).await;
                     let started = Instant::now();
-                    dirty = !self.apply(&mut state).await? || !state.deleted.is_empty();
+                    dirty = !self.apply(&mut state, &mut reporter).await? || !state.deleted.is_empty();
                     let pause = pacer.pause_after(started.elapsed()).max(self.config.min_sync_period);
                     next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause };
                 }
@@ -232,8 +249,15 @@ impl Enforcer {
 
     /// Applies the current policy rules, and unblocks the new pods that were waiting for them. Returns
     /// whether the sync succeeded.
-    async fn apply(&self, state: &mut EnforcerState) -> Result<bool> {
-        let rules = state.policies.borrow().rules_for(&self.config.node_name);
+    async fn apply(&self, state: &mut EnforcerState, reporter: &mut LimitReporter) -> Result<bool> {
+        let node = &self.config.node_name;
+        let limit = self.config.namespace_rules.min(self.dataplane.max_namespace_rules());
+        let (rules, oversized) = state.policies.borrow().rules_within(node, limit);
+        for name in oversized {
+            reporter.report(&name, || {
+                Some(state.policies.borrow().policies.get(&name)?.describe_oversized(node, limit))
+            });
+        }
         match self.dataplane.apply_policies(&rules).await {
             Ok(_) => {
                 state.outage.recovered();
@@ -255,14 +279,20 @@ impl Enforcer {
     /// lag behind the NetworkPolicy watch.
     async fn process_deletions(&self, state: &mut EnforcerState) {
         let namespaces = Api::<Namespace>::all(self.client.clone());
+        // One lookup serves all policies of a namespace, since new pods wait meanwhile.
+        let mut lookups = HashMap::new();
         for name in std::mem::take(&mut state.deleted) {
             let namespace = name.split_once('/').map_or("", |(namespace, _)| namespace);
-            match timeout(self.config.retry_period, namespaces.get_metadata_opt(namespace)).await {
-                Ok(Ok(Some(object))) if object.metadata.deletion_timestamp.is_none() => {
+            if !lookups.contains_key(namespace) {
+                let found = timeout(self.config.retry_period, namespaces.get_metadata_opt(namespace)).await;
+                lookups.insert(namespace.to_owned(), found);
+            }
+            match lookups.get(namespace) {
+                Some(Ok(Ok(Some(object)))) if object.metadata.deletion_timestamp.is_none() => {
                     state.policies.send_modify(|policies| policies.remove_policy(&name));
                 }
-                Ok(Ok(_)) => state.policies.send_modify(|policies| policies.retire_policy(&name)),
-                Ok(Err(_)) | Err(_) => _ = state.deleted.insert(name),
+                Some(Ok(Ok(_))) => state.policies.send_modify(|policies| policies.retire_policy(&name)),
+                _ => _ = state.deleted.insert(name),
             }
         }
     }
@@ -446,5 +476,25 @@ mod tests {
         }
 
         assert_eq!(state.optional_deadline(), Some(Instant::now() + OPTIONAL_SYNC_TIMEOUT));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deleted_policies_of_a_namespace_share_one_lookup() {
+        let (requests, mut received) = mpsc::unbounded_channel();
+        let server = tower::service_fn(move |request: http::Request<kube::client::Body>| {
+            _ = requests.send(request.uri().path().to_owned());
+            async {
+                http::Response::builder().body(kube::client::Body::from(br#"{"metadata": {}}"#.to_vec()))
+            }
+        });
+        let dataplane = Arc::new(crate::Userspace::new(crate::UserspaceConfig::default()));
+        let enforcer = Enforcer::new(Client::new(server, "default"), dataplane, EnforcerConfig::default());
+        let deleted = ["a/1", "a/2", "a/3", "b/1"].map(String::from).into();
+        let mut state = EnforcerState { deleted, ..EnforcerState::default() };
+
+        enforcer.process_deletions(&mut state).await;
+        let paths = Vec::from_iter(std::iter::from_fn(|| received.try_recv().ok()));
+        assert_eq!(paths, ["/api/v1/namespaces/a", "/api/v1/namespaces/b"]);
+        assert_eq!(state.deleted, BTreeSet::new());
     }
 }

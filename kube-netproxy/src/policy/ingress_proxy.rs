@@ -3,7 +3,7 @@
 //! The proxies of all nodes count as one pod that has the addresses of all nodes, so that a request gets the same
 //! answer wherever it enters the cluster.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
@@ -11,7 +11,9 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 
+use super::budget::RuleBudget;
 use super::builtin::{INGRESS_LABELS, NAMESPACE, builtin_pod};
+use super::compile::{RulesKey, Selection};
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
 use super::rule::{ParsedRule, RulePeer};
@@ -70,18 +72,27 @@ impl Policies {
         Some(IngressProxyDenial { policy: first.name.clone(), rule_to_add: rule_to_add(protocol, port) })
     }
 
-    /// Compiles the proxy's rules for `node`.
-    pub(super) fn ingress_proxy_rules(&self, node: &str) -> IngressProxyRules {
+    /// Compiles the proxy's rules for `node`, without those of the `oversized` policies.
+    pub(super) fn ingress_proxy_rules(
+        &self,
+        node: &str,
+        oversized: &BTreeSet<Arc<str>>,
+    ) -> IngressProxyRules {
         let mut rules =
             IngressProxyRules { remote_pods: self.remote_proxy_backends(node), ..Default::default() };
 
         // Replicas have the same rules, which are compiled once.
         let mut compiled = HashMap::new();
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
-            let key = (&pod.namespace, &pod.labels, &pod.ports, &pod.node_ips);
-            if let Some(allowances) = compiled.entry(key).or_insert_with(|| self.proxy_allowances(pod)) {
-                rules.allowed.extend(self.addresses_of(name, pod).map(|ip| (ip, allowances.clone())));
+            let mut selecting = self.selecting_policies(pod, PolicyDirection::Ingress);
+            if selecting.is_empty() {
+                continue;
             }
+            selecting.retain(|(policy, _)| !oversized.contains(&policy.name));
+
+            let key = (RulesKey::new(pod, PolicyDirection::Ingress, &selecting), &pod.node_ips);
+            let allowances = compiled.entry(key).or_insert_with(|| self.proxy_allowances(pod, &selecting));
+            rules.allowed.extend(self.addresses_of(name, pod).map(|ip| (ip, allowances.clone())));
         }
 
         if !rules.allowed.is_empty() {
@@ -95,25 +106,20 @@ impl Policies {
         rules
     }
 
-    /// Returns the ports of a pod that are open to the proxy, or `None` if the pod is not isolated.
-    fn proxy_allowances(&self, pod: &PodInfo) -> Option<Arc<[AllowRule]>> {
-        let selecting = self.selecting_policies(pod, PolicyDirection::Ingress);
-        if selecting.is_empty() {
-            return None;
-        }
-
+    /// Returns the ports of an isolated pod that are open to the proxy.
+    fn proxy_allowances(&self, pod: &PodInfo, selecting: &Selection<'_>) -> Arc<[AllowRule]> {
         let mut allowances = BTreeSet::new();
         for (policy, rules) in selecting {
             for rule in rules.iter().filter(|rule| self.admits_proxy(rule, &pod.node_ips)) {
-                let ports_only = ParsedRule { peers: None, ports: rule.ports.clone() };
-                let expanded =
-                    self.expand_rule(&ports_only, pod, PolicyDirection::Ingress, &mut BTreeMap::new());
-                for (peers, ports) in expanded {
+                // These are no more than the policy's own rules, which have been paid for.
+                let mut budget = RuleBudget::default();
+                for (peers, ports) in self.expand_peer(rule, None, pod, PolicyDirection::Ingress, &mut budget)
+                {
                     allowances.insert(AllowRule { policy: policy.name.clone(), peers, ports });
                 }
             }
         }
-        Some(allowances.into_iter().collect())
+        allowances.into_iter().collect()
     }
 
     /// Returns the pods outside `node` whose namespace has a rule for the proxy. Going by the namespace is cheaper than

@@ -42,13 +42,17 @@
 //! - Established connections survive policy changes if conntrack is active, as it is wherever Services are proxied.
 //! - A policy that is deleted with its namespace stays enforced until the namespace's last pod is gone.
 //! - An invalid selector selects every pod in the policy's namespace; as a peer it matches nothing.
+//! - A policy beyond [`EnforcerConfig::namespace_rules`] isolates its pods, but its compiled rules allow nothing.
 //! - A reused pod IP belongs to the pod that was assigned it most recently.
 
+mod budget;
 mod builtin;
 mod compile;
 mod enforcer;
 mod gate;
 mod ingress_proxy;
+#[cfg(test)]
+mod limit_tests;
 mod pod_info;
 mod policies;
 mod rule;

@@ -1,10 +1,11 @@
 //! NetworkPolicies, parsed for evaluation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::{
     IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };
@@ -14,6 +15,9 @@ use kube::core::{Selector, SelectorExt};
 
 use super::pod_info::PodInfo;
 use crate::Protocol;
+use crate::limits::Oversized;
+
+const SELECTOR_BYTES_PER_RULE: usize = 1024;
 
 pub(super) type Labels = BTreeMap<String, String>;
 
@@ -22,6 +26,9 @@ pub(super) type Labels = BTreeMap<String, String>;
 pub(super) struct ParsedPolicy {
     /// The policy's `namespace/name`.
     pub(super) name: Arc<str>,
+    pub(super) uid: Option<String>,
+    /// Whether the ingress rules depend on the ports of the selected pod.
+    pub(super) has_named_ingress_ports: bool,
     pub(super) namespace: String,
     /// The `podSelector`. `None` means that it is invalid, and selects every pod so that the policy fails closed.
     selector: Option<Selector>,
@@ -35,7 +42,7 @@ pub(super) struct ParsedPolicy {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ParsedRule {
     pub(super) peers: Option<Vec<RulePeer>>,
-    pub(super) ports: Option<Vec<RulePort>>,
+    pub(super) ports: Option<BTreeSet<RulePort>>,
 }
 
 /// A `NetworkPolicyPeer`: selected pods or an `ipBlock`.
@@ -57,7 +64,7 @@ pub(super) struct PodPeer {
 }
 
 /// A `NetworkPolicyPort`: a port range or a named port of one protocol.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RulePort {
     Range(Protocol, u16, u16),
     /// A named port, resolved on the destination pod.
@@ -72,15 +79,36 @@ impl ParsedPolicy {
         let (has_ingress, has_egress) = policy_types(&spec);
         let ingress =
             spec.ingress.into_iter().flatten().map(|rule| ParsedRule::new(rule.from, rule.ports, &namespace));
+        let ingress = Vec::from_iter(ingress);
+        let mut ports = ingress.iter().flat_map(|rule| rule.ports.iter().flatten());
+        let has_named_ingress_ports = ports.any(|port| matches!(port, RulePort::Named(..)));
         let egress =
             spec.egress.into_iter().flatten().map(|rule| ParsedRule::new(rule.to, rule.ports, &namespace));
         Self {
             name: name.into(),
             selector: parse_selector(spec.pod_selector.unwrap_or_default()),
-            ingress: has_ingress.then(|| ingress.collect()),
+            uid: policy.metadata.uid.clone(),
+            has_named_ingress_ports,
+            ingress: has_ingress.then_some(ingress),
             egress: has_egress.then(|| egress.collect()),
             namespace,
         }
+    }
+
+    pub(super) fn describe_oversized(&self, node: &str, limit: usize) -> Oversized {
+        let object = ObjectReference {
+            api_version: Some("networking.k8s.io/v1".into()),
+            kind: Some("NetworkPolicy".into()),
+            namespace: Some(self.namespace.clone()),
+            name: self.name.split_once('/').map(|(_, name)| name.to_owned()),
+            uid: self.uid.clone(),
+            ..ObjectReference::default()
+        };
+        let message = format!(
+            "isolates pods on node {node} but allows them nothing: the peers, exceptions and ports of this namespace's \
+             policies multiply to more than {limit} rules"
+        );
+        Oversized { object, message }
     }
 
     pub(super) fn selects(&self, pod: &PodInfo) -> bool {
@@ -122,6 +150,12 @@ impl ParsedRule {
         }
     }
 
+    /// Estimates the number of compiled rules, apart from what depends on the cluster's pods.
+    pub(super) fn size(&self) -> usize {
+        let peers = self.peers.as_ref().map_or(1, |peers| peers.iter().map(RulePeer::size).sum());
+        peers.saturating_mul(self.ports.as_ref().map_or(1, |ports| ports.len().max(1)))
+    }
+
     /// Whether the rule allows `peer` (an address and its pod, if any) and the given port of the destination pod.
     pub(super) fn allows(
         &self,
@@ -142,6 +176,13 @@ impl ParsedRule {
 }
 
 impl RulePeer {
+    /// Returns the cost of a compiled rule for this peer. A long selector counts more, since it names the rule's group.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Pods(peer) => 1 + peer.key.len() / SELECTOR_BYTES_PER_RULE,
+            Self::IpBlock { except, .. } => 1 + except.len(),
+        }
+    }
     fn parse(peer: NetworkPolicyPeer, namespace: &str) -> Option<Self> {
         if let Some(block) = peer.ip_block {
             return Self::from_ip_block(&block);

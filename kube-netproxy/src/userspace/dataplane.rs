@@ -12,10 +12,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::balancer::RoundRobinBalancer;
 use super::{UserspaceConfig, tcp, udp};
+use crate::limits::open_file_limit;
 use crate::{
     Change, Changes, Dataplane, Destination, Error, Family, FrontendKey, Protocol, Result, Ruleset,
     SyncStats, Version,
 };
+
+/// Leaves most of the ephemeral ports to other namespaces and to outgoing connections.
+const MAX_NAMESPACE_ENTRIES: usize = 32_768;
 
 /// A dataplane that proxies Services through listeners on the loopback interface. Dropping it closes the listeners.
 ///
@@ -164,6 +168,11 @@ impl Dataplane for Userspace {
         }
         *state = Some(ruleset.version());
         Ok(applied)
+    }
+
+    /// A frontend counts for four entries and takes a socket, so one namespace gets at most a quarter of the descriptors.
+    fn max_namespace_entries(&self) -> usize {
+        open_file_limit().min(MAX_NAMESPACE_ENTRIES)
     }
 
     async fn cleanup(&self) -> Result<()> {

@@ -22,10 +22,11 @@ pub(super) async fn serve(
     shutdown: CancellationToken,
 ) {
     loop {
-        // Acquire the permit before accepting, so that excess connections wait in the listen backlog.
+        // The permit is acquired after accepting, since otherwise every idle listener would hold one. Further
+        // connections wait in the listen backlog meanwhile.
         let accepted = async {
-            let permit = permits.clone().acquire_owned().await.ok()?;
-            Some((permit, listener.accept().await))
+            let accepted = listener.accept().await;
+            Some((permits.clone().acquire_owned().await.ok()?, accepted))
         };
         let accepted = tokio::select! {
             biased;
@@ -86,4 +87,32 @@ async fn connect(
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use super::*;
+    use crate::{Frontend, FrontendAction, Masquerade};
+
+    #[tokio::test]
+    async fn idle_userspace_listener_holds_no_connection_permit() {
+        let frontend = Frontend {
+            service: "a/b:".into(),
+            target: FrontendAction::Reject,
+            local: None,
+            affinity: None,
+            masquerade: Masquerade::Outside,
+        };
+        let balancer = Arc::new(Mutex::new(RoundRobinBalancer::new(frontend.into())));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let permits = Arc::new(Semaphore::new(1));
+
+        let serving =
+            serve(listener, balancer, permits.clone(), UserspaceConfig::default(), CancellationToken::new());
+        let mut serving = pin!(serving);
+        assert!(futures::poll!(&mut serving).is_pending());
+        assert_eq!(permits.available_permits(), 1);
+    }
 }

@@ -76,7 +76,7 @@ pub async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
 pub const POLICIES: &str = "network-policies";
 
 /// Allows the NetworkPolicy enforcer to watch pods, namespaces, NetworkPolicies, and the Nodes and
-/// EndpointSlices that locate built-in DNS and ingress.
+/// EndpointSlices that locate built-in DNS and ingress, and to write Events.
 ///
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
@@ -87,6 +87,7 @@ pub async fn grant_policies(admin: &Client) -> Result<(), Failure> {
         rule(&["get", "list", "watch"], "", &["namespaces"]),
         rule(&LIST_WATCH, "networking.k8s.io", &["networkpolicies"]),
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
+        rule(&["create", "patch"], "", &["events"]),
     ];
     let account = json!({"kind": "ServiceAccount", "name": POLICIES, "namespace": "kube-system"});
     grant(admin, "system:network-policies", &rules, &account).await?;
@@ -136,7 +137,7 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
 /// The user name of the ServiceAccount that cluster DNS runs as.
 pub const DNS_ACCOUNT: &str = "system:serviceaccount:kube-system:coredns";
 
-/// Grants cluster DNS the same ClusterRole as `kubeadm` does.
+/// Grants cluster DNS the same ClusterRole as `kubeadm` does, and permission to write Events.
 ///
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
@@ -144,6 +145,7 @@ pub async fn grant_dns(admin: &Client) -> Result<(), Failure> {
     let rules = [
         rule(&LIST_WATCH, "", &["endpoints", "services", "pods", "namespaces"]),
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
+        rule(&["create", "patch"], "", &["events"]),
     ];
     let account = json!({"kind": "ServiceAccount", "name": "coredns", "namespace": "kube-system"});
     grant(admin, "system:coredns", &rules, &account).await?;

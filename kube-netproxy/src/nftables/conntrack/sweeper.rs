@@ -9,6 +9,7 @@ use super::dump::delete_stale;
 use super::stale::{ChangedFrontends, StaleConntrackEntries};
 use crate::Result;
 use crate::netlink::NetfilterSocket;
+use crate::nftables::worker::WorkerThread;
 
 /// Delay between two dumps, so that frequent changes do not keep a CPU busy.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -21,6 +22,7 @@ pub(in crate::nftables) struct ConntrackSweeper(Arc<SweeperState>);
 #[derive(Debug)]
 struct SweeperState {
     socket: Mutex<NetfilterSocket>,
+    worker: WorkerThread,
     /// The changed Service addresses whose conntrack entries the next sweep checks; `None` while no sweep
     /// task is running.
     pending: Mutex<Option<ChangedFrontends>>,
@@ -31,6 +33,7 @@ impl ConntrackSweeper {
     pub(in crate::nftables) fn open() -> Result<Self> {
         Ok(Self(Arc::new(SweeperState {
             socket: Mutex::new(NetfilterSocket::open()?),
+            worker: WorkerThread::default(),
             pending: Mutex::new(None),
         })))
     }
@@ -60,7 +63,7 @@ impl ConntrackSweeper {
         while let Some(frontends) = self.take_pending() {
             let shared = self.0.clone();
             let sweep = move || delete_stale(&mut shared.socket.lock(), &frontends);
-            if tokio::task::spawn_blocking(sweep).await.is_err() {
+            if self.0.worker.run(sweep).await.is_none() {
                 self.0.pending.lock().take();
                 return;
             }

@@ -1,0 +1,9 @@
+//! Keeps one namespace or client from taking what the others need.
+
+mod machine;
+mod reporter;
+mod shares;
+
+pub(crate) use machine::{memory_share, open_file_limit};
+pub(crate) use reporter::{LimitReporter, Oversized};
+pub(crate) use shares::NamespaceShares;
