@@ -62,11 +62,13 @@ pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name)
 /// name has an A or AAAA record.
 pub(super) async fn search_upstream(
     forwarder: &DnsForwarder,
+    client: IpAddr,
     relative_name: &Name,
     kind: RecordType,
 ) -> Option<(Name, Message)> {
     let other_family = if kind == RecordType::A { RecordType::AAAA } else { RecordType::A };
     let upstream_query = |name: &Name, kind| UpstreamQuery {
+        client,
         query: Query::query(name.clone(), kind),
         dnssec_ok: false,
         rule: None,

@@ -9,12 +9,19 @@ use tokio::time::Instant;
 
 use super::message::cacheable_ttl;
 
-/// A bounded cache of upstream DNS responses.
+/// A response counts as one entry for each this many bytes that it has on the wire.
+const BYTES_PER_ENTRY: usize = 256;
+
+/// A bounded cache of upstream DNS responses. Dropping a whole generation forgets the oldest ones without a search,
+/// which a flood of random names would otherwise cause for each query.
 #[derive(Debug)]
 pub(super) struct ResponseCache {
-    capacity: usize,
+    generation_size: usize,
     max_ttl: Duration,
-    entries: HashMap<CacheKey, CacheEntry>,
+    current: HashMap<CacheKey, CacheEntry>,
+    /// The number of entries that the responses put into `current` count as.
+    used: usize,
+    previous: HashMap<CacheKey, CacheEntry>,
 }
 
 /// A query, with everything else that its response depends on.
@@ -35,12 +42,22 @@ struct CacheEntry {
 
 impl ResponseCache {
     pub(super) fn new(capacity: usize, max_ttl: Duration) -> Self {
-        Self { capacity, max_ttl, entries: HashMap::new() }
+        Self {
+            generation_size: capacity.div_ceil(2),
+            max_ttl,
+            current: HashMap::new(),
+            used: 0,
+            previous: HashMap::new(),
+        }
     }
 
     /// Returns the cached response, with its TTLs reduced by its age.
     pub(super) fn get(&self, key: &CacheKey, now: Instant) -> Option<Message> {
-        let entry = self.entries.get(key).filter(|entry| now < entry.expires_at)?;
+        let entry = self
+            .current
+            .get(key)
+            .or_else(|| self.previous.get(key))
+            .filter(|entry| now < entry.expires_at)?;
         let age = u32::try_from(now.duration_since(entry.cached_at).as_secs()).unwrap_or(u32::MAX);
         let mut response = entry.response.clone();
         for record in records_mut(&mut response) {
@@ -54,19 +71,18 @@ impl ResponseCache {
         let max_ttl = u32::try_from(self.max_ttl.as_secs()).unwrap_or(u32::MAX);
         records_mut(response).for_each(|record| record.ttl = record.ttl.min(max_ttl));
         let Some(seconds) = cacheable_ttl(response) else { return };
-        if self.capacity == 0 {
+        let size = response.to_vec().map_or(usize::MAX, |bytes| bytes.len().div_ceil(BYTES_PER_ENTRY));
+        if size > self.generation_size {
             return;
         }
-        if self.entries.len() >= self.capacity {
-            self.entries.retain(|_, entry| now < entry.expires_at);
+        if self.used + size > self.generation_size {
+            self.previous = std::mem::take(&mut self.current);
+            self.used = 0;
         }
-        while self.entries.len() >= self.capacity {
-            // Evict an arbitrary entry: the choice hardly matters, as long as it is cheap.
-            let Some(victim) = self.entries.keys().next().cloned() else { break };
-            self.entries.remove(&victim);
-        }
+        self.used += size;
+
         let until = now + Duration::from_secs(seconds.into());
-        self.entries
+        self.current
             .insert(key, CacheEntry { response: response.clone(), cached_at: now, expires_at: until });
     }
 }
@@ -99,6 +115,31 @@ mod tests {
             cache.put(key.clone(), &mut response, now);
             let later = |seconds| cache.get(&key, now + Duration::from_secs(seconds)).map(ttl);
             assert_eq!((ttl(response), later(29), later(30)), (30, Some(1), None));
+        }
+    }
+
+    #[test]
+    fn dns_cache_is_bounded_by_the_size_of_its_responses() {
+        let now = Instant::now();
+        let key =
+            |rule| CacheKey { query: Query::query(Name::root(), RecordType::A), dnssec_ok: false, rule };
+        for (records, expected) in [(1, 8), (30, 4), (300, 0)] {
+            let mut response = Message::response(1, OpCode::Query);
+            response.add_answers(vec![
+                Record::from_rdata(
+                    Name::root(),
+                    30,
+                    RData::A(A([192, 0, 2, 1].into()))
+                );
+                records
+            ]);
+            let mut cache = ResponseCache::new(8, Duration::from_secs(30));
+            for rule in 0..100 {
+                cache.put(key(Some(rule)), &mut response, now);
+            }
+
+            let kept = (0..100).filter(|rule| cache.get(&key(Some(*rule)), now).is_some());
+            assert_eq!(Vec::from_iter(kept), Vec::from_iter(100 - expected..100));
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hickory_proto::rr::Name;
 use ipnet::IpNet;
 
+use crate::limits::{memory_share, open_file_limit};
 use crate::{Error, Result};
 
 /// The configuration of the cluster DNS server.
@@ -30,17 +31,24 @@ pub struct Config {
     pub ttl: u32,
     /// Timeout for one upstream before the next is tried. Default: 2 s.
     pub upstream_timeout: Duration,
-    /// Maximum concurrent forwarded queries; further ones get `SERVFAIL`. Default: 1000.
+    /// Maximum concurrent forwarded queries; further ones get `SERVFAIL`. One client gets half of what the others
+    /// leave. Default: 1000, or an eighth of the open file limit if that is less.
     pub in_flight: usize,
-    /// Maximum number of cached upstream responses. Default: 10,000.
+    /// Maximum number of cached upstream responses. A large one counts once for each 256 bytes. Default: one
+    /// for each 128 KiB of memory, at most 10,000.
     pub cache_entries: usize,
     /// Maximum time an upstream response is cached, and the maximum TTL that its records are served with.
     /// Default: 30 s, as kubeadm configures CoreDNS.
     pub cache_ttl: Duration,
-    /// Maximum concurrent TCP connections; further ones wait. Default: 256.
+    /// Maximum concurrent TCP connections; further ones are closed. One client gets half of what the others
+    /// leave. Default: 256, or a sixteenth of the open file limit if that is less.
     pub connections: usize,
     /// Idle timeout of a TCP connection. Default: 10 s.
     pub idle_timeout: Duration,
+    /// The most records for the ports and endpoints of one namespace's Services. Beyond it, the largest Services keep only
+    /// the records of their cluster IPs. A headless Service has one for each port of each endpoint. Default: one for each
+    /// 16 KiB of memory, at most 1,048,576.
+    pub namespace_records: usize,
 }
 
 /// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
@@ -74,11 +82,12 @@ impl Default for Config {
             clients: Vec::new(),
             ttl: 30,
             upstream_timeout: Duration::from_secs(2),
-            in_flight: 1000,
-            cache_entries: 10_000,
+            in_flight: (open_file_limit() / 8).clamp(1, 1000),
+            cache_entries: memory_share(128 << 10).min(10_000),
             cache_ttl: Duration::from_secs(30),
-            connections: 256,
+            connections: (open_file_limit() / 16).clamp(1, 256),
             idle_timeout: Duration::from_secs(10),
+            namespace_records: memory_share(16 << 10).min(1 << 20),
         }
     }
 }

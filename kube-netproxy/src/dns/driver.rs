@@ -21,6 +21,7 @@ use super::resolver::DnsResolver;
 use super::settings::{SettingsSources, watch_settings};
 use super::watches::{self, LockedRecords};
 use super::{Config, Metrics, Upstreams, listen, snapshot};
+use crate::limits::LimitReporter;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::{Error, Result};
 
@@ -172,7 +173,8 @@ impl Dns {
         Source::new(self.client.clone(), path, seed).fields(format!("metadata.name={name}"))
     }
 
-    /// Also reports the problems of the ConfigMaps as Events, which the client must be allowed to write.
+    /// Also reports the problems of the ConfigMaps, and Services beyond [`Config::namespace_records`], as Events,
+    /// which the client must be allowed to write.
     #[must_use]
     pub fn with_events(mut self) -> Self {
         self.event_clock = Some(Clock::system());
@@ -233,7 +235,7 @@ impl Dns {
         let result = tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
-            () = self.sync_records(&has_records) => Err(Error::Stopped),
+            () = self.sync_records(&has_records, recorder.clone()) => Err(Error::Stopped),
             _ = background => Err(Error::Stopped),
         };
         if let Some(snapshots) = self.snapshots.as_ref().filter(|_| *self.ready.borrow()) {
@@ -263,7 +265,8 @@ impl Dns {
     }
 
     /// Returns only if the watch streams end.
-    async fn sync_records(&self, has_records: &watch::Sender<bool>) {
+    async fn sync_records(&self, has_records: &watch::Sender<bool>, recorder: Option<Recorder>) {
+        let mut reporter = LimitReporter::new("dns", recorder);
         let records = &self.resolver.records;
         let seed = self.resolver.random.lock().get_seed();
         let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::Everything, seed);
@@ -288,6 +291,7 @@ impl Dns {
             }
             if std::mem::replace(&mut serial, records.read().serial) != serial {
                 self.resolver.changed.notify_one();
+                records.read().report_oversized(&mut reporter);
             }
         }
     }

@@ -113,6 +113,30 @@ impl ServiceDnsEntry {
         Some(entry)
     }
 
+    /// Estimates the records for a Service's ports and endpoints, without building them.
+    pub(super) fn count_records<'a>(
+        service: &Service,
+        slices: impl Iterator<Item = &'a EndpointSlice>,
+    ) -> usize {
+        let Some(spec) = &service.spec else { return 0 };
+        let is_headless = spec.cluster_ip.as_deref() == Some("None");
+
+        let mut count = spec.ports.as_ref().map_or(0, Vec::len);
+        for slice in slices {
+            let addresses: usize =
+                slice.endpoints.items().iter().map(|endpoint| endpoint.addresses.len()).sum();
+            let ports = if is_headless { slice.ports.as_ref().map_or(0, Vec::len) } else { 0 };
+            count = count.saturating_add(addresses.saturating_mul(1 + ports));
+        }
+        count
+    }
+
+    /// Returns the entry of a Service that is too large, without ports and endpoints.
+    pub(super) fn reduced(service: &Service) -> Option<Self> {
+        let entry = Self::new(service, std::iter::empty())?;
+        Some(Self { ports: Vec::new(), ..entry })
+    }
+
     fn add_slice(&mut self, slice: &EndpointSlice, headless: bool) {
         let numbers = slice.ports.iter().flatten().filter_map(|port| u16::try_from(port.port?).ok());
         self.target_ports.extend(numbers.filter(|_| !headless));

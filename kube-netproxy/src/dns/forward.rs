@@ -1,7 +1,7 @@
 //! Forwards DNS queries to upstream nameservers.
 
 use std::collections::HashMap;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::Config;
 use super::cache::{CacheKey, ResponseCache};
 use super::config_map::ConfigMapData;
 use super::custom::{CustomRules, ForwardRule};
+use super::fairness::ClientLimiter;
 use super::message::{UDP_LIMIT, is_usable, shuffle_addresses};
 
 /// Number of passes over the list of upstream servers before a query fails.
@@ -31,6 +31,7 @@ const MAX_DATAGRAM: usize = 4096;
 
 /// A query to forward.
 pub(super) struct UpstreamQuery {
+    pub(super) client: IpAddr,
     pub(super) query: Query,
     pub(super) dnssec_ok: bool,
     /// The custom rule that chooses the nameservers instead of the configuration.
@@ -58,7 +59,7 @@ pub(super) struct DnsForwarder {
     stubs: Vec<(Name, Vec<SocketAddr>)>,
     /// Upstream servers that did not respond, with the time of the failure.
     unresponsive: Mutex<HashMap<SocketAddr, Instant>>,
-    in_flight: Semaphore,
+    in_flight: ClientLimiter,
     cache: Mutex<ResponseCache>,
     random: Mutex<fastrand::Rng>,
 }
@@ -80,7 +81,7 @@ impl DnsForwarder {
             search_domains: config.parse_search_domains()?,
             stubs: config.parse_stub_domains()?,
             unresponsive: Mutex::default(),
-            in_flight: Semaphore::new(config.in_flight.min(Semaphore::MAX_PERMITS)),
+            in_flight: ClientLimiter::new(config.in_flight),
             cache: Mutex::new(ResponseCache::new(config.cache_entries, config.cache_ttl)),
             random: Mutex::new(random),
             config,
@@ -131,7 +132,7 @@ impl DnsForwarder {
         if let Some(response) = self.cached(query) {
             return Ok(response);
         }
-        let _permit = self.in_flight.try_acquire().map_err(|_| ResponseCode::ServFail)?;
+        let _permit = self.in_flight.try_acquire(query.client).ok_or(ResponseCode::ServFail)?;
         let mut fallback = None;
         for upstream in servers.iter().cycle().take(servers.len() * ATTEMPTS_PER_UPSTREAM) {
             let answer = self.query_upstream(*upstream, query).await;

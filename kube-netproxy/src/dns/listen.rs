@@ -7,13 +7,19 @@ use std::time::Duration;
 use hickory_proto::op::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
 use super::Config;
+use super::fairness::{ClientLimiter, Datagram, QueryQueue};
 use super::message::{self, ParsedRequest};
 use super::metrics::{Arrival, RequestTimer};
 use super::resolver::{DnsResolver, QueryResolution};
+
+/// The most UDP queries that wait for their turn.
+const MAX_QUEUED: usize = 2048;
+/// The most datagrams that are read between two answers: about as many as the socket holds.
+const MAX_READS: usize = 256;
 
 /// Serves DNS until the future is dropped.
 pub(super) async fn serve(udp: UdpSocket, tcp: TcpListener, resolver: Arc<DnsResolver>, config: &Config) {
@@ -26,35 +32,50 @@ pub(super) async fn serve(udp: UdpSocket, tcp: TcpListener, resolver: Arc<DnsRes
 async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
     let socket = Arc::new(socket);
     let mut buffer = [0; 4096];
+    let mut queue = QueryQueue::new(MAX_QUEUED);
     loop {
-        // Ignore UDP receive errors, which only report that an earlier response could not be delivered.
-        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
-        match message::parse_request(buffer.get(..length).unwrap_or_default()) {
-            ParsedRequest::Ignore => {}
-            ParsedRequest::Rejected(response) => {
-                send(&socket, client, encode(response, u16::MAX, None)).await
-            }
-            ParsedRequest::Valid(request, query) => {
-                let limit = message::udp_limit(&request);
-                let arrival = Arrival { protocol: "udp", client: client.ip(), bytes: length };
-                let timer = resolver
-                    .metrics
-                    .as_ref()
-                    .map(|metrics| metrics.record_request(&arrival, &request, &query));
+        if queue.is_empty() {
+            // Ignore UDP receive errors, which only report that an earlier response could not be delivered.
+            let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+            queue.push(client, buffer.get(..length).unwrap_or_default());
+        } else {
+            consume_budget().await;
+        }
 
-                match resolver.resolve(client.ip(), request, query) {
-                    QueryResolution::Ready(response) => {
-                        send(&socket, client, encode(response, limit, timer)).await
-                    }
-                    QueryResolution::Pending(pending) => {
-                        let socket = socket.clone();
-                        tokio::spawn(async move {
-                            let response = pending.await;
-                            send(&socket, client, encode(response, limit, timer)).await;
-                        });
-                    }
-                }
-            }
+        for _ in 0..MAX_READS {
+            let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { break };
+            queue.push(client, buffer.get(..length).unwrap_or_default());
+        }
+        if let Some(datagram) = queue.pop() {
+            answer_datagram(&socket, &resolver, datagram).await;
+        }
+    }
+}
+
+async fn answer_datagram(
+    socket: &Arc<UdpSocket>,
+    resolver: &DnsResolver,
+    Datagram { client, bytes }: Datagram,
+) {
+    let (request, query) = match message::parse_request(&bytes) {
+        ParsedRequest::Ignore => return,
+        ParsedRequest::Rejected(response) => {
+            return send(socket, client, encode(response, u16::MAX, None)).await;
+        }
+        ParsedRequest::Valid(request, query) => (request, query),
+    };
+
+    let limit = message::udp_limit(&request);
+    let arrival = Arrival { protocol: "udp", client: client.ip(), bytes: bytes.len() };
+    let timer = resolver.metrics.as_ref().map(|metrics| metrics.record_request(&arrival, &request, &query));
+    match resolver.resolve(client.ip(), request, query) {
+        QueryResolution::Ready(response) => send(socket, client, encode(response, limit, timer)).await,
+        QueryResolution::Pending(pending) => {
+            let socket = socket.clone();
+            tokio::spawn(async move {
+                let response = pending.await;
+                send(&socket, client, encode(response, limit, timer)).await;
+            });
         }
     }
 }
@@ -82,11 +103,15 @@ async fn serve_tcp(
     max_connections: usize,
     idle_timeout: Duration,
 ) {
-    let permits = Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS)));
+    let limiter = ClientLimiter::new(max_connections);
     loop {
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, client)) => {
+                // Making the connection wait would also block all that are behind it in the listen backlog.
+                let Some(permit) = limiter.try_acquire(client.ip()) else {
+                    tracing::debug!(%client, "closed a DNS connection, since its client has too many");
+                    continue;
+                };
                 let resolver = resolver.clone();
                 tokio::spawn(async move {
                     serve_connection(stream, client.ip(), &resolver, idle_timeout).await;
@@ -141,4 +166,77 @@ async fn read_frame(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let mut message = vec![0; length.into()];
     stream.read_exact(&mut message).await.ok()?;
     Some(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use hickory_proto::op::{MessageType, OpCode, Query, ResponseCode};
+    use hickory_proto::rr::{Name, RecordType};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
+
+    /// Starts a server, and returns its UDP and TCP addresses.
+    async fn start(config: Config) -> (SocketAddr, SocketAddr) {
+        let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = (udp.local_addr().unwrap(), tcp.local_addr().unwrap());
+        let resolver = DnsResolver::new(&config, [].into(), fastrand::Rng::new()).unwrap();
+        resolver.synced.store(true, Ordering::Relaxed);
+        tokio::spawn(async move { serve(udp, tcp, resolver.into(), &config).await });
+        addresses
+    }
+
+    fn query(name: &str) -> Vec<u8> {
+        let mut message = Message::new(1, MessageType::Query, OpCode::Query);
+        message.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
+        message.to_vec().unwrap()
+    }
+
+    async fn receive(socket: &UdpSocket) -> Message {
+        let mut buffer = [0; 512];
+        let length = timeout(DEADLINE, socket.recv(&mut buffer)).await.unwrap().unwrap();
+        Message::from_vec(&buffer[..length]).unwrap()
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn open_dns_connections_of_one_client_leave_room_for_another() {
+        let (_, server) =
+            start(Config { connections: 2, idle_timeout: DEADLINE * 2, ..Config::default() }).await;
+        let _held = [TcpStream::connect(server).await.unwrap(), TcpStream::connect(server).await.unwrap()];
+
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        let mut other = socket.connect(server).await.unwrap();
+        let question = query("10-0-0-1.a.pod.cluster.local.");
+        other.write_u16(question.len().try_into().unwrap()).await.unwrap();
+        other.write_all(&question).await.unwrap();
+
+        let response = timeout(DEADLINE, read_frame(&mut other)).await.unwrap().unwrap();
+        assert_eq!(Message::from_vec(&response).unwrap().answers[0].data.to_string(), "10.0.0.1");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn hanging_dns_queries_of_one_client_leave_room_for_another() {
+        let upstream = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let upstreams = vec![upstream.local_addr().unwrap()];
+        let config = Config { upstreams, in_flight: 2, upstream_timeout: DEADLINE * 2, ..Config::default() };
+        let (server, _) = start(config).await;
+
+        let greedy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        greedy.send_to(&query("a.test."), server).await.unwrap();
+        receive(&upstream).await;
+        greedy.send_to(&query("b.test."), server).await.unwrap();
+        assert_eq!(receive(&greedy).await.metadata.response_code, ResponseCode::ServFail);
+
+        let other = UdpSocket::bind("127.0.0.2:0").await.unwrap();
+        other.send_to(&query("c.test."), server).await.unwrap();
+        assert_eq!(receive(&upstream).await.queries[0].name.to_ascii(), "c.test.");
+    }
 }

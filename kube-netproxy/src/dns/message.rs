@@ -9,6 +9,9 @@ pub(super) const UDP_LIMIT: u16 = 1232;
 /// The largest UDP payload for clients without EDNS, in bytes.
 const UDP_LIMIT_WITHOUT_EDNS: u16 = 512;
 
+/// The size of a record without data, whose name is the root.
+const MIN_RECORD_BYTES: usize = 11;
+
 /// The result of parsing a received DNS message.
 #[derive(Debug)]
 pub(super) enum ParsedRequest {
@@ -123,6 +126,11 @@ pub(super) fn udp_limit(request: &Message) -> u16 {
 /// treats an empty answer as no records.
 pub(super) fn encode_response(mut response: Message, limit: u16) -> Option<Vec<u8>> {
     let fits = |bytes: &Vec<u8>| bytes.len() <= usize::from(limit);
+
+    // Encoding records that cannot fit would only take time from other clients. What remains is still too large.
+    let too_many = usize::from(limit) / MIN_RECORD_BYTES + 1;
+    response.answers.truncate(too_many);
+    response.additionals.truncate(too_many);
     let bytes = response.to_vec().ok()?;
     if fits(&bytes) {
         return Some(bytes);

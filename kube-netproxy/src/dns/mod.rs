@@ -32,6 +32,7 @@ mod config_map;
 mod custom;
 mod driver;
 mod entry;
+mod fairness;
 mod forward;
 mod listen;
 mod message;

@@ -7,11 +7,13 @@ use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::Resource;
 
 use super::Config;
 use super::entry::{PtrTarget, ServiceDnsEntry, ServiceDnsTarget, SrvPort, SrvTarget};
 use crate::Result;
 use crate::compile::key;
+use crate::limits::{LimitReporter, NamespaceShares, Oversized};
 use crate::service_watcher::ServiceSink;
 
 /// Version of the Kubernetes DNS specification, served as the `dns-version` TXT record.
@@ -20,6 +22,8 @@ const SPEC_VERSION: &str = "1.1.0";
 const DNS_SERVICE: &str = "kube-system/kube-dns";
 /// Maximum length of a CNAME chain of `ExternalName` Services.
 const MAX_CNAME_CHAIN: usize = 8;
+/// The most records in an answer. No message has room for as many, so the client still learns that it is truncated.
+const MAX_ANSWERS: usize = 4096;
 
 /// The result of looking up a name in the cluster's records.
 #[derive(Debug, Clone, PartialEq)]
@@ -59,6 +63,7 @@ pub struct Records {
     pub(super) outdated: BTreeSet<String>,
     pub(super) entries: HashMap<String, ServiceDnsEntry>,
     namespaces: HashMap<String, usize>,
+    shares: NamespaceShares,
     reverse: HashMap<IpAddr, BTreeSet<PtrTarget>>,
 }
 
@@ -78,6 +83,7 @@ impl Records {
             outdated: BTreeSet::new(),
             entries: HashMap::new(),
             namespaces: HashMap::new(),
+            shares: NamespaceShares::new(config.namespace_records),
             reverse: HashMap::new(),
         })
     }
@@ -86,13 +92,13 @@ impl Records {
     pub fn set_service(&mut self, service: Service) {
         let name = key(&service.metadata);
         self.services.insert(name.clone(), service);
-        self.refresh(&name);
+        self.refresh_with_displaced(&name);
     }
 
     /// Removes a Service, by `namespace/name`.
     pub fn remove_service(&mut self, name: &str) {
         self.services.remove(name);
-        self.refresh(name);
+        self.refresh_with_displaced(name);
     }
 
     /// Adds or updates an EndpointSlice.
@@ -109,7 +115,9 @@ impl Records {
 
     /// Rebuilds the entries of the Services with staged changes, each once however many of its slices changed.
     pub(super) fn refresh_outdated(&mut self) {
-        std::mem::take(&mut self.outdated).iter().for_each(|name| self.refresh(name));
+        while let Some(name) = self.outdated.pop_first() {
+            self.refresh(&name);
+        }
     }
 
     pub(super) fn stage_slice(&mut self, slice: EndpointSlice) {
@@ -140,9 +148,49 @@ impl Records {
     }
 
     fn refresh(&mut self, name: &str) {
-        let slices = self.slices.get(name).into_iter().flat_map(BTreeMap::values);
-        let entry = self.services.get(name).and_then(|service| ServiceDnsEntry::new(service, slices));
-        self.set_entry(name, entry);
+        let service = self.services.get(name);
+        let count =
+            service.map_or(0, |service| ServiceDnsEntry::count_records(service, self.slices_of(name)));
+        let displaced = self.shares.set(name, count);
+        self.set_entry(name, self.build_entry(name));
+
+        // A Service that fits again is counted anew, since its slices may have grown meanwhile.
+        self.outdated.extend(displaced.iter().map(ToString::to_string));
+    }
+
+    /// Leaves staged changes of slices alone, unless the change has displaced another Service.
+    fn refresh_with_displaced(&mut self, name: &str) {
+        let staged = self.outdated.len();
+        self.refresh(name);
+        if self.outdated.len() > staged {
+            self.refresh_outdated();
+        }
+    }
+
+    fn build_entry(&self, name: &str) -> Option<ServiceDnsEntry> {
+        let service = self.services.get(name)?;
+        if self.shares.is_refused(name) {
+            return ServiceDnsEntry::reduced(service);
+        }
+        ServiceDnsEntry::new(service, self.slices_of(name))
+    }
+
+    fn slices_of(&self, service: &str) -> impl Iterator<Item = &EndpointSlice> + use<'_> {
+        self.slices.get(service).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Reports the Services beyond [`Config::namespace_records`].
+    pub(super) fn report_oversized(&self, reporter: &mut LimitReporter) {
+        for (name, count) in self.shares.refused() {
+            reporter.report(name, || {
+                let message = format!(
+                    "its endpoints and ports have no DNS records: they multiply to {count}, and the Services of a \
+                     namespace may have {} together",
+                    self.shares.limit()
+                );
+                Some(Oversized { object: self.services.get(name)?.object_ref(&()), message })
+            });
+        }
     }
 
     /// Replaces a Service's DNS data and PTR records, and bumps the SOA serial if they changed.
@@ -332,7 +380,7 @@ impl Records {
         // As in CoreDNS, a port that is listed for two protocols counts twice, and has one record.
         let weight = u16::try_from(100 / targets.len().clamp(1, 100)).unwrap_or(1);
 
-        for SrvTarget { host, port } in BTreeSet::from_iter(targets) {
+        for SrvTarget { host, port } in BTreeSet::from_iter(targets).into_iter().take(MAX_ANSWERS) {
             let target =
                 host.map_or_else(|| Ok(service.clone()), |host| service.prepend_label(host.as_bytes()));
             let Ok(target) = target else { continue };
@@ -366,6 +414,7 @@ impl Records {
             addresses
                 .iter()
                 .filter(is_match)
+                .take(MAX_ANSWERS)
                 .map(|address| self.record(name, address_rdata(*address)))
                 .collect(),
         )
@@ -380,7 +429,7 @@ impl Records {
             return no_data();
         }
         let has_stable_name = names.iter().any(|target| !target.is_fallback);
-        let names = names.iter().filter(|target| target.is_fallback != has_stable_name);
+        let names = names.iter().filter(|target| target.is_fallback != has_stable_name).take(MAX_ANSWERS);
         let full =
             names.filter_map(|target| Name::from_ascii(&target.name).ok()?.append_domain(&self.domain).ok());
         answer_with(full.map(|target| self.record(name, RData::PTR(PTR(target)))).collect())

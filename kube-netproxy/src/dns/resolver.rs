@@ -167,7 +167,7 @@ impl Lookup<'_> {
             _ => return self.server_failure(),
         }
         let dnssec_ok = self.request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
-        let query = UpstreamQuery { query, dnssec_ok, rule };
+        let query = UpstreamQuery { client: self.client, query, dnssec_ok, rule };
         let request = self.request;
         let cached = self.forwarder.cached(&query);
         if let Some(metrics) = &self.resolver.metrics {
@@ -211,8 +211,9 @@ impl Lookup<'_> {
             {
                 let forwarder = self.forwarder.clone();
                 let request = self.request;
+                let client = self.client;
                 QueryResolution::Pending(Box::pin(async move {
-                    let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
+                    let found = autopath::search_upstream(&forwarder, client, &relative_name, kind).await;
                     found.map_or(nxdomain, |(name, found)| {
                         autopath_response(query.name, name, relay(&request, found))
                     })

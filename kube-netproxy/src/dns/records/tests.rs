@@ -187,3 +187,29 @@ fn pod_behind_cluster_ip_has_ptr_record_unless_headless_service_names_it() {
         [1, 2].map(|n| lookup_summary(&cluster, &format!("{n}.1.0.10.in-addr.arpa."), RecordType::PTR));
     assert_eq!(names, ["10-0-1-1.web.default.svc.cluster.local.", "db-0.db.default.svc.cluster.local."]);
 }
+
+#[test]
+fn oversized_service_loses_its_endpoint_records_until_there_is_room() {
+    let endpoints = |count: u8| {
+        Value::from_iter((1..=count).map(|host| json!({"addresses": [format!("10.0.1.{host}")]})))
+    };
+    let mut records = Records::new(&Config { namespace_records: 10, ..Config::default() }).unwrap();
+    for (name, ip, count) in [("large", "None", 4), ("small", "None", 2), ("web", "10.96.0.10", 100)] {
+        records.set_slice(serde_json::from_value(slice(name, "IPv4", endpoints(count))).unwrap());
+        records.set_service(serde_json::from_value(service(name, json!({"clusterIP": ip}))).unwrap());
+    }
+    let count_addresses = |records: &Records, name: &str| {
+        let name = Name::from_ascii(format!("{name}.default.svc.cluster.local.")).unwrap();
+        match records.lookup(&name, RecordType::A) {
+            Answer::Records { answers, .. } => answers.len(),
+            _ => 0,
+        }
+    };
+
+    assert_eq!(
+        ["large", "small", "web", "10-0-1-1.web"].map(|name| count_addresses(&records, name)),
+        [0, 2, 1, 0]
+    );
+    records.remove_service("default/small");
+    assert_eq!(count_addresses(&records, "large"), 4);
+}
