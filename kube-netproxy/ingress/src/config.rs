@@ -2,6 +2,7 @@
 
 mod forwarded_port;
 mod identity;
+mod machine;
 mod peers;
 
 use std::net::IpAddr;
@@ -65,8 +66,12 @@ pub struct Config {
     /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Half of them may belong to
     /// TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows; one port gets half of what the
     /// others leave of either. HTTP connections to endpoints have the same limit, but at least 256; one endpoint gets
-    /// half of what the others leave, and further requests get 503. Default: 16,384.
+    /// half of what the others leave, one namespace three quarters, and further requests get 503. Default: one for each
+    /// 384 KiB of memory beyond the first 384 MiB, from 512 to 65,536, but at most a third of the open file limit.
     pub connections: usize,
+    /// The estimated memory for the routes of one namespace's Ingresses, and again for its Gateway API routes, in bytes.
+    /// Beyond it, the largest Ingresses and the newest routes are not served. Default: 1/32 of the memory, at most 256 MiB.
+    pub namespace_bytes: usize,
     /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,
     /// Timeout for the TLS handshake, and for a request head, counted from the end of the previous request. A client
@@ -104,7 +109,8 @@ impl Default for Config {
             fallback: None,
             cluster_domain: "cluster.local".into(),
             trusted_proxies: Vec::new(),
-            connections: 16_384,
+            connections: machine::default_connections(),
+            namespace_bytes: machine::default_namespace_bytes(),
             head_bytes: 64 * 1024,
             idle_timeout: Duration::from_secs(60),
             relay_idle_timeout: Duration::from_secs(3600),

@@ -25,6 +25,8 @@ pub struct Backend {
     pub endpoints: Vec<SocketAddr>,
     /// Whether the endpoints use HTTP/2 with prior knowledge (h2c).
     pub http2: bool,
+    /// The namespace whose share of the proxy's sockets the requests count toward.
+    pub(crate) namespace: Arc<str>,
     /// Whether the Service exists and has the requested port.
     pub(crate) has_port: bool,
     /// The server name, possibly empty, if the endpoints use TLS.
@@ -70,8 +72,11 @@ impl Backend {
             reference.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_ref()));
         let port_label =
             label.cloned().or_else(|| number.map(|number| number.to_string())).unwrap_or_default();
-        let mut backend =
-            Self { name: format!("{namespace}/{}:{port_label}", reference.name), ..Self::default() };
+        let mut backend = Self {
+            name: format!("{namespace}/{}:{port_label}", reference.name),
+            namespace: namespace.into(),
+            ..Self::default()
+        };
         let Some(port) = port else { return backend };
         backend.has_port = true;
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
@@ -89,8 +94,8 @@ impl Backend {
     }
 
     /// Creates a backend with fixed addresses, for servers outside the cluster.
-    pub(crate) fn from_addresses(endpoints: Vec<SocketAddr>) -> Self {
-        Self { endpoints, has_port: true, ..Self::default() }
+    pub(crate) fn from_addresses(namespace: &str, endpoints: Vec<SocketAddr>) -> Self {
+        Self { namespace: namespace.into(), endpoints, has_port: true, ..Self::default() }
     }
 
     /// Whether the backend has endpoints, or an external name that may provide some.

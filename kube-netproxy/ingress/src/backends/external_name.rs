@@ -54,7 +54,7 @@ pub(crate) fn external_name_backend(
             retain_allowed(backend, |address| lookups.destinations.check_not_proxy(address));
         return Some((backend, refused.or(looping)));
     }
-    let mut backend = Backend::from_addresses(Vec::new());
+    let mut backend = Backend::from_addresses(&destination.namespace, Vec::new());
     backend.external = Some(Box::new(ExternalHost {
         destination,
         destinations: lookups.destinations.clone(),

@@ -6,6 +6,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `policy_check` | the seam that explains why NetworkPolicies reject the proxy |
+//! | `namespace_permits`, `resolver` | each namespace's share of blocking threads, and resolving host names with it |
 //! | `destinations` | restrictions on the addresses that a namespace can make the proxy connect to |
 //! | `lookups` | the lookups that resolving needs |
 //! | `retry`, `validation` | a backend's retry policy, and the requirements on its certificates |
@@ -17,6 +18,8 @@ pub(crate) mod destinations;
 pub(crate) mod external_name;
 pub(crate) mod lookups;
 pub(crate) mod named;
+pub(crate) mod namespace_permits;
 pub(crate) mod policy_check;
+pub(crate) mod resolver;
 pub(crate) mod retry;
 pub(crate) mod validation;

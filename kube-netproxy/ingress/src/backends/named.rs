@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
-use kube_api_dial::host_network;
 
 use super::backend::Backend;
 use super::destinations::{BackendAddressAuthorizer, BackendAddressDenied};
@@ -43,7 +42,9 @@ impl NamedDestination {
         let port = Some(ServiceBackendPort { number: Some(self.port.into()), name: None });
         let service = service?;
         let reference = IngressServiceBackend { name: name.to_owned(), port };
-        let backend = Backend::from_service(namespace, &reference, Some(&service), &slices);
+        let mut backend = Backend::from_service(namespace, &reference, Some(&service), &slices);
+        // Requests that this namespace causes must not use up the share of the Service's namespace.
+        backend.namespace = self.namespace.as_str().into();
         Some(retain_allowed(backend, |endpoint| {
             lookups.destinations.check_endpoint(&self.namespace, &service, endpoint)
         }))
@@ -51,7 +52,7 @@ impl NamedDestination {
 
     /// Resolves the host with the node's resolver.
     pub(crate) async fn lookup(&self, destinations: &BackendAddressAuthorizer) -> Option<Backend> {
-        let addresses = host_network::lookup(&self.host, self.port).await.ok()?;
+        let addresses = destinations.resolver().lookup(&self.namespace, &self.host, self.port).await?;
         let (backend, refused) = self.check_addresses(addresses, destinations);
         if let Some(reason) = refused {
             tracing::debug!(namespace = self.namespace, host = self.host, %reason, "refused an address");
@@ -64,7 +65,7 @@ impl NamedDestination {
         addresses: Vec<SocketAddr>,
         destinations: &BackendAddressAuthorizer,
     ) -> CheckedBackend {
-        retain_allowed(Backend::from_addresses(addresses), |address| {
+        retain_allowed(Backend::from_addresses(&self.namespace, addresses), |address| {
             destinations.check_address(&self.namespace, address)
         })
     }

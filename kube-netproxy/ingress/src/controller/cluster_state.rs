@@ -13,10 +13,10 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Client, Resource};
-use kube_ctrl_informer::{Cached, Informer, Key, Source, decode};
+use kube_ctrl_informer::{Cached, Informer, Key, Source};
 use tokio::sync::Notify;
 
-use super::watches::{ConfigMapWatches, is_list_forbidden};
+use super::watches::{ConfigMapWatches, decode_trimmed, is_list_forbidden};
 use crate::backends::destinations::{BackendAddressAuthorizer, DestinationInformers};
 use crate::config::Config;
 use crate::protocol::listener_key::SharedListenerPorts;
@@ -162,6 +162,7 @@ impl IngressInformers {
                 .gateway_ports
                 .clone()
                 .map_or(MAX_GATEWAY_SOCKETS, |range| range.len().min(MAX_GATEWAY_SOCKETS)),
+            namespace_bytes: config.namespace_bytes,
             replicas,
             now: Timestamp::now(),
             classes: gateways.classes.list(),
@@ -254,9 +255,9 @@ async fn settled_or_forbidden<S: GatewayApiSpec>(informer: &Informer<GatewayApiO
 /// Runs an informer, notifying `changed` on every change. Never returns.
 async fn run_informer<K>(informer: &Informer<K>, source: Source, changed: &Arc<Notify>)
 where
-    K: Cached + serde::de::DeserializeOwned,
+    K: Cached + Resource + serde::de::DeserializeOwned,
 {
     let changed = changed.clone();
     informer.on_change(move |_| changed.notify_one());
-    informer.follow(source, decode::<K>).await;
+    informer.follow(source, decode_trimmed::<K>).await;
 }

@@ -10,13 +10,15 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ListParams;
 use kube::core::Request;
 use kube::{Client, Resource};
-use kube_ctrl_informer::{Cached, Informer, Key, Source, decode, seed_for};
+use kube_ctrl_informer::{Cached, Informer, Key, ReadError, Source, decode, seed_for};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::annotations::access::{AuthSecretFormat, BasicAuthUsers};
+use crate::backends::namespace_permits::NamespacePermits;
 use crate::backends::validation::CaBundle;
 use crate::protocol::client_ca::ClientCa;
 
@@ -25,6 +27,9 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first and the longest delay before an object that the proxy may not read is requested again.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// One password of each namespace is hashed at a time, however many Secrets it has.
+pub(crate) type HashPermits = NamespacePermits<1>;
 
 pub(crate) type SecretWatches = NamedWatches<Secret, ParsedAuthSecret>;
 pub(crate) type ConfigMapWatches = NamedWatches<ConfigMap, Option<CaBundle>>;
@@ -83,7 +88,7 @@ impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> Name
         let permitted = wait_for_permission::<K>(client.clone(), key.clone());
         let task = tokio::spawn(async move {
             permitted.await;
-            followed.follow(source, decode::<K>).await;
+            followed.follow(source, decode_trimmed::<K>).await;
         });
         NamedWatch { informer, parsed: Mutex::new(None), _task: AbortOnDropHandle::new(task) }
     }
@@ -92,12 +97,20 @@ impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> Name
 impl SecretWatches {
     /// Returns the Secret's users. They are cached, along with their verified credentials, until the Secret
     /// changes.
-    pub(crate) fn users(&self, key: &Key, format: AuthSecretFormat) -> Option<Arc<BasicAuthUsers>> {
+    pub(crate) fn users(
+        &self,
+        key: &Key,
+        format: AuthSecretFormat,
+        permits: &HashPermits,
+    ) -> Option<Arc<BasicAuthUsers>> {
         self.with_parsed(key, |secret, parsed| {
             parsed
                 .users
                 .entry(format)
-                .or_insert_with(|| Arc::new(BasicAuthUsers::from_secret(secret, format)))
+                .or_insert_with(|| {
+                    let users = BasicAuthUsers::from_secret(secret, format);
+                    Arc::new(users.with_hash_permit(permits.semaphore(&key.namespace)))
+                })
                 .clone()
         })
     }
@@ -122,6 +135,17 @@ impl ConfigMapWatches {
     }
 }
 
+/// Decodes an object without the copies of its spec in its metadata, which take many times the memory of the spec itself.
+pub(crate) fn decode_trimmed<K: Resource + DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
+    let mut object: K = decode(text)?;
+    let metadata = object.meta_mut();
+    metadata.managed_fields = None;
+    if let Some(annotations) = &mut metadata.annotations {
+        annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
+    }
+    Ok(object)
+}
+
 /// Waits until the proxy may read an object. A worker is refused one that does not exist, which an informer would
 /// report as a fault of its permissions.
 async fn wait_for_permission<K: Resource<DynamicType = ()>>(client: Client, key: Key) {
@@ -144,4 +168,22 @@ async fn wait_for_permission<K: Resource<DynamicType = ()>>(client: Client, key:
 pub(crate) async fn is_list_forbidden(client: &Client, path: String, params: ListParams) -> bool {
     let Ok(request) = Request::new(path).list(&params.limit(1)) else { return false };
     matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use serde_json::value::to_raw_value;
+
+    use super::*;
+
+    #[test]
+    fn cached_objects_drop_managed_fields_and_last_applied_configuration() {
+        let annotations = json!({"kubectl.kubernetes.io/last-applied-configuration": "{}", "note": "a"});
+        let object =
+            json!({"metadata": {"annotations": annotations, "managedFields": [{"manager": "kubectl"}]}});
+
+        let secret: Secret = decode_trimmed(&to_raw_value(&object).unwrap()).unwrap();
+        assert_eq!(json!(secret.metadata), json!({"annotations": {"note": "a"}}));
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 
-use super::connection_limiter::ConnectionSlot;
+use super::connection_limiter::{BufferSize, ConnectionSlot};
 use super::upstream::ConnectionPool;
 use crate::metrics::{ConnectionMetrics, Metrics};
 use crate::protocol::client_certificate::ClientCertificate;
@@ -65,6 +65,10 @@ impl ClientConnectionState {
             pool: self.pool.clone(),
             activity: self.activity.clone(),
         }
+    }
+
+    pub(crate) fn buffers(&self) -> BufferSize {
+        self.activity.slot.buffers
     }
 
     /// Returns 32 hexadecimal digits, like nginx's `$request_id`. They are unique, but not unpredictable.

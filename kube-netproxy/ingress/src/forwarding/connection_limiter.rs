@@ -17,6 +17,25 @@ const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 const MIN_AGE: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// One in this many of the permitted connections gets large buffers.
+const LARGE_BUFFER_SHARE: usize = 32;
+
+/// The size of a connection's buffers. Large ones are faster, but the memory would not suffice if all had them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BufferSize {
+    Large,
+    Small,
+}
+
+impl BufferSize {
+    /// The size of a small buffer or flow-control window. It also bounds the head of an HTTP/1.1 response.
+    pub(crate) const SMALL_BYTES: u32 = 64 * 1024;
+
+    pub(crate) fn for_load(open: usize, limit: usize) -> Self {
+        if open > limit / LARGE_BUFFER_SHARE { Self::Small } else { Self::Large }
+    }
+}
+
 pub(crate) struct ConnectionLimiter {
     limit: usize,
     permits: Arc<Semaphore>,
@@ -36,6 +55,7 @@ struct OpenConnections {
 /// A connection's share of the limit, which is released on drop.
 pub(crate) struct ConnectionSlot {
     pub(crate) random_id: u128,
+    pub(crate) buffers: BufferSize,
     number: u64,
     limiter: Arc<ConnectionLimiter>,
     _permit: OwnedSemaphorePermit,
@@ -64,7 +84,15 @@ impl ConnectionLimiter {
         let number = open.last_number;
         open.evictable.insert(number, (Instant::now(), shutdown));
         let [high, low] = [0, 1].map(|half: u8| u128::from(self.id_hasher.hash_one((number, half))));
-        ConnectionSlot { random_id: (high << 64) | low, number, limiter: self.clone(), _permit: permit }
+        let others = self.limit.saturating_sub(self.permits.available_permits() + 1);
+        let buffers = BufferSize::for_load(others, self.limit);
+        ConnectionSlot {
+            random_id: (high << 64) | low,
+            buffers,
+            number,
+            limiter: self.clone(),
+            _permit: permit,
+        }
     }
 
     fn evict_oldest(&self) {

@@ -74,7 +74,10 @@ impl<'a> UpstreamRequest<'a> {
     /// Sends the request to one of the backend's endpoints.
     pub(crate) async fn send(self, backend: &Backend, mut request: Request<Incoming>) -> ProxyResponse {
         let resolved = match &backend.external {
-            Some(host) => Box::pin(host.resolve(backend)).await,
+            Some(host) => match self.client_info.pool.reserve(&backend.namespace) {
+                Ok(_permit) => Box::pin(host.resolve(backend)).await,
+                Err(error) => return error_response(error),
+            },
             None => None,
         };
         let backend = resolved.as_ref().map_or(backend, |(backend, _permit)| &**backend);

@@ -1,6 +1,6 @@
 //! Reports problems with Ingresses, Gateways and routes as Events.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -9,6 +9,10 @@ use tokio::time::Instant;
 
 /// Interval for reporting persistent problems again, since Events expire after an hour.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
+
+/// The most problems of one object, and of one namespace, that have an Event at a time.
+const MAX_PER_OBJECT: usize = 25;
+const MAX_PER_NAMESPACE: usize = 500;
 
 /// A problem with an object, as the reason and message of a warning Event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -44,19 +48,64 @@ impl WarningEventReporter {
     }
 
     /// Records a Warning Event for each of the current configuration problems that has not been reported yet.
-    pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, WarningEvent)>) {
+    pub(crate) fn report(&mut self, problems: impl Iterator<Item = (ObjectReference, WarningEvent)>) {
         let mut previous = std::mem::take(&mut self.reported);
         if self.since.elapsed() >= REPORT_INTERVAL {
             previous = HashSet::new();
             self.since = Instant::now();
         }
-        for (object, problem) in problems {
+        for (object, problem) in first_problems(problems) {
             let key = (object.uid.clone(), problem.clone());
-            if !previous.contains(&key) && !self.reported.contains(&key) {
+            if !previous.contains(&key) {
                 let WarningEvent { reason, message } = problem;
                 self.recorder.record(EventRecord::new("ingress", object, Severity::Warning, reason, message));
             }
             self.reported.insert(key);
         }
+    }
+}
+
+/// Drops repeated problems, and those beyond the limits. One namespace would otherwise fill the queue of Events.
+fn first_problems(
+    problems: impl Iterator<Item = (ObjectReference, WarningEvent)>,
+) -> Vec<(ObjectReference, WarningEvent)> {
+    let mut by_namespace = HashMap::<_, usize>::new();
+    let mut by_object = HashMap::<_, HashSet<_>>::new();
+    let mut first = Vec::new();
+    for (object, problem) in problems {
+        let count = by_namespace.entry(object.namespace.clone()).or_default();
+        if *count >= MAX_PER_NAMESPACE {
+            continue;
+        }
+        let seen = by_object.entry(object.uid.clone()).or_default();
+        if seen.len() < MAX_PER_OBJECT && seen.insert(problem.clone()) {
+            *count += 1;
+            first.push((object, problem));
+        }
+    }
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_are_limited_for_each_object_and_namespace() {
+        let mut problems = Vec::new();
+        for (namespace, objects, messages) in [("a", 1000, 1), ("b", 1, 1000), ("c", 1, 2), ("c", 1, 2)] {
+            for (object, message) in
+                (0..objects).flat_map(|object| (0..messages).map(move |message| (object, message)))
+            {
+                let uid = Some(format!("{namespace}{object}"));
+                let object = ObjectReference { namespace: Some(namespace.into()), uid, ..Default::default() };
+                problems.push((object, WarningEvent::new("Test", format!("{message}"))));
+            }
+        }
+
+        let first = first_problems(problems.into_iter());
+        let count =
+            |name| first.iter().filter(|(object, _)| object.namespace.as_deref() == Some(name)).count();
+        assert_eq!(["a", "b", "c"].map(count), [MAX_PER_NAMESPACE, MAX_PER_OBJECT, 2]);
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `ownership` | ownership of hosts by namespaces, and aliases of hosts |
 //! | `certificates`, `secrets` | certificates by host, and TLS Secrets |
+//! | `shares` | which Ingresses fit into the share of their namespace |
 //! | `routes` | the routes of Ingresses |
 //! | `gateway` | the routes, filters and statuses of the Gateway API |
 //! | `route_match` | the Ingress or Gateway rule for a request |
@@ -14,3 +15,4 @@ pub(crate) mod ownership;
 pub(crate) mod route_match;
 pub(crate) mod routes;
 pub(crate) mod secrets;
+pub(crate) mod shares;

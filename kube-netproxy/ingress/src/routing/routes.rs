@@ -286,6 +286,7 @@ impl Routes {
 
 impl HostRoutes {
     fn route(&self, namespaces: MergedIngressNamespaces<'_>, path: &str) -> Option<&PathRoute> {
-        self.paths.iter().find(|route| route.matches(path) && namespaces.contains(&route.target.namespace))
+        // The namespace comes first, so that no request pays for the regular expressions of another.
+        self.paths.iter().find(|route| namespaces.contains(&route.target.namespace) && route.matches(path))
     }
 }

@@ -24,6 +24,7 @@ use super::client_connection::ClientConnection;
 use super::relay::{TcpRelay, peek_server_name};
 use super::tls_acceptor::TlsAcceptor;
 use crate::config::Config;
+use crate::forwarding::connection_limiter::BufferSize;
 use crate::forwarding::upstream::BoxError;
 use crate::protocol::client_certificate::ClientCertificate;
 use crate::protocol::headers::MAX_HEADERS;
@@ -71,9 +72,14 @@ impl ClientConnection {
         }
     }
 
+    /// Runs a step that waits for the client. It ends with the idle timeout, or when the connection is evicted.
+    async fn before_first_request<T>(&self, step: impl Future<Output = T>) -> Result<T, BoxError> {
+        let step = pin!(timeout(self.forwarder.config.idle_timeout, step));
+        Ok(self.shutdown.run_until_cancelled(step).await.ok_or("shutting down")??)
+    }
+
     async fn read_proxy_header(&mut self, stream: &mut TcpStream) -> Result<(), BoxError> {
-        let header = timeout(self.forwarder.config.idle_timeout, proxy_protocol::read(stream));
-        let proxied = self.shutdown.run_until_cancelled(header).await.ok_or("shutting down")???;
+        let proxied = self.before_first_request(proxy_protocol::read(stream)).await??;
         // The state is not shared before the first request, so `get_mut` succeeds.
         if let Some((proxied, state)) = proxied.zip(Arc::get_mut(&mut self.client_info)) {
             state.origin = ClientOrigin::new(proxied.client, state.origin.is_https, proxied.port);
@@ -89,7 +95,7 @@ impl ClientConnection {
     /// Returns an acceptor that requests a client certificate if the rules for the server name need one.
     async fn select_acceptor(&self, tls: TlsAcceptor, stream: &TcpStream) -> Result<TlsAcceptor, BoxError> {
         // A malformed ClientHello is left to the handshake, which answers with an alert.
-        let Ok(name) = timeout(self.forwarder.config.idle_timeout, peek_server_name(stream)).await? else {
+        let Ok(name) = self.before_first_request(peek_server_name(stream)).await? else {
             return Ok(tls);
         };
         let request = self.forwarder.rules.read().1.certificate_request(&normalize_host(&name));
@@ -108,7 +114,7 @@ impl ClientConnection {
         let result = match tls {
             None => self.clone().serve_http(stream).await,
             Some(tls) => {
-                let stream = timeout(self.forwarder.config.idle_timeout, tls.accept(stream)).await??;
+                let stream = self.before_first_request(tls.accept(stream)).await??;
                 if let Some(name) = stream.get_ref().1.server_name() {
                     _ = self.client_info.activity.server_name.set(normalize_host(name).into_owned());
                 }
@@ -133,7 +139,7 @@ impl ClientConnection {
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> Result<(), BoxError> {
-        let http = http_builder(&self.forwarder.config);
+        let http = http_builder(&self.forwarder.config, self.client_info.buffers());
         let this = self.clone();
         let is_trusted_proxy = self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies);
         let service = service_fn(move |request: Request<Incoming>| {
@@ -171,7 +177,7 @@ impl ClientConnection {
     }
 }
 
-fn http_builder(config: &Config) -> Builder<TokioExecutor> {
+fn http_builder(config: &Config, buffers: BufferSize) -> Builder<TokioExecutor> {
     let mut http = Builder::new(TokioExecutor::new());
     // Invalid header lines are refused. hyper can only ignore all of them, including a malformed
     // `Transfer-Encoding` that a proxy in front may have honoured.
@@ -188,5 +194,11 @@ fn http_builder(config: &Config) -> Builder<TokioExecutor> {
         .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
         .max_header_list_size(u32::try_from(config.head_bytes).unwrap_or(u32::MAX))
         .keep_alive_interval(config.idle_timeout);
+    if buffers == BufferSize::Small {
+        http.http2()
+            .initial_stream_window_size(BufferSize::SMALL_BYTES)
+            .initial_connection_window_size(2 * BufferSize::SMALL_BYTES)
+            .max_send_buf_size(BufferSize::SMALL_BYTES as usize);
+    }
     http
 }

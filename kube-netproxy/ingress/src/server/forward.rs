@@ -22,7 +22,7 @@ use crate::forwarding::client_info::ClientConnectionState;
 use crate::forwarding::client_limiter::{LimitExceeded, RequestPermit};
 use crate::forwarding::forwarded_headers::ensure_request_id;
 use crate::forwarding::response::{ProxyResponse, redirect_response, text_response};
-use crate::forwarding::upstream_request::UpstreamRequest;
+use crate::forwarding::upstream_request::{UpstreamRequest, error_response};
 use crate::protocol::headers::has_unknown_transfer_coding;
 use crate::protocol::request_target::{RequestAuthority, RequestTarget};
 use crate::routing::gateway::{GatewayForwarder, GatewayRoutingTables, RequestAttributes, next_sample};
@@ -274,6 +274,13 @@ impl RequestForwarder {
         let is_challenge = target.is_challenge_rule && acme::is_challenge_request(request);
         let authorization = request.headers().get(AUTHORIZATION).cloned();
         let mut cookies = HeaderMap::new();
+
+        // Passwords and host names queue for the few threads that their namespace may use.
+        let mut _permit = None;
+        if guards.iter().any(|guard| guard.requires_auth()) {
+            _permit = Some(client_info.pool.reserve(&target.namespace).map_err(error_response)?);
+        }
+
         for guard in guards {
             // A rule in another namespace must not lift this namespace's protection.
             let is_exempt = is_challenge && *guard.namespace == *target.namespace;

@@ -17,7 +17,7 @@ use super::tls_acceptor::TlsAcceptor;
 use crate::config::Config;
 use crate::forwarding::client_info::ClientConnectionState;
 use crate::forwarding::connection_limiter::ConnectionLimiter;
-use crate::forwarding::upstream::ConnectionPool;
+use crate::forwarding::upstream::{ConnectionPool, limit_unsent_data};
 use crate::metrics::Metrics;
 use crate::protocol::listener_key::{ListenerKey, SocketProtocol};
 use crate::routing::certificates::CertificateResolver;
@@ -76,6 +76,10 @@ impl ProxyServer {
         if let Err(error) = detect_dead_clients(&listener, self.forwarder.config.idle_timeout) {
             tracing::warn!(%error, "failed to enable TCP keepalive for the ingress's clients");
         }
+        if let Err(error) = limit_unsent_data(&(&listener).into()) {
+            tracing::debug!(%error, "failed to limit the unsent data of the ingress's clients");
+        }
+
         let may_relay = listener_key.gateway.is_some() && listener_key.protocol != SocketProtocol::Http;
         let relay = may_relay.then(|| {
             Arc::new(TcpRelay::new(self.relayed_connections.for_socket(), tls.as_ref(), shutdown.clone()))
@@ -156,5 +160,30 @@ impl ProxyServer {
             sleep(ConnectionPool::SWEEP_INTERVAL).await;
             self.workers.iter().for_each(|(_, pool)| pool.sweep());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stalled_tls_handshake_makes_room_at_connection_limit() {
+        let config = Config { connections: 1, idle_timeout: Duration::from_secs(3600), ..Config::default() };
+        let server = Arc::new(ProxyServer::new(&config, Metrics::default(), &[]));
+        server.forwarder.loaded.send_replace(true);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let key = ListenerKey { gateway: None, port: 443, protocol: SocketProtocol::Tls };
+        server.spawn_listener(listener, key, &Arc::default(), CancellationToken::new());
+
+        let mut stalled = TcpStream::connect(address).await.unwrap();
+        stalled.write_all(&[0x16, 3, 1]).await.unwrap();
+        let _next = TcpStream::connect(address).await.unwrap();
+        let read = timeout(Duration::from_secs(60), stalled.read(&mut [0])).await.unwrap();
+        assert_eq!(read.unwrap(), 0);
     }
 }

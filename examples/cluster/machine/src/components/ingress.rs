@@ -22,7 +22,6 @@ use crate::state::membership::ControlPlaneMembership;
 
 /// The conventional health and metrics port of ingress controllers.
 const METRICS_PORT: u16 = 10254;
-const MAX_CONNECTIONS: usize = 65_536;
 
 /// Starts the ingress controller, unless it is disabled. `control_plane` is `None` on a worker.
 pub(crate) async fn start(
@@ -86,16 +85,8 @@ fn with_common_config(
 
     ingress.config.cluster_domain.clone_from(&spec.cluster_domain);
     ingress.config.trusted_proxies.clone_from(&spec.trusted_proxies);
-    ingress.config.connections = max_connections();
     ingress.threads = Some(PerCoreRuntimes::start("ingress")?);
     Ok(ingress)
-}
-
-/// A client needs up to two file descriptors, and a third of them is left for the rest of this process.
-fn max_connections() -> usize {
-    let open_files =
-        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
-    usize::try_from(open_files / 3).unwrap_or(usize::MAX).min(MAX_CONNECTIONS)
 }
 
 fn with_control_plane_config(

@@ -19,7 +19,7 @@ use crate::resources::events::WarningEvent;
 pub(super) enum ExternalAuthServer {
     /// A Service or an IP address.
     Fixed(Arc<Backend>),
-    /// A DNS name that is resolved and checked for every request, since its addresses can change.
+    /// A DNS name whose addresses are checked for every request, since they can change.
     Resolved { namespace: String, destinations: Arc<BackendAddressAuthorizer> },
 }
 

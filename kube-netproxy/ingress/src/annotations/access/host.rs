@@ -68,6 +68,12 @@ impl HostRestriction {
     }
 }
 
+/// Whether an Ingress has an annotation that can protect its whole hosts.
+pub(crate) fn may_restrict_host(ingress: &Ingress) -> bool {
+    unsupported_annotation(ingress).is_some()
+        || nginx_annotation(ingress, "auth-tls-secret").is_some_and(|name| !name.is_empty())
+}
+
 fn unsupported_annotation(ingress: &Ingress) -> Option<&str> {
     let (key, _) = ingress.annotations().iter().find(|(key, value)| {
         let lower_case = key.to_ascii_lowercase();

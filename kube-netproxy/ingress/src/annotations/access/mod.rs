@@ -14,7 +14,7 @@ mod rules;
 mod tests;
 mod users;
 
-pub(crate) use host::HostRestriction;
+pub(crate) use host::{HostRestriction, may_restrict_host};
 pub(crate) use read::{BasicAuthUsersLookup, IngressReferenceLookups, auth_secret, build_guard};
 pub(crate) use rules::{AccessDenied, AccessRequest, IngressAccessRules, ServedHost};
 pub(crate) use users::{AuthSecretFormat, BasicAuthUsers};

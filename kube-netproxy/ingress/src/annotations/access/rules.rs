@@ -89,7 +89,7 @@ impl IngressAccessRules {
         (self.redirects_tls_hosts && host.has_tls) || matching_host_keys(host.name).any(is_listed)
     }
 
-    pub(super) fn requires_auth(&self) -> bool {
+    pub(crate) fn requires_auth(&self) -> bool {
         self.basic.is_some() || self.external.is_some()
     }
 

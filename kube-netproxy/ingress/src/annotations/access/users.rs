@@ -1,6 +1,7 @@
 //! The user database for HTTP Basic authentication.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +12,7 @@ use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 
 use super::hash::PasswordHash;
+use crate::backends::namespace_permits::run_with_permit;
 
 /// Maximum number of verified credentials to cache, as digests. The cache is cleared when it is full.
 const MAX_CACHED_CREDENTIALS: usize = 1024;
@@ -32,9 +34,9 @@ pub(crate) struct BasicAuthUsers {
     /// Number of entries that are malformed or use an unsupported hash.
     pub(super) unusable: usize,
     verified: Mutex<HashSet<Vec<u8>>>,
-    /// Allows one hash computation at a time per Secret. Hashes are slow by design, so password guessing must
-    /// not occupy more threads.
-    hash_permit: std::sync::Arc<Semaphore>,
+    /// Allows one hash computation at a time. Hashes are slow by design, so password guessing must not occupy
+    /// more threads.
+    hash_permit: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for BasicAuthUsers {
@@ -67,6 +69,11 @@ impl BasicAuthUsers {
         Self { hashes, unusable, verified: Mutex::default(), hash_permit: Semaphore::new(1).into() }
     }
 
+    /// Makes these users share a permit with those of other Secrets.
+    pub(crate) fn with_hash_permit(self, hash_permit: Arc<Semaphore>) -> Self {
+        Self { hash_permit, ..self }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.hashes.is_empty()
     }
@@ -93,8 +100,8 @@ impl BasicAuthUsers {
         if self.verified.lock().contains(&fingerprint) {
             return Some(());
         }
-        let (is_valid, _permit) =
-            tokio::task::spawn_blocking(move || (hash.verify(&password), permit)).await.ok()?;
+        let verifying = async move { tokio::task::spawn_blocking(move || hash.verify(&password)).await };
+        let is_valid = run_with_permit(permit, verifying).await?.ok()?;
         is_valid.then(|| self.cache_verified(fingerprint))
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -12,6 +13,7 @@ use kube_ctrl_informer::{Field, Informer, Key};
 use super::address::is_local;
 use super::index::{endpoint_ips, follows_selector, is_manually_managed};
 use super::pods::PodsByIp;
+use crate::backends::resolver::HostResolver;
 use crate::config::Config;
 use crate::resources::gateway_api::{GatewayApiObject, ReferenceGrantSpec};
 use crate::resources::service::ServiceWithSlices;
@@ -32,6 +34,7 @@ pub(crate) struct DestinationInformers {
     pub(crate) grants: Informer<GatewayApiObject<ReferenceGrantSpec>>,
     /// Empty unless a [`PodWatch`](super::PodWatch) runs.
     pub(crate) pods: PodsByIp,
+    pub(crate) resolver: Arc<HostResolver>,
 }
 
 impl Default for DestinationInformers {
@@ -49,6 +52,7 @@ impl Default for DestinationInformers {
             policies: Informer::default(),
             grants: Informer::default(),
             pods: PodsByIp::default(),
+            resolver: Arc::default(),
         }
     }
 }

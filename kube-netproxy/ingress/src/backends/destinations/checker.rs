@@ -17,6 +17,7 @@ use super::index::{ServicesByIp, cluster_ips, endpoint_ip, endpoint_ips, follows
 use super::pods::{host_port_targets, policy_target};
 use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
 use crate::backends::policy_check::PolicyCheck;
+use crate::backends::resolver::HostResolver;
 use crate::config::Config;
 use crate::protocol::listener_key::SharedListenerPorts;
 use crate::resources::events::WarningEvent;
@@ -102,6 +103,10 @@ impl BackendAddressAuthorizer {
 
     pub(crate) fn with_policy_check(self, policy_check: Option<Arc<dyn PolicyCheck>>) -> Self {
         Self { policy_check, ..self }
+    }
+
+    pub(crate) fn resolver(&self) -> &HostResolver {
+        &self.caches.resolver
     }
 
     /// Returns why NetworkPolicies reject the proxy itself at one of these endpoints.

@@ -25,7 +25,7 @@ use crate::backends::lookups::ServiceLookups;
 use crate::config::Peers;
 use crate::controller::cluster_state::{GatewayCertAndRegexCache, IngressInformers};
 use crate::controller::gateway_listeners::GatewayListeners;
-use crate::controller::watches::SecretWatches;
+use crate::controller::watches::{HashPermits, SecretWatches};
 use crate::controller::writer::ApiWriter;
 use crate::protocol::listener_key::SharedListenerPorts;
 use crate::resources::events::{REPORT_INTERVAL, WarningEvent, WarningEventReporter};
@@ -35,6 +35,7 @@ use crate::routing::gateway::{GatewayDesiredState, PendingListener, Replicas};
 use crate::routing::ownership::{HostOwners, ingress_claims};
 use crate::routing::routes::{RouteCaches, Routes};
 use crate::routing::secrets::CertificateCache;
+use crate::routing::shares::{AdmittedIngresses, admit_ingresses};
 use crate::server::listen::ProxyServer;
 
 /// Debounce delay: changes within this time are handled in one rebuild.
@@ -56,6 +57,7 @@ struct RouteReconciler<'r> {
     gateway_cache: GatewayCertAndRegexCache,
     route_caches: RouteCaches,
     secrets: SecretWatches,
+    hash_permits: HashPermits,
     /// The TLS Secrets that the previous rebuild looked up.
     tls_secret_keys: BTreeSet<Key>,
     /// Whether some of those are not watched yet, so that their certificates come with the next rebuild.
@@ -85,8 +87,8 @@ impl IngressProxy {
         loop {
             let started = self.ready.borrow().then(Instant::now);
             let peers = peers_rx.as_mut().map(|peers| peers.borrow_and_update().clone());
-            let ingresses = served_ingresses(&state.ingresses.list(), &state.classes.list(), &self.config);
-            let (plan, problems) = this.install_routes(&ingresses, peers.as_ref(), changed).await;
+            let admitted = this.admitted_ingresses();
+            let (plan, problems) = this.install_routes(&admitted, peers.as_ref(), changed).await;
             let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
             let next_rebuild = Instant::now() + pause;
             if this.awaits_secrets {
@@ -100,8 +102,8 @@ impl IngressProxy {
                     // Events and statuses would call a Secret missing that has not been requested yet.
                     continue;
                 }
-                reporter.report(problems);
-                this.write(&ingresses, &plan, peers.as_ref()).await
+                reporter.report(admitted.problems.into_iter().chain(problems));
+                this.write(&admitted.ingresses, &plan, peers.as_ref()).await
             } else {
                 OptionFuture::from(
                     this.gateway_listeners
@@ -140,6 +142,7 @@ impl<'r> RouteReconciler<'r> {
             gateway_cache: GatewayCertAndRegexCache::default(),
             route_caches: RouteCaches::default(),
             secrets: SecretWatches::default(),
+            hash_permits: HashPermits::default(),
             tls_secret_keys: BTreeSet::new(),
             awaits_secrets: false,
             gateway_listeners: proxy
@@ -151,11 +154,20 @@ impl<'r> RouteReconciler<'r> {
         }
     }
 
+    fn admitted_ingresses(&self) -> AdmittedIngresses {
+        let state = self.state;
+        let config = &self.proxy.config;
+        let served = served_ingresses(&state.ingresses.list(), &state.classes.list(), config);
+        admit_ingresses(&served, config.namespace_bytes, &|namespace, name| {
+            state.caches.find(namespace, name)
+        })
+    }
+
     /// Installs the new routes and certificates. Returns the Gateways' desired state with its pending API
     /// writes, and the problems to report as Events.
     async fn install_routes(
         &mut self,
-        ingresses: &[Arc<Ingress>],
+        AdmittedIngresses { ingresses, closed, .. }: &AdmittedIngresses,
         peers: Option<&Peers>,
         changed: &Arc<Notify>,
     ) -> (GatewayDesiredState, Vec<(ObjectReference, WarningEvent)>) {
@@ -175,7 +187,7 @@ impl<'r> RouteReconciler<'r> {
             found.filter(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"))
         };
         let find = |namespace: &str, name: &str| destinations.find(namespace, name);
-        let users = |key: &Key, layout| secrets.users(key, layout);
+        let users = |key: &Key, layout| secrets.users(key, layout, &self.hash_permits);
         let client_ca = &|key: &Key| secrets.client_ca(key);
         let services = ServiceLookups { find: &find, destinations: &destinations };
         let lookups = IngressReferenceLookups { services, users: &users, client_ca };
@@ -201,6 +213,9 @@ impl<'r> RouteReconciler<'r> {
         proxy.certificates.replace(CertificateSource::Shared(owners.clone()));
         let routes = routes.with_owners(owners.clone());
         routes.report_closed_hosts(ingresses, &mut problems);
+        for position in closed {
+            problems[*position].clear();
+        }
         let closed_routes = routes.closed_routes();
         *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes);
         let requested = requested.take();

@@ -6,7 +6,7 @@ use crate::backends::retry::RetryPolicy;
 pub(crate) enum UpstreamError {
     /// No endpoint accepted a connection, or the connection ended before the response.
     Unreachable,
-    /// The endpoints have used up their share of the proxy's sockets.
+    /// The endpoints, or their namespace, have used up their share of the proxy's sockets.
     Overloaded,
     ResponseTimeout,
     InvalidResponse,

@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
-use super::{UpstreamBody, UpstreamError};
+use super::{ConnectionPool, UpstreamBody, UpstreamError};
 use crate::backends::backend::Backend;
 
 /// Maximum size of a request body that is held in memory.
@@ -19,10 +19,11 @@ const MAX_BUFFERED_BYTES: usize = 64 * 1024;
 pub(super) async fn frame_request(
     request: &mut Request<UpstreamBody>,
     backend: &Backend,
-    idle_timeout: Duration,
+    pool: &ConnectionPool,
 ) -> Result<(), UpstreamError> {
     if needs_buffering(request, backend) {
-        *request.body_mut() = buffer(request.body_mut(), idle_timeout).await?;
+        let _permit = pool.reserve(&backend.namespace)?;
+        *request.body_mut() = buffer(request.body_mut(), pool.upload_timeout).await?;
     }
 
     let length = request.body().length();
@@ -75,4 +76,28 @@ async fn buffer(body: &mut UpstreamBody, idle_timeout: Duration) -> Result<Upstr
         return Err(UpstreamError::InvalidBody);
     }
     Ok(UpstreamBody::Buffered(bytes.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::Empty;
+
+    use super::*;
+    use crate::config::Config;
+
+    #[tokio::test]
+    async fn buffered_upload_counts_toward_the_sockets_of_its_namespace() {
+        let pool =
+            &ConnectionPool::with_shared_limit(&Config { connections: 256, ..Config::default() }, 1)[0];
+        let backend = Backend::default();
+        let upload = async || {
+            let body = Empty::new().map_err(|never| match never {}).boxed_unsync();
+            frame_request(&mut Request::new(UpstreamBody::streaming(body, Some(0))), &backend, pool).await
+        };
+
+        let held = Vec::from_iter(std::iter::from_fn(|| pool.reserve(&backend.namespace).ok()));
+        assert_eq!(upload().await, Err(UpstreamError::Overloaded));
+        drop(held);
+        assert_eq!(upload().await, Ok(()));
+    }
 }

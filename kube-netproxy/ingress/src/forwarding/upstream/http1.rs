@@ -14,6 +14,7 @@ use tokio::task::unconstrained;
 use super::lenient_stream::LenientStream;
 use super::limiter::SocketPermit;
 use super::{UpstreamBody, UpstreamSendResult};
+use crate::forwarding::connection_limiter::BufferSize;
 use crate::protocol::headers::MAX_HEADERS;
 
 /// An HTTP/1.1 connection that makes progress only while a caller polls it, and closes when dropped.
@@ -33,9 +34,14 @@ impl Http1Connection {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         permit: SocketPermit,
     ) -> hyper::Result<Self> {
+        let mut builder = Builder::new();
+        if permit.buffers == BufferSize::Small {
+            builder.max_buf_size(BufferSize::SMALL_BYTES as usize);
+        }
+
         let stream = TokioIo::new(LenientStream::new(stream, permit));
         // HTTP/0.9 stays off, since it would publish the output of servers that do not speak HTTP.
-        let (sender, connection) = Builder::new()
+        let (sender, connection) = builder
             .writev(false)
             .preserve_header_case(true)
             .max_headers(MAX_HEADERS)

@@ -12,6 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::limiter::SocketPermit;
 use super::{UpstreamBody, UpstreamSendResult};
+use crate::forwarding::connection_limiter::BufferSize;
 
 /// Bounds the response data that is held for a client that does not read.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
@@ -30,10 +31,14 @@ impl Http2Connection {
     ) -> hyper::Result<Self> {
         let executor = CancellableExecutor::default();
         let tasks = executor.0.clone().drop_guard();
-        let (sender, connection) = Builder::new(executor.clone())
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .handshake(TokioIo::new(stream))
-            .await?;
+        let mut builder = Builder::new(executor.clone());
+        match permit.buffers {
+            BufferSize::Large => builder.initial_stream_window_size(STREAM_WINDOW_BYTES),
+            BufferSize::Small => builder
+                .initial_stream_window_size(BufferSize::SMALL_BYTES)
+                .max_send_buf_size(BufferSize::SMALL_BYTES as usize),
+        };
+        let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
 
         executor.execute(connection);
         Ok(Self { sender, _tasks: tasks, _permit: permit })

@@ -27,7 +27,7 @@ use hyper::client::conn::TrySendError;
 pub(crate) use body::{ResponseBody, UpstreamBody};
 pub(crate) use error::UpstreamError;
 pub(crate) use pool::ConnectionPool;
-pub(crate) use socket::connect_udp;
+pub(crate) use socket::{connect_udp, limit_unsent_data};
 pub(crate) use stream::BoxStream;
 pub(crate) use throttle::BandwidthLimit;
 pub(crate) use tunnel::tunnel;

@@ -19,7 +19,7 @@ use super::http2::Http2Connection;
 use super::limiter::{SocketLimiter, SocketPermit};
 use super::socket::connect_tcp;
 use super::upload::UploadProgress;
-use super::{BoxError, ResponseBody, UpstreamBody, UpstreamSendResult, tls};
+use super::{BoxError, ResponseBody, UpstreamBody, UpstreamError, UpstreamSendResult, tls};
 use crate::backends::backend::Backend;
 use crate::backends::validation::ServerValidation;
 use crate::config::Config;
@@ -123,6 +123,12 @@ impl ConnectionPool {
         (0..count).map(pool).map(Arc::new).collect()
     }
 
+    /// Counts a request toward the sockets of its namespace while it waits for something else than an endpoint. It occupies
+    /// a client connection meanwhile, which cannot be evicted.
+    pub(crate) fn reserve(&self, namespace: &Arc<str>) -> Result<SocketPermit, UpstreamError> {
+        self.sockets.try_acquire(namespace, None).ok_or(UpstreamError::Overloaded)
+    }
+
     /// Takes the most recently used open connection to an endpoint.
     pub(super) fn take(&self, key: &ConnectionPoolKey) -> Option<PooledConnection> {
         let mut idle = self.idle.lock();
@@ -223,7 +229,7 @@ mod tests {
 
     /// Adds an idle connection if the limit permits, and returns its other end.
     async fn add_idle(pool: &ConnectionPool, key: &ConnectionPoolKey) -> Option<tokio::io::DuplexStream> {
-        let permit = pool.sockets.try_acquire(key.endpoint)?;
+        let permit = pool.sockets.try_acquire(&Arc::default(), Some(key.endpoint))?;
         let (stream, peer) = tokio::io::duplex(1);
         pool.put(key.clone(), ConnectionPool::handshake(stream, false, permit).await.unwrap());
         Some(peer)
@@ -250,9 +256,12 @@ mod tests {
             assert!(add_idle(&pools[usize::from(port % 2)], &key(port)).await.is_some());
         }
 
-        let take_all = |pool: usize, port| {
-            Vec::from_iter((0..256).filter_map(|_| pools[pool].sockets.try_acquire(key(port).endpoint)))
-        };
+        let take_all =
+            |pool: usize, port| {
+                Vec::from_iter((0..256).filter_map(|_| {
+                    pools[pool].sockets.try_acquire(&"busy".into(), Some(key(port).endpoint))
+                }))
+            };
         let held = [take_all(0, 1), take_all(1, 1), take_all(1, 2)];
         assert_eq!(held.map(|permits| permits.len()), [96, 0, 48]);
         assert_eq!(take_all(1, 1).len(), 96);

@@ -30,7 +30,7 @@ impl ConnectionPool {
         mut request: Request<UpstreamBody>,
         response_timeout: Duration,
     ) -> SendResult {
-        frame_request(&mut request, backend, self.upload_timeout).await?;
+        frame_request(&mut request, backend, self).await?;
 
         let upload = request.body().progress();
         let endpoints = backend.endpoints_from(first).take(backend.retries.max_endpoints()).peekable();
@@ -83,7 +83,7 @@ impl<I: Iterator<Item = SocketAddr>> Attempts<'_, I> {
                 }
             }
 
-            let Some(permit) = self.pool.sockets.try_acquire(endpoint) else {
+            let Some(permit) = self.pool.sockets.try_acquire(&self.backend.namespace, Some(endpoint)) else {
                 if has_sent {
                     return Err(UpstreamError::Unreachable);
                 }

@@ -11,6 +11,8 @@ pub(super) async fn connect_tcp(endpoint: SocketAddr) -> io::Result<TcpStream> {
     let connect = async move {
         let socket = if endpoint.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         tag(&SockRef::from(&socket), endpoint)?;
+        // A sandbox may not know the option.
+        _ = limit_unsent_data(&SockRef::from(&socket));
         socket.connect(endpoint).await
     };
     host_network::run_for(endpoint.ip(), connect).await
@@ -27,6 +29,18 @@ pub(crate) async fn connect_udp(endpoint: SocketAddr) -> io::Result<UdpSocket> {
         Ok(socket)
     };
     host_network::run_for(endpoint.ip(), connect).await
+}
+
+/// Bounds the data that the kernel holds for a peer that does not read, which counts toward this process's memory and
+/// would reach megabytes. Data in flight is not limited. Accepted sockets inherit the option from their listener.
+#[cfg(target_os = "linux")]
+pub(crate) fn limit_unsent_data(socket: &SockRef<'_>) -> io::Result<()> {
+    socket.set_tcp_notsent_lowat(128 * 1024)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn limit_unsent_data(_: &SockRef<'_>) -> io::Result<()> {
+    Ok(())
 }
 
 /// Sets the tags that `kube_netproxy::policy::IngressProxyRules` defines.

@@ -108,7 +108,7 @@ fn attach_to_gateway(
         if compiled.accepted.is_none() {
             listener.attached.insert((route.kind, route.name()));
         }
-        if !listener.is_servable {
+        if !listener.is_servable || compiled.is_oversized {
             continue;
         }
         for (listener_key, host) in listener

@@ -30,6 +30,8 @@ pub(super) struct CompiledRoute {
     /// The Services that the route may send traffic to.
     pub(super) services: BTreeSet<Key>,
     pub(super) backends: Vec<Arc<Backend>>,
+    /// Whether the route exceeds the share of its namespace, and so attaches to nothing.
+    pub(super) is_oversized: bool,
 }
 
 impl CompiledRoute {
@@ -82,7 +84,31 @@ impl CompiledRoute {
         });
         let accepted = all_dropped.then(|| Condition::new_false("Accepted", "UnsupportedValue", message));
         let resolved = resolved.unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
-        Self { rules, accepted, resolved, partially_invalid: partial, services, backends }
+        Self {
+            rules,
+            accepted,
+            resolved,
+            partially_invalid: partial,
+            services,
+            backends,
+            is_oversized: false,
+        }
+    }
+
+    pub(super) fn oversized(limit: usize) -> Self {
+        let message = format!(
+            "the listeners, hostnames, matches and regular expressions of this namespace's routes need more than {} KiB",
+            limit / 1024
+        );
+        Self {
+            rules: Vec::new(),
+            accepted: Some(Condition::new_false("Accepted", "TooLarge", message.clone())),
+            resolved: Condition::new_false("ResolvedRefs", "TooLarge", message),
+            partially_invalid: None,
+            services: BTreeSet::new(),
+            backends: Vec::new(),
+            is_oversized: true,
+        }
     }
 }
 

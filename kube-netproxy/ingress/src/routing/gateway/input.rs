@@ -29,6 +29,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) dedicated_addresses: bool,
     /// The number of ports on each node that those Gateways share.
     pub(crate) dedicated_ports: usize,
+    /// The most memory for the routes of one namespace, in bytes.
+    pub(crate) namespace_bytes: usize,
     pub(crate) replicas: Replicas<'a>,
     pub(crate) now: Timestamp,
     pub(crate) classes: Vec<Arc<GatewayApiObject<GatewayClassSpec>>>,

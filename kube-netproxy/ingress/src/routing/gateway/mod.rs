@@ -24,6 +24,7 @@ mod route;
 mod rule;
 mod serve;
 mod service;
+mod size;
 mod status;
 mod stream_table;
 mod table;

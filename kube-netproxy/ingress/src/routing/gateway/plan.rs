@@ -1,6 +1,6 @@
 //! Computes routing tables and status updates from the Gateway API objects, as a pure function.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::attach::attach_route;
@@ -13,6 +13,7 @@ use super::listener_set;
 use super::managed::ManagedGateway;
 use super::ports::grant_ports;
 use super::service::GatewayService;
+use super::size::route_bytes;
 use crate::resources::gateway_api::{GatewayApiObject, GatewayClassSpec, GatewaySpec};
 
 /// Computes the routing tables, status updates and Services of all Gateways from scratch.
@@ -41,8 +42,16 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
     let mut policies = BackendTlsPolicies::new(input);
     let services = managed.iter().filter_map(|managed| managed.service.as_ref());
     let own_sockets: HashSet<_> = services.flat_map(GatewayService::socket_addresses).collect();
+    let mut free_bytes = HashMap::new();
     for route in routes {
-        let compiled = CompiledRoute::new(route, &policies, &own_sockets, input);
+        let free = free_bytes.entry(route.namespace()).or_insert(input.namespace_bytes);
+        let compiled = match free.checked_sub(route_bytes(route, &managed)) {
+            Some(rest) => {
+                *free = rest;
+                CompiledRoute::new(route, &policies, &own_sockets, input)
+            }
+            None => CompiledRoute::oversized(input.namespace_bytes),
+        };
         let status = attach_route(route, &compiled, &mut managed, &mut policies, input, &mut plan);
         plan.statuses.extend(status);
     }

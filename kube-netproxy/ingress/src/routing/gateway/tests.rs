@@ -1,6 +1,7 @@
 mod backend_tls;
 mod cors;
 mod listeners;
+mod size;
 mod streams;
 
 use std::cell::Cell;
@@ -113,6 +114,7 @@ impl GatewayFixture {
             ports: SharedListenerPorts { http: Some(80), https: Some(443) },
             dedicated_addresses,
             dedicated_ports: 512,
+            namespace_bytes: 1 << 20,
             replicas: Replicas { is_open: &|_| false, confirmed: &[].into(), peers: None },
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),

@@ -12,7 +12,7 @@ use crate::annotations::canary::is_canary;
 use crate::protocol::host::host_key;
 
 /// The annotation of an Ingress or Gateway that lists the namespaces it shares its hosts with, or `*`.
-pub(super) const SHARE_HOSTS_ANNOTATION: &str = "cluster.local/share-hosts-with";
+pub(crate) const SHARE_HOSTS_ANNOTATION: &str = "cluster.local/share-hosts-with";
 
 /// Whether a claim on a host name comes from an Ingress or from the Gateway API. Ingresses win ties in age,
 /// which occur because creation timestamps have one-second resolution.

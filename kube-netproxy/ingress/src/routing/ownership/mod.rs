@@ -12,5 +12,7 @@ mod owners;
 mod tests;
 
 pub(crate) use aliases::{AliasKind, HostAlias};
-pub(crate) use claim::{HostClaim, HostClaimCertificate, HostClaimSource, HostClaimant, ingress_claims};
+pub(crate) use claim::{
+    HostClaim, HostClaimCertificate, HostClaimSource, HostClaimant, SHARE_HOSTS_ANNOTATION, ingress_claims,
+};
 pub(crate) use owners::{HostOwners, MergedIngressNamespaces, NamespaceRouteSet};

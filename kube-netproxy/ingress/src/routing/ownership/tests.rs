@@ -173,6 +173,7 @@ fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>
         ports: SharedListenerPorts { http: Some(80), https: Some(443) },
         dedicated_addresses: true,
         dedicated_ports: 512,
+        namespace_bytes: 1 << 20,
         replicas: Replicas { is_open: &|_| false, confirmed: &[].into(), peers: None },
         now: Timestamp::UNIX_EPOCH,
         classes: vec![from_json(&json!({"metadata": {"name": "ours"}, "spec": {"controllerName": "ours"}}))],

@@ -1,6 +1,7 @@
 //! Builds routes from Ingresses, and collects the warnings to report as Events.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend};
@@ -59,6 +60,7 @@ impl Routes {
         let RouteCaches { patterns, limiters } = caches;
         let mut routes = Self::default();
         let mut canaries = Canaries::new(ingresses, patterns);
+        let mut added_rules = HashSet::new();
         let mut all = vec![Vec::new(); ingresses.len()];
         for (ingress, problems) in ingresses.iter().zip(&mut all).filter(|(ingress, _)| !is_canary(ingress)) {
             let limiter = parse_limits(ingress, problems).map(|limits| limiters.get(ingress, limits));
@@ -80,6 +82,7 @@ impl Routes {
                 patterns,
                 lookups: &lookups.services,
                 canaries: &mut canaries,
+                added_rules: &mut added_rules,
                 problems,
             }
             .add_to(&mut routes);
@@ -99,6 +102,14 @@ impl Routes {
     }
 }
 
+/// The parts in which a rule equals one that it shadows.
+#[derive(PartialEq, Eq, Hash)]
+struct AddedRule<'i> {
+    host: &'i str,
+    path: &'i str,
+    exact: bool,
+}
+
 /// Adds the rules of one Ingress to the routes.
 struct IngressRouteBuilder<'r, 'i> {
     ingress: &'i Ingress,
@@ -110,6 +121,7 @@ struct IngressRouteBuilder<'r, 'i> {
     patterns: &'r mut PathRegexCache,
     lookups: &'r ServiceLookups<'r>,
     canaries: &'r mut Canaries<'i>,
+    added_rules: &'r mut HashSet<AddedRule<'i>>,
     problems: &'r mut Vec<WarningEvent>,
 }
 
@@ -172,10 +184,9 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
         {
             self.add_prefix_guard(host, path, path.len() - 1);
         }
-        let is_same = |other: &PathRoute| {
-            other.exact == exact && other.path.trim_end_matches('/') == path.trim_end_matches('/')
-        };
-        if self.guard.is_some() && host.paths.iter().any(is_same) {
+        let is_new =
+            self.added_rules.insert(AddedRule { host: name, path: path.trim_end_matches('/'), exact });
+        if self.guard.is_some() && !is_new {
             let message = format!(
                 "{name}{path} is shadowed by an earlier rule, so this Ingress's annotations do not apply to it"
             );

@@ -1,0 +1,152 @@
+//! Bounds the routes that the Ingresses of one namespace compile to.
+
+mod size;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Resource;
+
+use crate::annotations::access::may_restrict_host;
+use crate::annotations::canary::is_canary;
+use crate::annotations::classify::find_access_annotation;
+use crate::annotations::reader::NGINX_PREFIX;
+use crate::resources::events::WarningEvent;
+use crate::resources::service::ServiceWithSlices;
+pub(crate) use size::regex_bytes;
+use size::{SizeEstimator, rule_bytes};
+
+/// The Ingresses to build routes from.
+#[derive(Default)]
+pub(crate) struct AdmittedIngresses {
+    /// The Ingresses in their original order, with a stand-in for each closed one.
+    pub(crate) ingresses: Vec<Arc<Ingress>>,
+    /// The positions of the stand-ins, in ascending order. Their own problems mean nothing to the user.
+    pub(crate) closed: Vec<usize>,
+    pub(crate) problems: Vec<(ObjectReference, WarningEvent)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    Served,
+    /// Its hosts stay with its namespace, and its paths answer 503.
+    Closed,
+    /// There is no room even for its hosts and paths.
+    Omitted,
+}
+
+struct Candidate<'i> {
+    ingress: &'i Arc<Ingress>,
+    bytes: usize,
+    admission: Admission,
+}
+
+/// Admits the smallest Ingresses of each namespace, up to `limit` bytes. `find` looks up a Service.
+pub(crate) fn admit_ingresses(
+    ingresses: &[Arc<Ingress>],
+    limit: usize,
+    find: &dyn Fn(&str, &str) -> ServiceWithSlices,
+) -> AdmittedIngresses {
+    let mut estimator = SizeEstimator::new(find);
+    let mut candidates = Vec::new();
+    for ingress in ingresses {
+        candidates.push(Candidate { ingress, bytes: estimator.bytes(ingress), admission: Admission::Served });
+    }
+
+    let mut namespaces = HashMap::<_, Vec<_>>::new();
+    for candidate in &mut candidates {
+        let ingress = candidate.ingress;
+        namespaces.entry(&ingress.metadata.namespace).or_default().push(candidate);
+    }
+    for namespace in namespaces.values_mut() {
+        decide(namespace, limit);
+    }
+
+    let mut admitted = AdmittedIngresses::default();
+    for Candidate { ingress, bytes, admission } in candidates {
+        if admission == Admission::Served {
+            admitted.ingresses.push(ingress.clone());
+            continue;
+        }
+        if admission == Admission::Closed {
+            admitted.closed.push(admitted.ingresses.len());
+            admitted.ingresses.push(Arc::new(closed_stand_in(ingress)));
+        }
+        admitted.problems.push((ingress.object_ref(&()), too_large(bytes, limit)));
+    }
+    admitted
+}
+
+/// Decides on the Ingresses of one namespace. Among equal ones, the older come first.
+fn decide(candidates: &mut [&mut Candidate<'_>], limit: usize) {
+    candidates.sort_by_key(|candidate| candidate.bytes);
+
+    let mut free = limit;
+    let mut free_for_closed = limit;
+    let mut omits_restriction = false;
+    for candidate in candidates.iter_mut() {
+        let ingress = candidate.ingress;
+        if let Some(rest) = free.checked_sub(candidate.bytes) {
+            free = rest;
+        } else if is_canary(ingress) {
+            candidate.admission = Admission::Omitted;
+        } else if let Some(rest) = free_for_closed.checked_sub(rule_bytes(ingress)) {
+            free_for_closed = rest;
+            candidate.admission = Admission::Closed;
+        } else {
+            candidate.admission = Admission::Omitted;
+            omits_restriction = omits_restriction || find_access_annotation(&ingress.metadata).is_some();
+        }
+    }
+
+    // The requests for an omitted path would reach a broader rule, without their checks.
+    if omits_restriction {
+        for candidate in candidates.iter_mut().filter(|candidate| candidate.admission == Admission::Served) {
+            candidate.admission =
+                if is_canary(candidate.ingress) { Admission::Omitted } else { Admission::Closed };
+        }
+    }
+}
+
+/// Returns an Ingress with the same hosts and paths, no backends, and an access annotation that cannot be enforced. The
+/// routes treat that as they must: they fail its requests, and let none through to a broader rule.
+fn closed_stand_in(ingress: &Ingress) -> Ingress {
+    let annotation = if may_restrict_host(ingress) { "server-snippet" } else { "configuration-snippet" };
+    let ObjectMeta { name, namespace, uid, creation_timestamp, .. } = &ingress.metadata;
+    let metadata = ObjectMeta {
+        name: name.clone(),
+        namespace: namespace.clone(),
+        uid: uid.clone(),
+        creation_timestamp: creation_timestamp.clone(),
+        annotations: Some([(format!("{NGINX_PREFIX}{annotation}"), "deny all;".to_owned())].into()),
+        ..ObjectMeta::default()
+    };
+
+    let mut spec = IngressSpec::default();
+    if let Some(original) = &ingress.spec {
+        spec.default_backend = original.default_backend.as_ref().map(|_| IngressBackend::default());
+        spec.rules.clone_from(&original.rules);
+    }
+    for http in spec.rules.iter_mut().flatten().filter_map(|rule| rule.http.as_mut()) {
+        for path in &mut http.paths {
+            path.backend = IngressBackend::default();
+        }
+    }
+    Ingress { metadata, spec: Some(spec), status: ingress.status.clone() }
+}
+
+fn too_large(bytes: usize, limit: usize) -> WarningEvent {
+    // Rounding keeps a change of endpoints from causing another Event.
+    let kibibytes = bytes.div_ceil(1024).next_power_of_two();
+    let message = format!(
+        "not served: the Ingresses of this namespace need more than {} KiB together; this one needs up to {kibibytes} \
+         KiB for its hosts, paths, endpoints, regular expressions and annotations",
+        limit / 1024
+    );
+    WarningEvent::new("TooLarge", message)
+}
