@@ -10,6 +10,7 @@ mod controllers;
 mod counters;
 #[cfg(target_os = "linux")]
 mod device_program;
+mod headroom;
 mod leaves;
 mod limits;
 mod pressure;
@@ -27,6 +28,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 pub use controllers::{LIMIT_CONTROLLERS, has_v2_controller};
 pub use counters::{BlockIoCounters, CgroupCounters};
+pub use headroom::Headroom;
 pub use pressure::{Pressure, PsiData, PsiStats, SwapUsage};
 pub use usage::CgroupUsage;
 pub use weights::shares_to_weight;

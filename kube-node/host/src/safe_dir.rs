@@ -85,6 +85,13 @@ impl SafeDir {
         Ok(Self(self.open_at(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?))
     }
 
+    /// Opens the parent directory. A container can move this directory, so the caller must check that the
+    /// result is the one that it expects.
+    pub(crate) fn open_parent(&self) -> io::Result<Self> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        Ok(Self(openat(&self.0, "..", flags, Mode::empty())?))
+    }
+
     /// Opens an entry of any type with `O_PATH`, without following symlinks. The descriptor cannot be read,
     /// and opening has no side effects on FIFOs or devices.
     pub fn open_path(&self, path: &Path) -> io::Result<OwnedFd> {
