@@ -40,8 +40,8 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
     std::fs::rename(from, to).map_err(io("rename", from))
 }
 
-/// Keeps the newest `keep` rotated logs, compresses them, and removes the rest.
-pub(super) fn prune_and_compress(path: &Path, keep: usize) -> Result<()> {
+/// Keeps the newest `keep` rotated logs, compresses them, and removes the rest and any above `max_bytes`.
+pub(super) fn prune_and_compress(path: &Path, keep: usize, max_bytes: u64) -> Result<()> {
     let mut logs = list_rotated_logs(path)?;
     for unfinished in logs.extract_if(.., |log| ends_with(log, TMP_SUFFIX)) {
         remove(&unfinished)?;
@@ -51,13 +51,23 @@ pub(super) fn prune_and_compress(path: &Path, keep: usize) -> Result<()> {
     for duplicate in logs.extract_if(.., |log| all.contains(&with_suffix(log, GZIP_SUFFIX))) {
         remove(&duplicate)?;
     }
+    // Compressing a flood would take the kubelet's CPU, and delay the rotation of all other logs.
+    for flood in logs.extract_if(.., |log| log.metadata().is_ok_and(|file| file.len() > max_bytes)) {
+        remove(&flood)?;
+    }
     // The timestamp suffix makes the names sort chronologically.
     logs.sort();
     let keep_from = logs.len().saturating_sub(keep);
     for old in logs.drain(..keep_from) {
         remove(&old)?;
     }
-    logs.iter().filter(|log| !ends_with(log, GZIP_SUFFIX)).try_for_each(|log| compress(log))
+    for log in logs.iter().filter(|log| !ends_with(log, GZIP_SUFFIX)) {
+        // A full disk must not stop the rotation, which is what frees space.
+        if let Err(error) = compress(log) {
+            tracing::warn!(%error, "failed to compress a rotated log, keeping it as it is");
+        }
+    }
+    Ok(())
 }
 
 /// Lists the rotated logs of `path` in no particular order, including partially compressed files.

@@ -11,10 +11,11 @@ mod orphans;
 #[cfg(test)]
 mod tests;
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use kube_api_clock::next_poll;
+use tokio::time::Instant;
 
 use crate::{
     Clock, Error, Result,
@@ -25,20 +26,39 @@ use crate::{
 pub(super) use links::run_symlink_sync as keep_links;
 pub(super) use orphans::remove_orphans;
 
+/// The delay of the check after a rotation, which keeps up with a container that floods its log. The names of
+/// rotated logs must be a second apart.
+const FLOOD_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The limits of one container's logs.
+#[derive(Clone, Copy)]
+struct Retention {
+    max_files: u32,
+    max_size: u64,
+}
+
 /// Periodically rotates the logs of running containers. Never returns.
 pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config) {
     if config.files == PodFilesMode::Skip {
         std::future::pending::<()>().await;
     }
+    let mut is_flooded = false;
     loop {
-        tokio::time::sleep_until(next_poll(config.container_log_check)).await;
-        if let Err(error) = rotate_oversized_logs(runtime, clock, config).await {
-            tracing::debug!(%error, "container log rotation check failed");
+        let mut next = next_poll(config.container_log_check);
+        if is_flooded {
+            next = next.min(Instant::now() + FLOOD_CHECK_INTERVAL);
         }
+        tokio::time::sleep_until(next).await;
+
+        let rotated = rotate_oversized_logs(runtime, clock, config).await;
+        let rotated =
+            rotated.inspect_err(|error| tracing::debug!(%error, "container log rotation check failed"));
+        is_flooded = rotated.unwrap_or(false);
     }
 }
 
-async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<()> {
+/// Returns whether any log was rotated.
+async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Config) -> Result<bool> {
     let filter = ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
     let mut containers = runtime.containers(&filter).await?;
     let max_size = config.container_log_max_size;
@@ -49,21 +69,23 @@ async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Con
         containers
     });
 
+    let retention = Retention { max_files: config.container_log_max_files, max_size };
+    let mut has_rotated = false;
     for container in oversized.await.unwrap_or_default() {
         let path = container.log_path.as_path();
-        let reopen = runtime.reopen_log(&container.id);
-        if let Err(error) = rotate_log(path, clock.now(), config.container_log_max_files, reopen).await {
-            tracing::warn!(path = %path.display(), %error, "failed to rotate a container log");
+        match rotate_log(path, clock.now(), retention, runtime.reopen_log(&container.id)).await {
+            Ok(()) => has_rotated = true,
+            Err(error) => tracing::warn!(path = %path.display(), %error, "failed to rotate a container log"),
         }
     }
-    Ok(())
+    Ok(has_rotated)
 }
 
 /// Rotates one log, leaving at most `max_files` files including the new one.
 async fn rotate_log(
     path: &Path,
     now: Timestamp,
-    max_files: u32,
+    Retention { max_files, max_size }: Retention,
     reopen: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     let target = files::rotated_path(path, now);
@@ -72,7 +94,7 @@ async fn rotate_log(
     let log = path.to_owned();
     let to = target.clone();
     let renamed = tokio::task::spawn_blocking(move || {
-        files::prune_and_compress(&log, keep)?;
+        files::prune_and_compress(&log, keep, max_size.saturating_mul(max_files.into()))?;
         files::rename(&log, &to)
     });
     renamed.await.map_err(|error| Error::Failed(error.to_string()))??;

@@ -2,6 +2,8 @@ use std::{collections::BTreeMap, io::Read, path::PathBuf};
 
 use super::*;
 
+const RETENTION: Retention = Retention { max_files: 4, max_size: 100 };
+
 fn at(second: i64) -> Timestamp {
     // The base timestamp is 2026-01-01T00:00:00Z.
     Timestamp::from_second(1_767_225_600 + second).unwrap()
@@ -39,7 +41,7 @@ async fn rotate_to(path: &Path, second: i64, text: &str) {
         std::fs::write(path, text).unwrap();
         Ok(())
     };
-    rotate_log(path, at(second), 4, reopen).await.unwrap();
+    rotate_log(path, at(second), RETENTION, reopen).await.unwrap();
 }
 
 #[tokio::test]
@@ -89,10 +91,19 @@ async fn log_rotation_cleans_up_after_interrupted_rotation() {
 async fn log_rotation_restores_name_if_reopen_fails() {
     let (dir, path) = temp_log();
     let refused = async { Err(Error::Unavailable { what: "runtime", reason: "gone".to_owned() }) };
-    assert!(rotate_log(&path, at(0), 4, refused).await.is_err());
+    assert!(rotate_log(&path, at(0), RETENTION, refused).await.is_err());
     assert_eq!(dir_contents(dir.path()), expected(&[("0.log", "0")]));
     rotate_to(&path, 1, "1").await;
     // A second rotation within the same second fails, because the name is taken.
-    assert!(rotate_log(&path, at(1), 4, async { Ok(()) }).await.is_err());
+    assert!(rotate_log(&path, at(1), RETENTION, async { Ok(()) }).await.is_err());
     assert_eq!(dir_contents(dir.path()).len(), 2);
+}
+
+#[tokio::test]
+async fn log_rotation_removes_flood_instead_of_compressing_it() {
+    let (dir, path) = temp_log();
+    std::fs::write(&path, "y".repeat(401)).unwrap();
+    rotate_to(&path, 0, "1").await;
+    rotate_to(&path, 1, "2").await;
+    assert_eq!(dir_contents(dir.path()), expected(&[("0.log", "2"), ("0.log.20260101-000001", "1")]));
 }
