@@ -128,6 +128,7 @@ pub use kube_node_seam as seam;
 #[cfg(feature = "testing")]
 pub use kube_node_seam::testing;
 pub use kube_node_seam::{Error, Result};
+pub use node::VOLUMES_FILL_DISK;
 pub use storage::csi;
 pub use storage::volumes::{LocalVolumes, VolumeFolders, VolumeGuard};
 

@@ -10,7 +10,6 @@ mod controllers;
 mod counters;
 #[cfg(target_os = "linux")]
 mod device_program;
-mod headroom;
 mod leaves;
 mod limits;
 mod pressure;
@@ -26,9 +25,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+pub use ceilings::Headroom;
 pub use controllers::{LIMIT_CONTROLLERS, has_v2_controller};
 pub use counters::{BlockIoCounters, CgroupCounters};
-pub use headroom::Headroom;
 pub use pressure::{Pressure, PsiData, PsiStats, SwapUsage};
 pub use usage::CgroupUsage;
 pub use weights::shares_to_weight;

@@ -80,8 +80,10 @@ pub(crate) const SIGNALS: [&str; 6] = [
 /// # Ok::<(), kube_node::Error>(())
 /// ```
 ///
-/// The default matches upstream:
-/// `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`.
+/// The default is upstream's
+/// `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`,
+/// and `pid.available<10%`. Memory and PIDs are those of the host, or of the pods' cgroup or one above it if
+/// that has less left.
 /// `nodefs` is the filesystem of [`Config::root_dir`](crate::Config::root_dir), and `imagefs` that of
 /// [`ImageService::filesystem`](crate::seam::ImageService::filesystem).
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -94,7 +96,7 @@ impl Default for EvictionHard {
         use Threshold::{Amount, Share};
         let memory = Some(Amount(100 << 20));
         let inodes = Some(Share(0.05));
-        Self { thresholds: [memory, Some(Share(0.10)), inodes, Some(Share(0.15)), inodes, None] }
+        Self { thresholds: [memory, Some(Share(0.10)), inodes, Some(Share(0.15)), inodes, Some(Share(0.10))] }
     }
 }
 
@@ -267,8 +269,8 @@ mod tests {
     }
 
     #[test]
-    fn default_eviction_thresholds_match_upstream() {
-        let text = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%";
+    fn default_eviction_thresholds_are_upstreams_and_one_for_pids() {
+        let text = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%";
         assert_eq!(text.parse::<EvictionHard>().expect("valid"), EvictionHard::default());
     }
 

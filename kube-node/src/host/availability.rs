@@ -1,6 +1,10 @@
 //! Measures how much memory, disk space and PIDs the host has left.
 
-use std::{path::Path, time::Duration};
+use std::{
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use super::{files::read_trimmed, memory::read_meminfo};
 use crate::seam::ImageService;
@@ -8,7 +12,7 @@ use crate::seam::ImageService;
 /// The timeout for querying the image filesystem, so that a hung runtime does not delay the other eviction signals.
 const IMAGE_FS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The observed value of each eviction signal, in the order in which [`read_eviction_signals`] reads them.
+/// The observed value of each eviction signal, in the order of [`SIGNALS`](crate::config::eviction::SIGNALS).
 pub(crate) type SignalObservations = [Availability; 6];
 
 /// The available amount and total capacity of a resource.
@@ -27,7 +31,7 @@ impl Availability {
 }
 
 /// Returns the host's available and total memory, in bytes.
-fn memory_availability() -> Availability {
+pub(crate) fn memory_availability() -> Availability {
     let bytes = |name| u64::try_from(read_meminfo(name)).unwrap_or_default();
     Availability { available: bytes("MemAvailable:"), capacity: bytes("MemTotal:") }
 }
@@ -44,11 +48,37 @@ pub(crate) fn disk_availability(path: &Path) -> [Availability; 2] {
 /// Returns the available bytes and inodes of the runtime's image filesystem. Falls back to `root` if the
 /// runtime reports no path that this process can see.
 pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path) -> [Availability; 2] {
-    let reported = tokio::time::timeout(IMAGE_FS_TIMEOUT, images.filesystem()).await;
-    let reported = reported.ok().and_then(Result::ok).flatten();
+    let reported = image_fs_path(images).await;
     let root = root.to_owned();
     let measure = move || disk_availability(&reported.filter(|path| path.exists()).unwrap_or(root));
     tokio::task::spawn_blocking(measure).await.unwrap_or_default()
+}
+
+async fn image_fs_path(images: &dyn ImageService) -> Option<PathBuf> {
+    tokio::time::timeout(IMAGE_FS_TIMEOUT, images.filesystem()).await.ok()?.ok()?
+}
+
+/// Reads the signals of nodefs, which holds `root`, and of imagefs. The other signals have no capacity.
+pub(crate) async fn read_disk_signals(images: &dyn ImageService, root: &Path) -> SignalObservations {
+    let image_fs = image_fs_path(images).await;
+    let root = root.to_owned();
+    let read = move || {
+        let [bytes, inodes] = disk_availability(&root);
+        // Two readings of a disk that is filling quickly would look like two disks.
+        let [image_bytes, image_inodes] = match image_fs {
+            Some(path) if path.exists() && !are_on_same_filesystem(&root, &path) => disk_availability(&path),
+            _ => [bytes, inodes],
+        };
+        [Availability::default(), bytes, inodes, image_bytes, image_inodes, Availability::default()]
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+}
+
+/// Returns whether two paths share their free space. Does blocking I/O.
+pub(crate) fn are_on_same_filesystem(one: &Path, other: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    device(one).is_some_and(|own| Some(own) == device(other))
+        || disk_availability(one)[0].is_same_filesystem(disk_availability(other)[0])
 }
 
 /// Returns the available bytes and inodes of the filesystem with the writable layers, if the runtime keeps them
@@ -56,15 +86,6 @@ pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path
 pub(crate) async fn container_fs_availability(images: &dyn ImageService) -> Option<[Availability; 2]> {
     let path = tokio::time::timeout(IMAGE_FS_TIMEOUT, images.container_filesystem()).await.ok()?.ok()??;
     tokio::task::spawn_blocking(move || path.exists().then(|| disk_availability(&path))).await.ok()?
-}
-
-/// Reads the host's eviction signals. `root` identifies `nodefs`.
-pub(crate) fn read_eviction_signals(
-    root: &Path,
-    [image_bytes, image_inodes]: [Availability; 2],
-) -> SignalObservations {
-    let [bytes, inodes] = disk_availability(root);
-    [memory_availability(), bytes, inodes, image_bytes, image_inodes, pid_availability()]
 }
 
 /// Returns the number of PIDs still available, and the kernel's PID limit.

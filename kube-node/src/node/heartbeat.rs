@@ -54,6 +54,7 @@ pub(crate) struct NodeStatusUpdater {
     pub(crate) events: KubeletEventRecorder,
     /// The current memory, disk and PID pressure conditions.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
+    pub(crate) local_volumes: crate::storage::volumes::LocalVolumeTracker,
     pub(crate) devices: Arc<DeviceManager>,
     /// Whether the node is shutting down.
     pub(crate) shutting_down: watch::Receiver<bool>,
@@ -297,6 +298,7 @@ impl NodeStatusUpdater {
             memory_pressure,
             disk_pressure,
             pid_pressure,
+            volume_shortage: self.local_volumes.shortage().map(|shortage| shortage.message.clone()),
             volumes_in_use,
             devices: self.devices.device_counts(),
             shutting_down: *self.shutting_down.borrow(),

@@ -15,4 +15,5 @@ mod tests;
 
 pub(crate) use heartbeat::NodeStatusUpdater;
 pub(crate) use machine::MachineInfo;
+pub use object::VOLUMES_FILL_DISK;
 pub(crate) use object::{allocatable, labels, network_error};

@@ -20,6 +20,10 @@ use crate::{
     seam::{ImageStatus, RuntimeInfo},
 };
 
+/// The reason of a Node's `DiskPressure` condition while local volumes fill its disk. The message names them. The
+/// status is `True` only if they have left no room for new pods.
+pub const VOLUMES_FILL_DISK: &str = "VolumesFillDisk";
+
 /// The maximum number of images listed in the Node status.
 const MAX_IMAGES: usize = 50;
 
@@ -118,6 +122,8 @@ pub(crate) struct NodeStatusInputs {
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
     pub(crate) pid_pressure: bool,
+    /// Names the local volumes that fill the disk, if there are any.
+    pub(crate) volume_shortage: Option<String>,
     /// The volumes that must stay attached, or `None` if they cannot be listed at the moment.
     pub(crate) volumes_in_use: Option<Vec<String>>,
     pub(crate) devices: DeviceCounts,
@@ -267,7 +273,12 @@ fn conditions(inputs: &NodeStatusInputs, old: &NodeStatus, now: Timestamp) -> Ve
         .into_iter()
         .map(|(kind, is_active, no, yes)| {
             let [reason, message] = if is_active { yes } else { no };
-            condition(kind, is_active, reason, message.to_owned(), old, now)
+            match &inputs.volume_shortage {
+                Some(volumes) if kind == "DiskPressure" => {
+                    condition(kind, is_active, VOLUMES_FILL_DISK, volumes.clone(), old, now)
+                }
+                _ => condition(kind, is_active, reason, message.to_owned(), old, now),
+            }
         })
         .collect();
     let (ready, reason, message) = readiness(inputs);

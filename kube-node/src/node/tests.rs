@@ -73,3 +73,13 @@ fn volumes_in_use_are_kept_until_observed_empty() {
         assert_eq!(old.volumes_in_use, expected);
     }
 }
+
+#[test]
+fn disk_pressure_condition_names_the_volumes_that_fill_the_disk() {
+    let inputs =
+        NodeStatusInputs { volume_shortage: Some("PVC a/b".to_owned()), ..NodeStatusInputs::default() };
+    let now = jiff::Timestamp::UNIX_EPOCH;
+    let status = status(&Config::default(), &MachineInfo::default(), &inputs, &NodeStatus::default(), now);
+    let disk = status.conditions.iter().flatten().find(|it| it.type_ == "DiskPressure").expect("a condition");
+    assert_eq!((disk.reason.as_deref(), disk.message.as_deref()), (Some("VolumesFillDisk"), Some("PVC a/b")));
+}

@@ -78,7 +78,10 @@ pub(crate) fn check_fit(
     pod: &Pod,
     others: &[CompressiblePod],
 ) -> Option<PodRejection> {
-    if let Some(message) = pressure::rejection_message(pod, *context.pressures.borrow()) {
+    // Pressure from volumes lasts, so a controller whose pods tolerate the taint would replace rejected ones forever.
+    let [memory, disk, pids] = *context.pressures.borrow();
+    let disk = disk && context.local_volumes.shortage().is_none();
+    if let Some(message) = pressure::rejection_message(pod, [memory, disk, pids]) {
         return Some(PodRejection { reason: TerminationReason::Evicted, message });
     }
     if let Some(rejection) = context.container_manager.check_huge_pages(pod, others) {

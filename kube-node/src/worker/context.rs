@@ -22,7 +22,7 @@ use crate::{
         events::KubeletEventRecorder, objects::ReferencedObjectManager, pod_data::PodDataLimiter,
         termination_stages::PodTerminationTracker,
     },
-    storage::volumes::VolumeManager,
+    storage::volumes::{LocalVolumeTracker, VolumeManager},
 };
 
 /// The dependencies that all pod workers share.
@@ -36,6 +36,7 @@ pub(crate) struct PodWorkerContext {
     pub(crate) objects: ReferencedObjectManager,
     pub(crate) limiter: PodDataLimiter,
     pub(crate) volumes: VolumeManager,
+    pub(crate) local_volumes: LocalVolumeTracker,
     pub(crate) status_context: PodStatusContext,
     pub(crate) random: Mutex<fastrand::Rng>,
     /// Whether the node is under memory, disk or PID pressure.

@@ -16,7 +16,8 @@
 //! # let _ = provisioner;
 //! ```
 //!
-//! A directory has no size: a PVC's request is recorded, and grows when the PVC does, but is not enforced. A StorageClass with the parameter
+//! A directory has no size: a PVC's request is recorded, and grows when the PVC does, but the kubelet stops a volume beyond it only
+//! under disk pressure. A StorageClass with the parameter
 //! `sized: "true"` gets volumes of the CSI driver [`DRIVER`] instead, which enforce their size and can be raw block volumes; `fsType`
 //! chooses their file system. Other parameters, and PVCs with a data source or a selector, are refused.
 

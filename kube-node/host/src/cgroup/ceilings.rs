@@ -9,6 +9,21 @@ use super::CgroupHierarchies;
 use super::usage::{UNLIMITED, keyed_value};
 use crate::user_namespace;
 
+/// A cgroup's limit, and the part of it that is not used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Headroom {
+    /// The bytes or PIDs that are left.
+    pub available: u64,
+    /// The limit in bytes or PIDs.
+    pub limit: u64,
+}
+
+impl Headroom {
+    fn new(limit: u64, used: u64) -> Self {
+        Self { available: limit.saturating_sub(used), limit }
+    }
+}
+
 impl CgroupHierarchies {
     /// Returns the lowest memory limit of a cgroup and its ancestors, in bytes.
     pub fn memory_ceiling(&self, group: &str) -> Option<u64> {
@@ -18,12 +33,20 @@ impl CgroupHierarchies {
         visible.chain([hidden]).filter(|limit| (1..UNLIMITED).contains(limit)).min()
     }
 
-    /// Returns the bytes that a cgroup can still get before it or an ancestor runs out of memory. As in the kernel's
-    /// `MemAvailable`, caches count as free, and tmpfs pages do not.
-    pub fn memory_headroom(&self, group: &str) -> Option<u64> {
-        let headroom =
-            |group| Some(self.memory_limit(group)?.saturating_sub(self.unreclaimable_memory(group)?));
-        ancestors(group).filter_map(headroom).min()
+    /// Returns the least headroom in bytes among a cgroup and its ancestors, if any has a memory limit. As in the
+    /// kernel's `MemAvailable`, caches count as free, and tmpfs pages do not.
+    pub fn memory_headroom(&self, group: &str) -> Option<Headroom> {
+        least_headroom(group, |group| {
+            Some(Headroom::new(self.memory_limit(group)?, self.unreclaimable_memory(group)?))
+        })
+    }
+
+    /// Returns the least headroom in PIDs among a cgroup and its ancestors, if any has a PID limit.
+    pub fn pid_headroom(&self, group: &str) -> Option<Headroom> {
+        least_headroom(group, |group| {
+            let limit = self.read_number("pids", group, "pids.max")?;
+            Some(Headroom::new(limit, self.read_number("pids", group, "pids.current")?))
+        })
     }
 
     /// Returns how many processes and threads the kernel and a cgroup's ancestors let it have, or 0 if that is unknown.
@@ -73,6 +96,10 @@ impl CgroupHierarchies {
     }
 }
 
+fn least_headroom(group: &str, read: impl Fn(&str) -> Option<Headroom>) -> Option<Headroom> {
+    ancestors(group).filter_map(read).min_by_key(|headroom| headroom.available)
+}
+
 /// Returns a cgroup and its ancestors, up to the root.
 fn ancestors(group: &str) -> impl Iterator<Item = &str> {
     Path::new(group).ancestors().filter_map(Path::to_str)
@@ -87,7 +114,13 @@ mod tests {
     fn check(kind: &str, files: &[(&str, &str)], memory: u64, headroom: u64) {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir_all(root.path().join("a/pods")).unwrap();
-        let pids = [("pids.max", "200\n"), ("a/pids.max", "max\n"), ("a/pods/pids.max", "7\n")];
+        let pids = [
+            ("pids.max", "200\n"),
+            ("a/pids.max", "max\n"),
+            ("a/pods/pids.max", "7\n"),
+            ("pids.current", "90\n"),
+            ("a/pods/pids.current", "5\n"),
+        ];
         for (name, text) in files.iter().chain(&pids) {
             fs::write(root.path().join(name), text).unwrap();
         }
@@ -95,7 +128,8 @@ mod tests {
         let mount = format!("1 0 0:1 / {} rw - {kind} {kind} rw,memory,pids", root.path().display());
         let hierarchies = CgroupHierarchies::parse(&mount);
         assert_eq!(hierarchies.memory_ceiling("/a"), Some(memory));
-        assert_eq!(hierarchies.memory_headroom("/a/pods"), Some(headroom));
+        assert_eq!(hierarchies.memory_headroom("/a/pods").unwrap().available, headroom);
+        assert_eq!(hierarchies.pid_headroom("/a/pods"), Some(Headroom { available: 2, limit: 7 }));
         assert_eq!(hierarchies.pids_ceiling("/a"), 200);
     }
 

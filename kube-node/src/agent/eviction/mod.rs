@@ -3,7 +3,13 @@
 //! `thresholds` evaluates the eviction thresholds, `reclaim` frees resources that no running pod needs, and
 //! `ranking` picks the pod to evict. The pod's worker then stops and removes it, and the next eviction waits
 //! for that cleanup.
+//!
+//! The disks have a loop of their own, in `disk`, so that measuring them never delays an eviction for memory or
+//! PIDs. `attribution` decides whether local volumes fill them, which no eviction would free.
 
+mod attribution;
+mod disk;
+mod disk_usage;
 mod ranking;
 mod reclaim;
 mod stats_provider;
@@ -16,20 +22,28 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube_api_clock::next_poll;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
 
 use self::{
+    disk::VolumeEpisode,
     ranking::{
-        EvictionCandidate, eviction_message, has_storage_limit, select_victim, storage_limit_violation,
+        EvictionCandidate, eviction_message, has_storage_limit, is_worth_evicting, select_victim,
+        storage_limit_violation,
     },
-    thresholds::{EvictionFilesystem, EvictionResource, StarvedResource, ThresholdTracker},
+    thresholds::{
+        EvictionFilesystem, EvictionResource, SignalGroup, StarvedResource, ThresholdTracker, runs_out_within,
+    },
 };
 use super::images::ImageReclaimer;
 use crate::{
     Clock, Result,
+    api::stats::summary::PodSummary,
     config::{Config, PodFilesMode, eviction::SIGNALS},
+    host::availability::SignalObservations,
     pod::{
-        phase::is_pod_terminal,
         pressure::is_critical,
         spec::pod_ref,
         termination::{PodTermination, TerminationReason},
@@ -41,6 +55,7 @@ use crate::{
         pod_table::PodTable,
         termination_stages::PodTerminationTracker,
     },
+    storage::volumes::LocalVolumeTracker,
 };
 
 pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
@@ -56,6 +71,10 @@ const DISK_CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
 /// The time allowed for deleted data to show up as free space. containerd removes snapshots in the
 /// background, and XFS and Btrfs free blocks asynchronously.
 const RECLAIM_SETTLE_DELAY: Duration = Duration::from_secs(2);
+/// The timeout for a step that a hung runtime, volume or API server could stall.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between checks while a resource is running out, or an evicted pod is stopping.
+const URGENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The UID of a pod to evict, and the reason for its termination.
 pub(super) type EvictionRequest = (String, PodTermination);
@@ -71,20 +90,26 @@ pub(super) struct EvictionManager {
     pub(super) events: KubeletEventRecorder,
     pub(super) table: PodTable,
     pub(super) images: ImageReclaimer,
+    pub(super) volumes: LocalVolumeTracker,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
     pub(super) pressures: watch::Sender<[bool; 3]>,
 }
 
-/// The state that the eviction manager keeps between synchronization rounds.
+/// The state that each of the eviction manager's loops keeps between synchronization rounds.
 #[derive(Default)]
 struct EvictionState {
+    group: SignalGroup,
+    signals: SignalObservations,
     thresholds: ThresholdTracker,
+    /// The pressure conditions that follow from the thresholds.
+    conditions: [bool; 3],
     /// The time of the last check of pods' local storage limits.
     last_storage_check: Option<Timestamp>,
     /// Evicted pods that are not cleaned up yet, each with its grace period deadline.
     terminating: Vec<(PodRef, Timestamp)>,
     /// The UIDs of evicted pods. The API server may not reflect their eviction yet, or may be unreachable.
     evicted: BTreeSet<String>,
+    episode: Option<VolumeEpisode>,
 }
 
 impl EvictionManager {
@@ -93,47 +118,58 @@ impl EvictionManager {
         if self.config.capacity.is_some() || self.config.files == PodFilesMode::Skip {
             // Eviction is disabled on a simulated node: a configured capacity does not describe this machine,
             // and a node that runs nothing uses no resources.
+            self.volumes.set_shortage(None);
             std::future::pending::<()>().await;
         }
-        let mut state = EvictionState::default();
         SIGNALS.into_iter().for_each(|signal| self.metrics.declare(KubeletMetric::Evictions, signal));
+        // Boxing keeps the loops' state out of every simulated node.
+        Box::pin(futures::future::join(self.monitor(SignalGroup::Compute), self.monitor(SignalGroup::Disk)))
+            .await;
+    }
+
+    async fn monitor(&self, group: SignalGroup) {
+        let mut state = EvictionState { group, ..EvictionState::default() };
+        let mut last_round = Instant::now();
         loop {
+            let before = state.signals;
+            let elapsed = std::mem::replace(&mut last_round, Instant::now()).elapsed();
             if let Err(error) = self.synchronize(&mut state).await {
                 tracing::warn!(%error, "failed to get pod resource usage");
             }
-            tokio::time::sleep_until(next_poll(self.config.status_check)).await;
+
+            let mut next = next_poll(self.config.status_check);
+            let horizon = self.config.status_check.saturating_mul(3);
+            if !state.terminating.is_empty() || runs_out_within(horizon, &before, &state.signals, elapsed) {
+                next = next.min(Instant::now() + URGENT_CHECK_INTERVAL);
+            }
+            tokio::time::sleep_until(next).await;
         }
     }
 
     async fn synchronize(&self, state: &mut EvictionState) -> Result<()> {
-        let now = self.clock.now();
         // Check which evicted pods are cleaned up before reading the eviction signals, so that the signals
         // include the resources that those pods have freed.
-        self.forget_cleaned_up(state, now).await;
+        self.forget_cleaned_up(state, self.clock.now()).await;
         let starved = self.check_thresholds(state).await;
-        let is_on_disk = starved.is_none_or(|starved| starved.resource.is_on_disk());
-        let is_awaited =
-            |(_, deadline): &(PodRef, Timestamp)| is_on_disk || now < *deadline + CLEANUP_TIMEOUT;
-        if self.evict_over_storage_limit(state, now).await? || state.terminating.iter().any(is_awaited) {
-            return Ok(());
+        if state.group == SignalGroup::Disk {
+            return self.relieve_disk(state, starved).await;
         }
+
         let Some(starved) = starved else { return Ok(()) };
-        let text = format!("Attempting to reclaim {}", starved.resource.name());
-        self.events.node(&self.config.node_name, Level::Warning, "EvictionThresholdMet", text);
-        let Some(starved) = self.reclaim(starved, state).await else { return Ok(()) };
-        let candidates = self.candidates(state, starved.resource, |_| true).await?;
-        match select_victim(&starved, &candidates) {
-            Some(candidate) => self.evict(&starved, candidate, state).await,
-            None => tracing::warn!(resource = starved.resource.name(), "no pod can be evicted"),
+        if state.terminating.is_empty() {
+            self.record_threshold_met(&starved);
+            let candidates = self.candidates(state, &self.readings.usage(starved.resource).await?);
+            self.evict_one(state, &starved, &candidates, 0).await;
         }
         Ok(())
     }
 
     /// Updates the node's pressure conditions, and returns the resource to reclaim.
     async fn check_thresholds(&self, state: &mut EvictionState) -> Option<StarvedResource> {
-        let available = self.readings.read_signals().await;
-        let (pressures, starved) = state.thresholds.evaluate(&self.config, &available, self.clock.now());
-        self.pressures.send_if_modified(|current| std::mem::replace(current, pressures) != pressures);
+        state.signals = self.readings.read_signals(state.group).await;
+        let (conditions, starved) = state.thresholds.evaluate(&self.config, &state.signals, self.clock.now());
+        state.conditions = conditions;
+        self.publish_conditions(state);
         let mut starved = starved?;
         if starved.resource.is_on_disk() && self.readings.has_layers_on_node_fs().await {
             starved.filesystem = starved.filesystem.with_layers_on_node_fs();
@@ -141,23 +177,41 @@ impl EvictionManager {
         Some(starved)
     }
 
+    /// Publishes the conditions of one loop. `DiskPressure` keeps everybody's new pods away, so volumes cause it only
+    /// if they have left no room for those.
+    fn publish_conditions(&self, state: &EvictionState) {
+        let [memory, disk, pids] = state.conditions;
+        let has_room = state.episode.as_ref().is_some_and(|episode| !episode.starved.is_nearly_exhausted());
+        self.pressures.send_if_modified(|current| {
+            let updated = match state.group {
+                SignalGroup::Compute => [memory, current[1], pids],
+                SignalGroup::Disk => [current[0], disk && !has_room, current[2]],
+            };
+            std::mem::replace(current, updated) != updated
+        });
+    }
+
+    fn record_threshold_met(&self, starved: &StarvedResource) {
+        let text = format!("Attempting to reclaim {}", starved.resource.name());
+        self.events.node(&self.config.node_name, Level::Warning, "EvictionThresholdMet", text);
+    }
+
     async fn forget_cleaned_up(&self, state: &mut EvictionState, now: Timestamp) {
         state.evicted.retain(|uid| self.table.get_stored(uid).is_some());
+        let timeout = if state.group == SignalGroup::Disk { DISK_CLEANUP_TIMEOUT } else { CLEANUP_TIMEOUT };
         for (pod, deadline) in std::mem::take(&mut state.terminating) {
-            if now < deadline + DISK_CLEANUP_TIMEOUT
-                && (self.stages.is_running(&pod.uid) || self.has_leftovers(&pod).await)
+            if now < deadline + timeout
+                && (self.stages.is_running(&pod.uid)
+                    || tokio::time::timeout(STEP_TIMEOUT, self.has_leftovers(&pod)).await.unwrap_or(true))
             {
                 state.terminating.push((pod, deadline));
             }
         }
     }
 
-    /// Under disk pressure, removes dead containers and then unused images. Returns the resource that is
+    /// Removes dead containers and then unused images. Returns the resource that is
     /// still starved, if any.
     async fn reclaim(&self, starved: StarvedResource, state: &mut EvictionState) -> Option<StarvedResource> {
-        if !starved.resource.is_on_disk() {
-            return Some(starved);
-        }
         if starved.filesystem != EvictionFilesystem::ImagesOnly {
             self.remove_dead_containers().await;
         }
@@ -168,23 +222,37 @@ impl EvictionManager {
         self.check_thresholds(state).await
     }
 
-    /// Returns the evictable pods with their resource usage.
-    async fn candidates(
-        &self,
-        state: &EvictionState,
-        resource: EvictionResource,
-        predicate: fn(&Pod) -> bool,
-    ) -> Result<Vec<EvictionCandidate>> {
-        let is_evicted = |pod: &Pod| state.evicted.contains(&pod_ref(pod).uid);
-        let is_evictable =
-            |pod: &Arc<Pod>| !is_pod_terminal(pod) && !is_critical(pod) && !is_evicted(pod) && predicate(pod);
-        let pods: Vec<Arc<Pod>> = self.table.all().into_iter().filter(is_evictable).collect();
-        if pods.is_empty() {
-            return Ok(Vec::new());
+    /// Returns the pods that have neither finished nor been evicted.
+    fn active_pods(&self, state: &EvictionState) -> Vec<Arc<Pod>> {
+        let active = self.table.matching(|pod| !pod.is_terminal && !state.evicted.contains(&pod.pod_ref.uid));
+        active.iter().map(|pod| pod.get()).collect()
+    }
+
+    /// Pairs the active pods with their resource usage.
+    fn candidates(&self, state: &EvictionState, used: &[PodSummary]) -> Vec<EvictionCandidate> {
+        let mut candidates = Vec::new();
+        for pod in self.active_pods(state) {
+            let uid = pod_ref(&pod).uid;
+            let stats = used.iter().find(|stats| stats.pod_ref.uid == uid).cloned();
+            candidates.push(EvictionCandidate { pod, stats });
         }
-        let used = self.readings.usage(resource).await?.pods;
-        let stats_of = |pod: &Pod| used.iter().find(|stats| stats.pod_ref.uid == pod_ref(pod).uid).cloned();
-        Ok(pods.into_iter().map(|pod| EvictionCandidate { stats: stats_of(&pod), pod }).collect())
+        candidates
+    }
+
+    /// Evicts the first pod by rank, if that helps. `images` is their usage of the starved resource.
+    async fn evict_one(
+        &self,
+        state: &mut EvictionState,
+        starved: &StarvedResource,
+        candidates: &[EvictionCandidate],
+        images: u64,
+    ) {
+        match select_victim(starved, candidates, self.clock.now()) {
+            Some(victim) if is_worth_evicting(starved, candidates, images) => {
+                self.evict(starved, victim, state).await
+            }
+            _ => tracing::warn!(resource = starved.resource.name(), "no pod can be evicted to free enough"),
+        }
     }
 
     async fn evict(
@@ -208,23 +276,28 @@ impl EvictionManager {
         .await;
     }
 
-    /// Evicts pods that exceed their local storage limits, and returns whether there were any.
-    async fn evict_over_storage_limit(&self, state: &mut EvictionState, now: Timestamp) -> Result<bool> {
+    /// Evicts pods that exceed their local storage limits.
+    async fn evict_over_storage_limit(&self, state: &mut EvictionState, now: Timestamp) -> Result<()> {
         let is_due = state
             .last_storage_check
             .is_none_or(|last| now.duration_since(last) >= STORAGE_LIMIT_CHECK_INTERVAL);
         if !is_due {
-            return Ok(false);
+            return Ok(());
         }
         state.last_storage_check = Some(now);
-        let mut any = false;
-        for candidate in self.candidates(state, EvictionResource::Storage, has_storage_limit).await? {
-            if let Some(message) = storage_limit_violation(&candidate) {
-                any = true;
+        if !self.active_pods(state).iter().any(|pod| has_storage_limit(pod)) {
+            return Ok(());
+        }
+
+        let used = self.readings.usage(EvictionResource::Storage).await?;
+        for candidate in self.candidates(state, &used) {
+            if !is_critical(&candidate.pod)
+                && let Some(message) = storage_limit_violation(&candidate)
+            {
                 self.request_eviction(state, pod_ref(&candidate.pod), message, 1, false).await;
             }
         }
-        Ok(any)
+        Ok(())
     }
 
     async fn request_eviction(

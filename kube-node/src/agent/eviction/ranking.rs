@@ -1,7 +1,8 @@
 //! Ranks pods for eviction and builds the eviction messages.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{Container, Pod},
     apimachinery::pkg::api::resource::Quantity,
@@ -10,10 +11,15 @@ use k8s_openapi::{
 use super::thresholds::{EvictionFilesystem, EvictionResource, StarvedResource};
 use crate::{
     api::stats::summary::{self, FsStats},
-    pod::{quantity, resources},
+    pod::{pressure::is_critical, quantity, resources, spec::priority},
 };
 
-/// An evictable pod with its resource usage. A pod that has just started has no usage yet.
+/// Pods of one namespace that are younger than this are ranked by their combined usage.
+const RECENT_POD_AGE: SignedDuration = SignedDuration::from_mins(10);
+/// A pod that uses this many times less than another is not the cause of a shortage of disk space or PIDs.
+const NEGLIGIBLE_RATIO: i64 = 50;
+
+/// An active pod with its resource usage. A pod that has not started has no usage.
 #[derive(Debug, Clone)]
 pub(super) struct EvictionCandidate {
     pub(super) pod: Arc<Pod>,
@@ -36,41 +42,113 @@ fn disk_usage(pod: &summary::PodSummary, filesystem: EvictionFilesystem, amount:
     }
 }
 
-impl EvictionCandidate {
-    fn usage(&self, &StarvedResource { resource, filesystem, .. }: &StarvedResource) -> Option<i64> {
-        let used = self.stats.as_ref()?;
-        let amount = match resource {
-            EvictionResource::Memory => used.used.memory.map_or(0, |memory| memory.working_set_bytes),
-            EvictionResource::Storage => disk_usage(used, filesystem, |disk| disk.used_bytes),
-            EvictionResource::Inodes => disk_usage(used, filesystem, |disk| disk.inodes_used.unwrap_or(0)),
-            EvictionResource::Processes => used.processes.map_or(0, |processes| processes.process_count),
-        };
-        Some(i64::try_from(amount).unwrap_or(i64::MAX))
-    }
-
-    /// Returns the eviction sort key. Pods without stats come first, then pods that exceed their requests,
-    /// then lower priority, then higher usage above requests.
-    fn rank(&self, starved: &StarvedResource) -> (bool, bool, i32, Reverse<i64>) {
-        let resource = starved.resource;
-        let priority = self.pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
-        let Some(used) = self.usage(starved) else { return (false, false, priority, Reverse(0)) };
-        let requested = match resource {
-            EvictionResource::Memory | EvictionResource::Storage => {
-                resources::pod_request(&self.pod, resource.name(), quantity::value)
-            }
-            EvictionResource::Inodes | EvictionResource::Processes => 0,
-        };
-        let exceeds = resource != EvictionResource::Processes && used > requested;
-        (true, !exceeds, priority, Reverse(used.saturating_sub(requested)))
+/// Returns a pod's usage of the starved resource.
+pub(super) fn pod_usage(used: &summary::PodSummary, starved: &StarvedResource) -> u64 {
+    match starved.resource {
+        EvictionResource::Memory => used.used.memory.map_or(0, |memory| memory.working_set_bytes),
+        EvictionResource::Storage => disk_usage(used, starved.filesystem, |disk| disk.used_bytes),
+        EvictionResource::Inodes => {
+            disk_usage(used, starved.filesystem, |disk| disk.inodes_used.unwrap_or(0))
+        }
+        EvictionResource::Processes => used.processes.map_or(0, |processes| processes.process_count),
     }
 }
 
-/// Returns the pod to evict first.
+/// The order of eviction: the least rank goes first. Fields are compared from top to bottom.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct EvictionRank {
+    /// Upstream evicts pods without stats first, but they run nothing, so that frees nothing.
+    has_no_stats: bool,
+    is_negligible: bool,
+    is_within_request: bool,
+    priority: i32,
+    combined_excess: Reverse<i64>,
+    excess: Reverse<i64>,
+}
+
+impl EvictionCandidate {
+    fn usage(&self, starved: &StarvedResource) -> i64 {
+        let amount = self.stats.as_ref().map_or(0, |used| pod_usage(used, starved));
+        i64::try_from(amount).unwrap_or(i64::MAX)
+    }
+
+    /// Returns the usage above the pod's request, which is negative below it.
+    fn excess(&self, starved: &StarvedResource) -> i64 {
+        let requested = match starved.resource {
+            EvictionResource::Memory | EvictionResource::Storage => {
+                resources::pod_request(&self.pod, starved.resource.name(), quantity::value)
+            }
+            EvictionResource::Inodes | EvictionResource::Processes => 0,
+        };
+        self.usage(starved).saturating_sub(requested)
+    }
+
+    /// Returns the pod's namespace, if the pod has started recently.
+    fn recent_namespace(&self, now: Timestamp) -> Option<&str> {
+        let started = self.pod.status.as_ref()?.start_time.as_ref()?.0;
+        if now.duration_since(started) >= RECENT_POD_AGE {
+            return None;
+        }
+        self.pod.metadata.namespace.as_deref()
+    }
+}
+
+/// Returns the pod to evict first. There is none if a critical pod dwarfs all others.
 pub(super) fn select_victim<'a>(
     starved: &StarvedResource,
     candidates: &'a [EvictionCandidate],
+    now: Timestamp,
 ) -> Option<&'a EvictionCandidate> {
-    candidates.iter().min_by_key(|candidate| candidate.rank(starved))
+    let largest = candidates.iter().map(|candidate| candidate.usage(starved)).max()?;
+    let evictable = || candidates.iter().filter(|candidate| !is_critical(&candidate.pod));
+
+    // One by one, a burst of small pods would rank behind another namespace's ordinary pod.
+    let mut bursts = BTreeMap::<&str, i64>::new();
+    for candidate in evictable() {
+        if let Some(namespace) = candidate.recent_namespace(now) {
+            let sum = bursts.entry(namespace).or_default();
+            *sum = sum.saturating_add(candidate.excess(starved).max(0));
+        }
+    }
+
+    let rank = |candidate: &EvictionCandidate| {
+        let excess = candidate.excess(starved);
+        let burst = candidate.recent_namespace(now).and_then(|namespace| bursts.get(namespace)).copied();
+        let combined_excess = if excess > 0 { burst.unwrap_or(excess) } else { excess };
+        // A memory request is a guarantee, however small the pods that exceed theirs.
+        let is_negligible = starved.resource != EvictionResource::Memory
+            && candidate.usage(starved).max(combined_excess) < largest / NEGLIGIBLE_RATIO;
+        EvictionRank {
+            has_no_stats: candidate.stats.is_none(),
+            is_negligible,
+            is_within_request: starved.resource != EvictionResource::Processes && excess <= 0,
+            priority: priority(&candidate.pod),
+            combined_excess: Reverse(combined_excess),
+            excess: Reverse(excess),
+        }
+    };
+    evictable().min_by_key(|candidate| rank(candidate)).filter(|victim| !rank(victim).is_negligible)
+}
+
+/// Returns whether the evictable pods and the `images` hold enough to matter. Otherwise something else has taken the
+/// resource, such as the control plane, and all pods would be evicted for nothing.
+pub(super) fn is_worth_evicting(
+    starved: &StarvedResource,
+    candidates: &[EvictionCandidate],
+    images: u64,
+) -> bool {
+    let enough = match starved.resource {
+        EvictionResource::Memory => 25 << 20,
+        EvictionResource::Storage => 64 << 20,
+        EvictionResource::Inodes => 1000,
+        EvictionResource::Processes => 32,
+    };
+    let evictable = candidates.iter().filter(|candidate| !is_critical(&candidate.pod));
+    let held =
+        evictable.map(|candidate| candidate.usage(starved).unsigned_abs()).fold(images, u64::saturating_add);
+
+    // A threshold that cannot be met is set in order to see pods evicted.
+    held >= starved.floor().min(enough) || starved.threshold.minimum > starved.capacity
 }
 
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {

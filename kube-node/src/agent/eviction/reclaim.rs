@@ -13,7 +13,7 @@ use crate::{
         config::log_dir, mirror::is_static, names, observed::ObservedPod, phase::is_pod_terminal,
         spec::pod_ref, status::reported_container_status,
     },
-    seam::{ContainerFilter, ContainerState, ContainerStatus, PodRef},
+    seam::{ContainerFilter, ContainerState, ContainerStatus, PodRef, Runtime},
     storage::volumes::PodDirs,
 };
 
@@ -29,7 +29,7 @@ impl EvictionManager {
 
     async fn remove_dead_containers_of(&self, pod: &Arc<Pod>) -> Result<()> {
         let owner = pod_ref(pod);
-        let observed = ObservedPod::new(Vec::new(), self.pod_containers(&owner).await?);
+        let observed = ObservedPod::new(Vec::new(), pod_containers(&*self.runtime, &owner).await?);
         // Keep a finished static pod's containers: after a kubelet restart, they are the only record that the
         // pod has run.
         let is_finished = is_pod_terminal(pod) && self.stages.is_settled(&owner.uid) && !is_static(pod);
@@ -51,14 +51,14 @@ impl EvictionManager {
             PodDirs::new(&self.config.root_dir, &pod.uid).root().to_owned(),
             log_dir(&self.config.log_dir, pod),
         ];
-        !self.pod_containers(pod).await.is_ok_and(|containers| containers.is_empty())
+        !pod_containers(&*self.runtime, pod).await.is_ok_and(|containers| containers.is_empty())
             || blocking(move || Ok(dirs.iter().any(|dir| dir.exists()))).await.unwrap_or(true)
     }
+}
 
-    async fn pod_containers(&self, pod: &PodRef) -> Result<Vec<ContainerStatus>> {
-        let labels = BTreeMap::from([(names::POD_UID.to_owned(), pod.uid.clone())]);
-        self.runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await
-    }
+pub(super) async fn pod_containers(runtime: &dyn Runtime, pod: &PodRef) -> Result<Vec<ContainerStatus>> {
+    let labels = BTreeMap::from([(names::POD_UID.to_owned(), pod.uid.clone())]);
+    runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await
 }
 
 /// Returns whether a newer instance of a container has finished starting, so that the pod's phase no longer

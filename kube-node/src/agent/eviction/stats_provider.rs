@@ -1,84 +1,164 @@
 //! Provides the eviction signals and pod resource usage.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+use kube_node_host::cgroup::{CgroupHierarchies, CgroupUsage, Headroom};
+use rustix::process::Pid;
 
-use super::thresholds::EvictionResource;
+use super::{
+    STEP_TIMEOUT,
+    disk_usage::DiskUsage,
+    thresholds::{EvictionResource, SignalGroup},
+};
 use crate::{
-    Clock, Result,
+    Result,
     api::stats::{
         StatsCollector, StatsScope,
-        summary::{self, Summary},
+        summary::{MemoryStats, PodSummary, ProcessStats},
     },
     config::Config,
     host::availability::{
-        SignalObservations, container_fs_availability, disk_availability, image_fs_availability,
-        read_eviction_signals,
+        Availability, SignalObservations, container_fs_availability, disk_availability, memory_availability,
+        pid_availability, read_disk_signals,
     },
-    resources::cgroups,
-    seam::{ContainerId, Runtime},
+    pod::{resources::cgroup_parent, spec::pod_ref},
+    resources::cgroups::{KUBEPODS, find_cgroup},
+    seam::Runtime,
     state::pod_table::PodTable,
+    storage::volumes::LocalVolumeTracker,
+    worker::PodWorkerContext,
 };
 
 /// A source of node and pod stats for the eviction manager.
 #[async_trait]
 pub(in crate::agent) trait EvictionStatsProvider: Send + Sync {
-    /// Returns the available amount and capacity for each eviction signal.
-    async fn read_signals(&self) -> SignalObservations;
+    /// Returns the available amount and capacity of a group's signals. The others have no capacity.
+    async fn read_signals(&self, group: SignalGroup) -> SignalObservations;
 
     /// Returns whether the runtime keeps writable layers on nodefs instead of with its images.
     async fn has_layers_on_node_fs(&self) -> bool;
 
-    /// Returns pod usage, with the level of detail needed to rank pods by `resource`.
-    async fn usage(&self, resource: EvictionResource) -> Result<Summary>;
+    /// Returns the pods' usage of `resource`. That of a disk may be a minute old.
+    async fn usage(&self, resource: EvictionResource) -> Result<Vec<PodSummary>>;
+
+    /// Measures the disks now, which may take minutes.
+    async fn disk_usage(&self) -> DiskUsage;
 }
 
 /// Reads eviction stats from the host.
 pub(in crate::agent) struct HostStatsProvider {
-    config: Arc<Config>,
-    runtime: Arc<dyn Runtime>,
+    pub(super) client: Client,
+    pub(super) config: Arc<Config>,
+    pub(super) runtime: Arc<dyn Runtime>,
+    pub(super) table: PodTable,
+    pub(super) volumes: LocalVolumeTracker,
+    pub(super) cgroups: Arc<HostCgroups>,
     collector: StatsCollector,
 }
 
-impl HostStatsProvider {
-    pub(in crate::agent) fn new(
-        runtime: Arc<dyn Runtime>,
-        clock: Clock,
-        config: Arc<Config>,
-        table: PodTable,
-    ) -> Self {
-        let collector = StatsCollector::new(Arc::clone(&runtime), clock, Some((Arc::clone(&config), table)));
-        Self { config, runtime, collector }
+/// The host's cgroups, which are detected on first use. All methods do blocking I/O.
+#[derive(Default)]
+pub(super) struct HostCgroups(OnceLock<CgroupHierarchies>);
+
+impl HostCgroups {
+    fn hierarchies(&self) -> Option<&CgroupHierarchies> {
+        // A failure is not kept, since it may be a passing shortage of descriptors.
+        if self.0.get().is_none() {
+            let _detected_concurrently = self.0.set(CgroupHierarchies::detect().ok()?);
+        }
+        self.0.get()
     }
 
-    /// Adds the inode usage of writable layers, which container stats do not include.
-    async fn add_layer_inodes(&self, pod: &mut summary::PodSummary) {
-        for container in &mut pod.containers {
-            let id = ContainerId(container.id.clone());
-            let Ok(Some(layer)) = self.runtime.writable_layer(&id).await else { continue };
-            for disk in [&mut container.rootfs, &mut pod.ephemeral_storage].into_iter().flatten() {
-                disk.inodes_used = Some(disk.inodes_used.unwrap_or(0).saturating_add(layer.inodes_used));
-            }
+    pub(super) fn processes(&self, cgroup: &str) -> Vec<Pid> {
+        let Some(hierarchies) = self.hierarchies() else { return Vec::new() };
+        find_cgroup(hierarchies, cgroup).map_or_default(|cgroup| hierarchies.procs(&cgroup))
+    }
+
+    fn usage(&self, cgroup: &str) -> Option<CgroupUsage> {
+        let hierarchies = self.hierarchies()?;
+        Some(hierarchies.usage(&find_cgroup(hierarchies, cgroup)?))
+    }
+
+    /// Reads memory and PIDs. Pods can reach the limit of their cgroup, or of one above it, while the host has plenty.
+    fn read_signals(&self, kubepods: &str) -> SignalObservations {
+        let mut memory = memory_availability();
+        let mut pids = pid_availability();
+        if let Some(hierarchies) = self.hierarchies() {
+            let cgroup = find_cgroup(hierarchies, kubepods).unwrap_or_else(|| kubepods.to_owned());
+            memory = tighter(memory, hierarchies.memory_headroom(&cgroup));
+            pids = tighter(pids, hierarchies.pid_headroom(&cgroup));
         }
+        let unread = Availability::default();
+        [memory, unread, unread, unread, unread, pids]
+    }
+}
+
+fn tighter(host: Availability, cgroup: Option<Headroom>) -> Availability {
+    match cgroup {
+        Some(Headroom { available, limit }) if available < host.available => {
+            Availability { available, capacity: limit }
+        }
+        _ => host,
+    }
+}
+
+impl HostStatsProvider {
+    pub(in crate::agent) fn new(context: &PodWorkerContext, table: PodTable) -> Self {
+        let config = Arc::clone(&context.config);
+        let runtime = Arc::clone(&context.runtime);
+        let kubelet = Some((Arc::clone(&config), table.clone()));
+        Self {
+            client: context.client.clone(),
+            collector: StatsCollector::new(Arc::clone(&runtime), context.clock, kubelet),
+            config,
+            runtime,
+            table,
+            volumes: context.local_volumes.clone(),
+            cgroups: Arc::default(),
+        }
+    }
+
+    pub(super) fn pod_cgroup(&self, pod: &Pod) -> String {
+        self.config.cgroup_path(&cgroup_parent(pod))
+    }
+
+    /// Reads the pods' cgroups. They also hold the memory-backed volumes of a pod without running containers.
+    async fn cgroup_usage(&self) -> Result<Vec<PodSummary>> {
+        let pods = self.table.matching(|pod| !pod.is_terminal).into_iter().map(|pod| pod.get());
+        let pods = Vec::from_iter(pods.map(|pod| (pod_ref(&pod), self.pod_cgroup(&pod))));
+        let cgroups = Arc::clone(&self.cgroups);
+        let read = move || {
+            let mut summaries = Vec::new();
+            for (pod_ref, cgroup) in pods {
+                let Some(usage) = cgroups.usage(&cgroup) else { continue };
+                let processes = Some(ProcessStats { process_count: usage.pids });
+                let mut pod = PodSummary { pod_ref, processes, ..PodSummary::default() };
+                pod.used.memory =
+                    Some(MemoryStats { working_set_bytes: usage.working_set, ..Default::default() });
+                summaries.push(pod);
+            }
+            summaries
+        };
+        tokio::task::spawn_blocking(read).await.map_err(|error| crate::Error::Failed(error.to_string()))
     }
 }
 
 #[async_trait]
 impl EvictionStatsProvider for HostStatsProvider {
-    async fn read_signals(&self) -> SignalObservations {
-        let config = Arc::clone(&self.config);
-        let image_fs = image_fs_availability(&*self.runtime.images(), &config.root_dir).await;
-        let read = move || {
-            let mut available = read_eviction_signals(&config.root_dir, image_fs);
-            // Cap the available memory at what the pods' cgroup still allows: with reserved memory, pods hit
-            // that limit while the host still has free memory.
-            available[0].available = cgroups::pods_memory_available(&config)
-                .map_or(available[0].available, |pods_available| pods_available.min(available[0].available));
-            available
-        };
-        // Signals that cannot be read do not trigger evictions.
-        tokio::task::spawn_blocking(read).await.unwrap_or_default()
+    /// Signals that cannot be read do not trigger evictions.
+    async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
+        if group == SignalGroup::Compute {
+            let cgroups = Arc::clone(&self.cgroups);
+            let kubepods = self.config.cgroup_path(KUBEPODS);
+            return tokio::task::spawn_blocking(move || cgroups.read_signals(&kubepods))
+                .await
+                .unwrap_or_default();
+        }
+
+        read_disk_signals(&*self.runtime.images(), &self.config.root_dir).await
     }
 
     async fn has_layers_on_node_fs(&self) -> bool {
@@ -90,20 +170,31 @@ impl EvictionStatsProvider for HostStatsProvider {
         node_fs.is_ok_and(|[bytes, _]| bytes.is_same_filesystem(layers))
     }
 
-    async fn usage(&self, resource: EvictionResource) -> Result<Summary> {
-        let detail =
-            if resource == EvictionResource::Memory { StatsScope::CpuAndMemory } else { StatsScope::All };
-        if resource.is_on_disk() {
-            // Expire the cached disk usage, which is otherwise kept for a minute, since a pod can fill a disk
-            // faster than that.
-            self.collector.expire_disk_usage().await;
-        }
-        let mut summary = self.collector.summary(detail).await?;
-        if resource == EvictionResource::Inodes {
-            for pod in &mut summary.pods {
-                self.add_layer_inodes(pod).await;
+    async fn usage(&self, resource: EvictionResource) -> Result<Vec<PodSummary>> {
+        match resource {
+            EvictionResource::Memory => {
+                // The summary comes first, because it has the containers. The cgroups need no runtime.
+                let summary = self.collector.summary(StatsScope::CpuAndMemory);
+                let summary = tokio::time::timeout(STEP_TIMEOUT, summary).await.ok().and_then(Result::ok);
+                let mut pods = summary.map_or_default(|summary| summary.pods);
+                pods.extend(self.cgroup_usage().await?);
+                Ok(pods)
+            }
+            EvictionResource::Processes => {
+                // Only the full summary counts processes, and it waits for the disks to be measured.
+                let pods = self.cgroup_usage().await?;
+                if pods.iter().any(|pod| pod.processes.is_some_and(|it| it.process_count > 0)) {
+                    return Ok(pods);
+                }
+                Ok(self.collector.summary(StatsScope::All).await?.pods)
+            }
+            EvictionResource::Storage | EvictionResource::Inodes => {
+                Ok(self.collector.summary(StatsScope::All).await?.pods)
             }
         }
-        Ok(summary)
+    }
+
+    async fn disk_usage(&self) -> DiskUsage {
+        self.measure_disks().await
     }
 }

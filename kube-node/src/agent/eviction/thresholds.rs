@@ -1,8 +1,21 @@
 //! Derives the node's pressure conditions, and the resource to reclaim, from the eviction signals.
 
+use std::{cmp::Reverse, time::Duration};
+
 use jiff::{SignedDuration, Timestamp};
+use kube_node_host::usage::DirUsage;
 
 use crate::{Config, config::eviction::MetEvictionThreshold, host::availability::SignalObservations};
+
+/// The signals that one loop of the eviction manager watches.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::agent) enum SignalGroup {
+    /// Memory and PIDs.
+    #[default]
+    Compute,
+    /// The bytes and inodes of nodefs and imagefs.
+    Disk,
+}
 
 /// A node resource whose exhaustion triggers evictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +48,11 @@ impl EvictionResource {
     /// Returns whether this is a disk resource, which removing unused images can free.
     pub(super) fn is_on_disk(self) -> bool {
         matches!(self, Self::Storage | Self::Inodes)
+    }
+
+    /// Returns a directory's usage of this disk resource.
+    pub(super) fn amount_of(self, usage: DirUsage) -> u64 {
+        if self == Self::Inodes { usage.files } else { usage.bytes }
     }
 
     /// Returns the index of the resource's node condition in `[MemoryPressure, DiskPressure, PIDPressure]`.
@@ -94,6 +112,30 @@ pub(super) struct StarvedResource {
     pub(super) threshold: MetEvictionThreshold,
     /// Whether the threshold is a hard one, which evicts without a grace period.
     pub(super) is_hard: bool,
+    pub(super) capacity: u64,
+}
+
+impl StarvedResource {
+    /// Returns the amount that must be freed to end the pressure.
+    pub(super) fn shortage(&self) -> u64 {
+        self.threshold.minimum.saturating_sub(self.threshold.available)
+    }
+
+    /// Returns the part of the threshold that is kept free even from volumes within their claims.
+    pub(super) fn floor(&self) -> u64 {
+        self.threshold.minimum / 4
+    }
+
+    pub(super) fn is_nearly_exhausted(&self) -> bool {
+        self.threshold.available < self.floor()
+    }
+
+    /// Returns a sort key that puts memory first, then hard thresholds, then the one that is missed by most.
+    fn urgency(&self) -> impl Ord + use<> {
+        let MetEvictionThreshold { available, minimum, .. } = self.threshold;
+        let permille = u128::from(available) * 1000 / u128::from(minimum.max(1));
+        (self.resource != EvictionResource::Memory, !self.is_hard, permille, Reverse(minimum))
+    }
 }
 
 /// Tracks when eviction thresholds were met, for soft grace periods and the pressure transition period.
@@ -128,7 +170,7 @@ impl ThresholdTracker {
         let pressures = self
             .pressure_last_seen
             .map(|seen| seen.is_some_and(|seen| seen == now || is_in_transition(seen)));
-        let is_due = |(crossed, grace_period): &(MetEvictionThreshold, std::time::Duration)| {
+        let is_due = |(crossed, grace_period): &(MetEvictionThreshold, Duration)| {
             let since = self.soft_met_since[crossed.signal].unwrap_or(now);
             !is_within(*grace_period, now)(since)
         };
@@ -138,19 +180,35 @@ impl ThresholdTracker {
                 filesystem: EvictionFilesystem::from_signal(crossed.signal, signals),
                 threshold: crossed,
                 is_hard,
+                capacity: signals[crossed.signal].capacity,
             }
         };
         let due = soft.into_iter().filter(is_due).map(|(crossed, _)| crossed);
         let all = hard.into_iter().map(starved(true)).chain(due.map(starved(false)));
-        (
-            pressures,
-            all.min_by_key(|starved| (starved.resource != EvictionResource::Memory, !starved.is_hard)),
-        )
+        (pressures, all.min_by_key(StarvedResource::urgency))
+    }
+
+    /// Ends `DiskPressure` without its transition period.
+    pub(super) fn end_disk_pressure(&mut self) {
+        self.pressure_last_seen[EvictionResource::Storage.condition_index()] = None;
     }
 }
 
+/// Returns whether a signal would reach 0 within `horizon`, if it kept falling as it has for `elapsed`.
+pub(super) fn runs_out_within(
+    horizon: Duration,
+    before: &SignalObservations,
+    after: &SignalObservations,
+    elapsed: Duration,
+) -> bool {
+    before.iter().zip(after).any(|(before, after)| {
+        let consumed = before.available.saturating_sub(after.available);
+        consumed as f64 * horizon.as_secs_f64() > after.available as f64 * elapsed.as_secs_f64()
+    })
+}
+
 /// Returns a predicate that tests whether less than `period` has passed since a timestamp.
-fn is_within(period: std::time::Duration, now: Timestamp) -> impl Fn(Timestamp) -> bool {
+pub(super) fn is_within(period: Duration, now: Timestamp) -> impl Fn(Timestamp) -> bool {
     let period = SignedDuration::try_from(period).unwrap_or(SignedDuration::MAX);
     move |since| now.duration_since(since) < period
 }
@@ -161,11 +219,25 @@ mod tests {
     use crate::{EvictionSoft, host::availability::Availability};
 
     #[test]
+    fn eviction_check_is_urgent_if_a_signal_runs_out_soon() {
+        let signals = |available| [Availability { available, capacity: 1000 }; 6];
+        for (after, seconds, expected) in
+            [(700, 10, true), (800, 10, false), (950, 1, true), (1000, 0, false)]
+        {
+            let elapsed = Duration::from_secs(seconds);
+            assert_eq!(
+                runs_out_within(Duration::from_secs(30), &signals(1000), &signals(after), elapsed),
+                expected
+            );
+        }
+    }
+
+    #[test]
     fn eviction_honors_soft_grace_and_pressure_transition_periods() {
         let config = Config {
             eviction_hard: "memory.available<100,nodefs.available<10%".parse().expect("valid"),
             eviction_soft: EvictionSoft::new("memory.available<200", "memory.available=30s").expect("valid"),
-            eviction_pressure_transition: std::time::Duration::from_secs(60),
+            eviction_pressure_transition: Duration::from_secs(60),
             ..Config::default()
         };
         let mut tracker = ThresholdTracker::default();

@@ -18,6 +18,7 @@ use crate::{
     host::availability::{Availability, image_fs_availability},
     seam::{ContainerFilter, ImageStatus, Runtime},
     state::events::{KubeletEventRecorder, Level},
+    storage::volumes::LocalVolumeTracker,
 };
 
 const GC_SPAN: &str = "Images/GarbageCollect";
@@ -29,6 +30,7 @@ pub(super) struct ImageGcManager {
     pub(super) config: Arc<Config>,
     pub(super) events: KubeletEventRecorder,
     pub(super) pulls: ImagePullManager,
+    pub(super) volumes: LocalVolumeTracker,
     /// The usage record of each image on the node, by image ID.
     pub(super) records: BTreeMap<String, ImageRecord>,
 }
@@ -102,11 +104,15 @@ impl ImageGcManager {
         }
     }
 
-    /// Removes unused images if disk usage has reached the high threshold.
+    /// Removes unused images if disk usage has reached the high threshold, unless local volumes are the cause.
     async fn garbage_collect(&mut self, disk: Availability) -> Result<()> {
         let high = self.config.image_gc_high_percent;
         let low = self.config.image_gc_low_percent;
-        let Some(excess) = bytes_to_free(disk, high, low) else {
+        let mut excess = bytes_to_free(disk, high, low);
+        if excess.is_some() && self.volumes.spares_images(self.config.status_check.saturating_mul(2)).await {
+            excess = None;
+        }
+        let Some(excess) = excess else {
             self.pulls.prune(&*self.runtime.images()).await;
             return self.detect_images().await.map(drop);
         };

@@ -7,6 +7,7 @@ use crate::{
     agent::tests::api::FakeApi,
     runtime::fake::FakeRuntime,
     seam::{ContainerConfig, ContainerId, SandboxConfig},
+    storage::volumes::{TrackedVolume, VolumeShortage},
 };
 
 struct ImageGcFixture {
@@ -32,6 +33,7 @@ impl ImageGcFixture {
             events,
             pulls: ImagePullManager::default(),
             records: seen,
+            volumes: LocalVolumeTracker::new("/nonexistent".as_ref()),
         };
         Self { api, runtime, collector }
     }
@@ -132,4 +134,22 @@ async fn image_gc_removes_images_unused_for_maximum_age() {
         assert_eq!(node.remaining_images().await.len(), remaining);
     }
     assert_eq!(node.remaining_images().await, ["used:latest"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn image_gc_keeps_images_while_volumes_fill_the_disk() {
+    let mut node = ImageGcFixture::new();
+    let root = tempfile::tempdir().unwrap();
+    let volumes = LocalVolumeTracker::new(root.path());
+    volumes.track(TrackedVolume { path: root.path().to_owned(), ..TrackedVolume::default() }).await;
+    volumes.set_shortage(Some(VolumeShortage { spares_images: true, ..VolumeShortage::default() }));
+    node.collector.volumes = volumes.clone();
+    node.pull(&["a"]).await;
+    node.run_gc(0).await;
+
+    node.run_gc(100).await;
+    assert_eq!(node.remaining_images().await.len(), 1);
+    volumes.set_shortage(None);
+    node.run_gc(100).await;
+    assert_eq!(node.remaining_images().await.len(), 0);
 }

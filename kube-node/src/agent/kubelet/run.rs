@@ -39,7 +39,7 @@ use crate::{
         events::KubeletEventRecorder, objects::ReferencedObjectManager, pod_data::PodDataLimiter,
         termination_stages::PodTerminationTracker,
     },
-    storage::volumes::VolumeManager,
+    storage::volumes::{LocalVolumeTracker, VolumeManager},
     worker::PodWorkerContext,
 };
 
@@ -55,6 +55,7 @@ struct KubeletSharedState {
     devices: Arc<DeviceManager>,
     closing: watch::Receiver<bool>,
     ownership: PodOwnershipRecords,
+    local_volumes: LocalVolumeTracker,
 }
 
 /// The queues in which other components ask the main loop to stop pods.
@@ -71,6 +72,7 @@ impl Kubelet {
         let (events, write_events) = KubeletEventRecorder::new(client, self.clock, node, shutdown.clone());
         let machine = self.read_machine().await;
         let (pressures, pressures_rx) = watch::channel([false; 3]);
+        let local_volumes = LocalVolumeTracker::open(&self.config).await;
         let devices = Arc::new(DeviceManager::open(&self.config.root_dir));
         let (shutting_down_tx, closing) = watch::channel(false);
         let heartbeat = NodeStatusUpdater {
@@ -82,6 +84,7 @@ impl Kubelet {
             clock: self.clock,
             events: events.clone(),
             pressures: pressures_rx.clone(),
+            local_volumes: local_volumes.clone(),
             devices: Arc::clone(&devices),
             shutting_down: closing.clone(),
             attached: self.attached.clone(),
@@ -97,6 +100,7 @@ impl Kubelet {
                 devices: Arc::clone(&devices),
                 closing,
                 ownership,
+                local_volumes,
             };
             let context = Arc::new(self.worker_context(&machine, events, name, shared, &shutdown).await);
             let collector = self.image_gc_manager(&context);
@@ -228,6 +232,7 @@ impl Kubelet {
             events: context.events.clone(),
             pulls: context.pulls.clone(),
             records: BTreeMap::new(),
+            volumes: context.local_volumes.clone(),
         }
     }
 
@@ -240,12 +245,7 @@ impl Kubelet {
     ) -> EvictionManager {
         let config = Arc::clone(&self.config);
         let table = self.table.clone();
-        let readings = eviction::HostStatsProvider::new(
-            Arc::clone(&self.runtime),
-            self.clock,
-            Arc::clone(&config),
-            table.clone(),
-        );
+        let readings = eviction::HostStatsProvider::new(context, table.clone());
         let events = context.events.clone();
         EvictionManager {
             readings: Box::new(readings),
@@ -257,6 +257,7 @@ impl Kubelet {
             events,
             table,
             images,
+            volumes: context.local_volumes.clone(),
             requests: evictions_tx,
             pressures,
         }
@@ -296,7 +297,7 @@ impl Kubelet {
         machine: &MachineInfo,
         events: KubeletEventRecorder,
         name: String,
-        KubeletSharedState { pressures, devices, closing, ownership }: KubeletSharedState,
+        KubeletSharedState { pressures, devices, closing, ownership, local_volumes }: KubeletSharedState,
         shutdown: &CancellationToken,
     ) -> PodWorkerContext {
         let objects =
@@ -318,9 +319,11 @@ impl Kubelet {
             )
             .with_attached_volumes(self.attached.clone())
             .with_local_volumes(self.local.clone())
+            .with_tracker(local_volumes.clone())
             .with_events(events.clone())
             .with_limiter(limiter.clone())
             .with_metrics(self.metrics.volumes()),
+            local_volumes,
             events,
             objects,
             limiter,

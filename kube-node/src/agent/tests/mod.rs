@@ -4,6 +4,7 @@ pub(crate) mod api;
 mod claims;
 mod cleanup;
 mod force_deletion;
+mod full_disk;
 mod graceful_shutdown;
 mod idle_pods;
 mod isolation;

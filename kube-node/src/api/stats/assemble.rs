@@ -22,7 +22,7 @@ use crate::{
     host::availability::Availability,
     pod::stored::CompressiblePod,
     seam::{ContainerStats, FsUsage, NodeStats},
-    storage::volumes::claim_name,
+    storage::volumes::{claim_name, is_ephemeral_storage},
 };
 
 /// All raw measurements from which one Summary API response is built.
@@ -222,13 +222,6 @@ impl SummaryInputs {
         });
         pod.ephemeral_storage = Some(self.fs_stats(&details.disk, Some(ephemeral)));
     }
-}
-
-/// Returns whether a volume counts towards the pod's ephemeral storage usage.
-fn is_ephemeral_storage(volume: &api::Volume) -> bool {
-    let empty = volume.empty_dir.as_ref();
-    volume.config_map.is_some()
-        || empty.is_some_and(|dir| dir.medium.as_deref().unwrap_or_default().is_empty())
 }
 
 fn cpu_and_memory(time: Timestamp, cpu: u64, memory: u64) -> CpuMemoryStats {

@@ -66,12 +66,6 @@ impl StatsCollector {
         self
     }
 
-    /// Makes the next summary measure logs and volumes again, instead of using cached values that are up to a
-    /// minute old.
-    pub(crate) async fn expire_disk_usage(&self) {
-        self.disks.lock().await.expire();
-    }
-
     pub(crate) async fn summary(&self, scope: StatsScope) -> Result<Summary> {
         let details = match scope {
             StatsScope::All => Some(self.disk_stats().await?),

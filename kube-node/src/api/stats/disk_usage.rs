@@ -72,11 +72,6 @@ impl DiskUsageCache {
         self.cached.clone()
     }
 
-    /// Marks all cache entries as stale. Each is still served until a new measurement replaces it.
-    pub(super) fn expire(&mut self) {
-        self.cached.values_mut().for_each(|last| Arc::make_mut(last).at = Timestamp::MIN);
-    }
-
     /// Starts a measurement for the pods whose cache entry is stale or missing, if there are any.
     fn start_measurement(&mut self, config: &Arc<Config>, pods: Vec<PodRef>, now: Timestamp) {
         let is_stale = |pod: &PodRef| {

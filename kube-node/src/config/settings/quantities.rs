@@ -5,27 +5,20 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use super::{document::StringMap, invalid};
 use crate::{Capacity, EvictionHard, EvictionSoft, Result, pod::quantity};
 
-/// Upstream's default hard eviction thresholds.
-const DEFAULT_EVICTION_HARD: [(&str, &str); 5] = [
-    ("imagefs.available", "15%"),
-    ("imagefs.inodesFree", "5%"),
-    ("memory.available", "100Mi"),
-    ("nodefs.available", "10%"),
-    ("nodefs.inodesFree", "5%"),
-];
-
 /// Joins a map into the flag syntax `NAME=VALUE,…`, with `separator` between each name and value.
 fn to_flag_value(pairs: &StringMap, separator: char) -> String {
     let pairs: Vec<String> = pairs.iter().map(|(name, value)| format!("{name}{separator}{value}")).collect();
     pairs.join(",")
 }
 
-/// Parses `evictionHard`. With `merge`, signals that are not listed get upstream's defaults.
+/// Parses `evictionHard`. With `merge`, signals that are not listed get their defaults.
 pub(super) fn parse_eviction_hard(thresholds: Option<&StringMap>, merge: bool) -> Result<EvictionHard> {
     let Some(thresholds) = thresholds else { return Ok(EvictionHard::default()) };
     let mut thresholds = thresholds.clone();
-    for (signal, threshold) in DEFAULT_EVICTION_HARD.into_iter().filter(|_| merge) {
-        thresholds.entry(signal.to_owned()).or_insert_with(|| threshold.to_owned());
+    if merge {
+        for (signal, threshold) in EvictionHard::default().by_signal() {
+            thresholds.entry(signal.to_owned()).or_insert(threshold);
+        }
     }
     to_flag_value(&thresholds, '<').parse()
 }

@@ -21,5 +21,5 @@ pub(crate) use memory::{
     MemoryRequests, SWAP_MAX, check_host, container_protection, may_swap, pod_settings, swap_limit,
 };
 pub(crate) use plan::KUBEPODS;
-pub(crate) use tree::{CgroupTree, find_cgroup, memory_ceiling, pods_memory_available};
+pub(crate) use tree::{CgroupTree, find_cgroup, memory_ceiling};
 pub(crate) use unenforced::unenforced_limits;

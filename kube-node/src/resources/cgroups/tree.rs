@@ -5,7 +5,6 @@ use std::{io, path::Path, sync::Arc};
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::cgroup::resources::limits;
 
-use super::KUBEPODS;
 use crate::{
     Config, Error, Result,
     host::blocking::blocking,
@@ -108,20 +107,6 @@ pub(crate) fn find_cgroup(hierarchies: &CgroupHierarchies, group: &str) -> Optio
     let second = existing.next();
     // The other driver's cgroup may be a leftover, so prefer the one that has processes.
     second.filter(|_| hierarchies.procs(&first).is_empty()).or(Some(first))
-}
-
-/// Returns how many more bytes of memory all pods together may use. Does blocking I/O.
-pub(crate) fn pods_memory_available(config: &Config) -> Option<u64> {
-    let hierarchies = CgroupHierarchies::detect().ok()?;
-    let group = find_cgroup(&hierarchies, &config.cgroup_path(KUBEPODS))?;
-    let headroom = hierarchies.memory_headroom(&group)?;
-    if config.reserved.memory_bytes == 0 {
-        return Some(headroom);
-    }
-
-    // With an explicit reservation, active caches count as used, as upstream.
-    let usage = hierarchies.usage(&group);
-    Some(usage.limit.map_or(headroom, |limit| limit.saturating_sub(usage.working_set).min(headroom)))
 }
 
 /// Returns the lowest memory limit of the cgroups above `kubepods`, in bytes. Does blocking I/O.

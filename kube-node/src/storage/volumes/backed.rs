@@ -6,19 +6,21 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume};
+use kube::ResourceExt;
 
 use super::MountError;
-use super::claim::{BoundClaim, claim_name, get_bound_claim};
+use super::claim::{BoundClaim, claim_name, get_bound_claim, writes_to_claim};
 use super::filesystem::{self, with_option};
 use super::fs_group::{FsGroup, warn_while_slow};
 use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
-use super::{PodDirs, dir_names, host};
+use super::{PodDirs, TrackedVolume, capacity_bytes, dir_names, host};
 use crate::{
     Error, Result,
     host::{
         blocking::{self, blocking},
         files::make_private,
     },
+    pod::pressure::is_critical,
     state::events::{KubeletEventRecorder, Level},
 };
 
@@ -214,9 +216,38 @@ impl VolumeManager {
                     bound.name, source.path
                 )));
             }
-            (false, false) => mount_local_dir(pod_volume, path.clone(), bound.mount_options()).await?,
+            (false, false) => {
+                self.track_local_dir(&pod_volume, &path, bound).await?;
+                mount_local_dir(pod_volume, path.clone(), bound.mount_options()).await?
+            }
         };
         Ok(self.expand_local(bound, is_device.then_some(&path), setup).await)
+    }
+
+    /// Makes a directory known to the eviction manager. Fails for a new pod that would go on filling the disk.
+    async fn track_local_dir(
+        &self,
+        pod_volume: &VolumeSetupContext<'_>,
+        path: &Path,
+        bound: &BoundClaim,
+    ) -> Result<()> {
+        let Some(tracker) = &self.tracker else { return Ok(()) };
+        let volume = TrackedVolume {
+            name: bound.name.clone(),
+            namespace: bound.claim.namespace().unwrap_or_default(),
+            claim: bound.claim.name_any(),
+            claimed_bytes: capacity_bytes(&bound.spec),
+            path: path.to_owned(),
+        };
+        tracker.track(volume.clone()).await;
+
+        let pod = pod_volume.pod;
+        if pod_volume.is_new && !is_critical(pod) && writes_to_claim(pod, &volume.claim) {
+            tracker.check_writable(&volume).await?;
+            // The pod could fill the disk before the eviction manager's next round.
+            tracker.fill_reserve().await;
+        }
+        Ok(())
     }
 
     /// Mounts a block device's filesystem, and formats the device first if it is blank. Each pod gets its own

@@ -150,6 +150,20 @@ pub(crate) fn claim_name(pod: &Pod, volume: &Volume) -> Option<(String, bool)> {
     }
 }
 
+/// Returns whether a container of the pod can write to the PVC `claim`.
+pub(crate) fn writes_to_claim(pod: &Pod, claim: &str) -> bool {
+    let spec = spec_of(pod);
+    let regular =
+        spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|it| &it.volume_mounts);
+    let ephemeral = spec.ephemeral_containers.iter().flatten().map(|it| &it.volume_mounts);
+    let writable = regular.chain(ephemeral).flatten().flatten().filter(|mount| mount.read_only != Some(true));
+
+    spec.volumes.iter().flatten().any(|volume| {
+        claim_name(pod, volume).is_some_and(|(name, read_only)| name == claim && !read_only)
+            && writable.clone().any(|mount| mount.name == volume.name)
+    })
+}
+
 /// Returns the volumes that a container mounts or maps. The others are not set up.
 pub(crate) fn used_volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
     pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| !is_unused(pod, volume))

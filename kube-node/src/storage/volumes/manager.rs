@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::MountError;
 use super::{
-    AttachedVolumes, LocalVolumes, PodDirs, StoragePlugins, dir_names, dirs,
+    AttachedVolumes, LocalVolumeTracker, LocalVolumes, PodDirs, StoragePlugins, dir_names, dirs,
     drivers::CsiVolumeManager,
     fs_group::FsGroup,
     host, local,
@@ -141,6 +141,7 @@ pub(crate) struct VolumeManager {
     pub(super) drivers: CsiVolumeManager,
     pub(super) attached: AttachedVolumes,
     pub(super) local: Option<LocalVolumes>,
+    pub(super) tracker: Option<LocalVolumeTracker>,
     pub(super) selinux: SeLinuxHost,
     /// Per-device locks, so that a device is formatted only once.
     pub(super) device_locks: KeyedLocks<PathBuf>,
@@ -179,6 +180,7 @@ impl VolumeManager {
             drivers,
             attached,
             local: None,
+            tracker: None,
             selinux: SeLinuxHost::default(),
             device_locks: KeyedLocks::default(),
             reservation_locks: KeyedLocks::default(),
@@ -196,6 +198,10 @@ impl VolumeManager {
 
     pub(crate) fn with_local_volumes(self, local: Option<LocalVolumes>) -> Self {
         Self { local, ..self }
+    }
+
+    pub(crate) fn with_tracker(self, tracker: LocalVolumeTracker) -> Self {
+        Self { tracker: Some(tracker), ..self }
     }
 
     pub(crate) fn with_metrics(self, metrics: VolumeMetrics) -> Self {

@@ -46,6 +46,7 @@ mod propagation;
 mod provisioned;
 mod publishing;
 mod read_write_once_pod;
+mod reserve;
 mod selinux;
 mod sources;
 mod subpath;
@@ -53,6 +54,7 @@ mod teardown;
 #[cfg(test)]
 mod tests;
 mod token;
+mod tracker;
 mod trust_bundle;
 mod usage;
 mod userns;
@@ -60,7 +62,7 @@ mod vol_data;
 mod volume_limit;
 
 pub(crate) use attached::AttachedVolumes;
-pub(crate) use claim::{claim_name, used_volumes};
+pub(crate) use claim::{claim_name, used_volumes, writes_to_claim};
 pub(crate) use dirs::{PodDirs, keep_private};
 pub(crate) use error::MountError;
 pub use guard::VolumeGuard;
@@ -71,5 +73,8 @@ pub use persistent::VolumeFolders;
 pub(crate) use plugins::StoragePlugins;
 pub(crate) use propagation::propagation_warning;
 pub use provisioned::LocalVolumes;
-pub(crate) use usage::{csi_volume_stats, measured_volume_paths};
+pub(crate) use tracker::{LocalVolumeTracker, StoppedVolume, TrackedVolume, VolumeShortage, capacity_bytes};
+pub(crate) use usage::{
+    csi_volume_stats, ephemeral_volume_paths, is_ephemeral_storage, measured_volume_paths,
+};
 pub(crate) use vol_data::in_use;

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use k8s_openapi::api::core::v1::{Pod, Volume};
+
 use super::{PodDirs, StoragePlugins, dir_names::volume_name, host::LOCAL_PLUGIN, vol_data};
 use crate::{
     host::blocking::blocking,
@@ -28,6 +30,20 @@ pub(crate) fn measured_volume_paths(dirs: &PodDirs) -> Vec<(String, PathBuf)> {
         Some((name, volume.path()))
     });
     named.filter(|(name, _)| !name.starts_with('.')).collect()
+}
+
+/// Returns whether a volume counts towards the pod's ephemeral storage usage.
+pub(crate) fn is_ephemeral_storage(volume: &Volume) -> bool {
+    let empty = volume.empty_dir.as_ref();
+    volume.config_map.is_some()
+        || empty.is_some_and(|dir| dir.medium.as_deref().unwrap_or_default().is_empty())
+}
+
+/// Returns the paths of the volumes that count towards the pod's ephemeral storage usage.
+pub(crate) fn ephemeral_volume_paths(pod: &Pod, dirs: &PodDirs) -> Vec<PathBuf> {
+    let plugin = |volume: &Volume| if volume.config_map.is_some() { "configmap" } else { "empty-dir" };
+    let volumes = super::used_volumes(pod).filter(|volume| is_ephemeral_storage(volume));
+    volumes.map(|volume| dirs.volume(plugin(volume), &volume.name)).collect()
 }
 
 /// Returns the stats of a pod's CSI volumes by name. A volume whose driver fails or times out is omitted.

@@ -46,7 +46,8 @@ pub struct ClusterSettings {
     /// The routing mode for pods on other nodes. Default: direct routes on a shared link, otherwise VXLAN.
     #[serde(with = "crate::config::text")]
     pub pod_network: Mode,
-    /// Hard eviction thresholds by signal, such as `memory.available` and `100Mi`. Default: upstream's.
+    /// Hard eviction thresholds by signal, such as `memory.available` and `100Mi`. Default: upstream's,
+    /// and 10% for `pid.available`.
     pub eviction_hard: BTreeMap<String, String>,
     /// The disk usage in percent at which image garbage collection starts. Default: 85.
     pub image_gc_high_threshold: u8,

@@ -4,6 +4,7 @@ mod certificates;
 mod crashes;
 mod csi;
 mod dir_names;
+mod disk_pressure;
 mod files;
 mod fs_group;
 mod kinds;

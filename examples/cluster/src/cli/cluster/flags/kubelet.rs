@@ -12,7 +12,7 @@ pub struct KubeletFlags {
     /// Hard eviction thresholds. Omitted signals have no threshold.
     #[arg(
         long,
-        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%",
+        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%",
         value_name = "THRESHOLDS"
     )]
     pub eviction_hard: EvictionHard,

@@ -1,42 +1,72 @@
-use std::sync::atomic::{AtomicBool, Ordering};
+mod ranking;
+mod volumes;
 
 use async_trait::async_trait;
+use kube_node_host::usage::DirUsage;
 use parking_lot::Mutex;
 use serde_json::{Value, from_value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::*;
+use super::{
+    disk_usage::{DiskUsage, MeasuredVolume},
+    *,
+};
 use crate::{
     agent::tests::api::FakeApi,
-    api::stats::summary::{self, CpuMemoryStats, FsStats, Summary, VolumeSummary},
-    host::availability::{Availability, SignalObservations},
+    api::stats::summary::{self, CpuMemoryStats, FsStats, VolumeSummary},
+    host::availability::Availability,
     runtime::fake::FakeRuntime,
     state::termination_stages::PodTerminationStage,
 };
 
-/// A stats provider whose signals, pod usage and location of writable layers are set by the test.
+#[derive(Default)]
+struct FakeStats {
+    signals: SignalObservations,
+    pods: Vec<PodSummary>,
+    volumes: Vec<MeasuredVolume>,
+    has_layers_on_node_fs: bool,
+    is_disk_hung: bool,
+}
+
 #[derive(Clone, Default)]
-struct FakeStatsProvider(Arc<Mutex<(SignalObservations, Summary)>>, Arc<AtomicBool>);
+struct FakeStatsProvider(Arc<Mutex<FakeStats>>);
 
 #[async_trait]
 impl EvictionStatsProvider for FakeStatsProvider {
-    async fn read_signals(&self) -> SignalObservations {
-        self.0.lock().0
+    async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
+        let mut signals = self.0.lock().signals;
+        for (index, signal) in signals.iter_mut().enumerate() {
+            if (1..=4).contains(&index) != (group == SignalGroup::Disk) {
+                *signal = Availability::default();
+            }
+        }
+        signals
     }
 
     async fn has_layers_on_node_fs(&self) -> bool {
-        self.1.load(Ordering::Relaxed)
+        self.0.lock().has_layers_on_node_fs
     }
 
-    async fn usage(&self, _: EvictionResource) -> Result<Summary> {
-        Ok(self.0.lock().1.clone())
+    async fn usage(&self, _: EvictionResource) -> Result<Vec<PodSummary>> {
+        Ok(self.0.lock().pods.clone())
+    }
+
+    async fn disk_usage(&self) -> DiskUsage {
+        if self.0.lock().is_disk_hung {
+            std::future::pending::<()>().await;
+        }
+        let stats = self.0.lock();
+        let images = DirUsage { bytes: 100 << 20, files: 1000 };
+        DiskUsage { pods: stats.pods.clone(), volumes: stats.volumes.clone(), images }
     }
 }
 
 struct EvictionFixture {
+    root: tempfile::TempDir,
     stats: FakeStatsProvider,
     evictor: EvictionManager,
-    state: EvictionState,
+    compute: EvictionState,
+    disk: EvictionState,
     requests: mpsc::Receiver<EvictionRequest>,
     api: FakeApi,
 }
@@ -52,13 +82,15 @@ impl EvictionFixture {
             KubeletEventRecorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
         tokio::spawn(write);
         let (evictions, received) = mpsc::channel(QUEUE_CAPACITY);
-        stats.0.lock().0 = [FULLY_AVAILABLE; 6];
+        stats.0.lock().signals = [FULLY_AVAILABLE; 6];
+        let root = tempfile::tempdir().unwrap();
         let evictor = EvictionManager {
             metrics: crate::state::metrics::KubeletMetrics::default(),
             readings: Box::new(stats.clone()),
             runtime: Arc::new(FakeRuntime::new(clock, Vec::new())),
             stages: PodTerminationTracker::default(),
-            config: Arc::new(Config::default()),
+            config: Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() }),
+            volumes: LocalVolumeTracker::new(root.path()),
             clock,
             events,
             table: PodTable::default(),
@@ -66,7 +98,8 @@ impl EvictionFixture {
             requests: evictions,
             pressures: watch::channel([false; 3]).0,
         };
-        Self { stats, evictor, state: EvictionState::default(), requests: received, api }
+        let disk = EvictionState { group: SignalGroup::Disk, ..EvictionState::default() };
+        Self { root, stats, evictor, compute: EvictionState::default(), disk, requests: received, api }
     }
 
     /// Adds a running pod with the given memory and disk usage in MiB.
@@ -93,7 +126,7 @@ impl EvictionFixture {
             rootfs: Some(written),
             ..Default::default()
         };
-        self.stats.0.lock().1.pods.push(summary::PodSummary {
+        self.stats.0.lock().pods.push(summary::PodSummary {
             pod_ref: PodRef { uid: name.into(), ..PodRef::default() },
             containers: vec![container],
             used,
@@ -103,10 +136,20 @@ impl EvictionFixture {
         });
     }
 
-    fn fill_disk(&self) {
+    fn edit_pod(&self, name: &str, change: impl FnOnce(&mut Pod)) {
+        let mut pod = Pod::clone(&self.evictor.table.get(name).unwrap());
+        change(&mut pod);
+        self.evictor.table.insert(name, Arc::new(pod));
+    }
+
+    fn set_free_disk(&self, mebibytes: u64) {
         for signal in [1, 3] {
-            self.stats.0.lock().0[signal].available = 50 << 20;
+            self.stats.0.lock().signals[signal].available = mebibytes << 20;
         }
+    }
+
+    fn fill_disk(&self) {
+        self.set_free_disk(50);
     }
 
     /// Runs one eviction round and returns the UIDs of the evicted pods.
@@ -117,7 +160,8 @@ impl EvictionFixture {
     /// Advances the clock by a minute, runs one eviction round and returns the eviction requests.
     async fn synchronize(&mut self) -> Vec<(String, PodTermination)> {
         tokio::time::advance(Duration::from_secs(61)).await;
-        self.evictor.synchronize(&mut self.state).await.unwrap();
+        self.evictor.synchronize(&mut self.compute).await.unwrap();
+        self.evictor.synchronize(&mut self.disk).await.unwrap();
         std::iter::from_fn(|| self.requests.try_recv().ok()).collect()
     }
 }
@@ -136,7 +180,7 @@ async fn memory_pressure_evicts_pods_one_at_a_time_by_rank() {
     node.add_pod("important", important, 500, 0);
     node.add_pod("critical", json!({"priority": 2_000_000_000}), 900, 0);
     assert_eq!(node.synchronize().await, []);
-    node.stats.0.lock().0[0].available = 50 << 20;
+    node.stats.0.lock().signals[0].available = 50 << 20;
     for (name, detail) in [("greedier", "80Mi"), ("greedy", "60Mi"), ("important", "500Mi"), ("modest", "")] {
         let evictions = node.synchronize().await;
         let (uid, ending) = &evictions[0];
@@ -158,13 +202,13 @@ async fn eviction_waits_for_previous_pod_to_terminate() {
     let mut node = EvictionFixture::new();
     node.add_pod("a", json!({}), 50, 0);
     node.add_pod("b", json!({}), 40, 0);
-    node.stats.0.lock().0[0].available = 0;
+    node.stats.0.lock().signals[0].available = 0;
     node.evictor.stages.set("a", PodTerminationStage::Running);
     assert_eq!(node.synchronize().await.len(), 1);
-    node.evictor.synchronize(&mut node.state).await.unwrap();
+    node.evictor.synchronize(&mut node.compute).await.unwrap();
     assert!(node.requests.try_recv().is_err(), "it is still ending");
     // The API server is unreachable, so the evicted pod stays in the pod table.
-    node.stats.0.lock().1.pods.retain(|pod| pod.pod_ref.uid != "a");
+    node.stats.0.lock().pods.retain(|pod| pod.pod_ref.uid != "a");
     let evicted: Vec<String> = node.synchronize().await.into_iter().map(|(uid, _)| uid).collect();
     assert_eq!(evicted, ["b"]);
 }
@@ -176,7 +220,7 @@ async fn disk_pressure_evicts_pod_with_highest_disk_usage() {
     node.add_pod("large", json!({}), 10, 400);
     node.fill_disk();
     let evictions = node.synchronize().await;
-    let expected = "The node was low on resource: ephemeral-storage. Threshold quantity: 100Mi, available: 50Mi. \
+    let expected = "The node was low on resource: ephemeral-storage. Threshold quantity: 150Mi, available: 50Mi. \
         Container c was using 400Mi, request is 0, has larger consumption of ephemeral-storage. ";
     assert_eq!((evictions[0].0.as_str(), evictions[0].1.message.as_str()), ("large", expected));
 }
@@ -216,18 +260,16 @@ async fn pod_exceeding_local_storage_limit_is_evicted() {
 #[tokio::test(start_paused = true)]
 async fn disk_eviction_waits_for_previous_pod_cleanup() {
     let mut node = EvictionFixture::new();
-    let root = tempfile::tempdir().unwrap();
-    node.evictor.config = Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() });
     node.add_pod("small", json!({}), 0, 10);
     node.add_pod("large", json!({}), 0, 400);
-    let volumes = root.path().join("pods/large");
+    let volumes = node.root.path().join("pods/large");
     std::fs::create_dir_all(&volumes).unwrap();
     node.fill_disk();
     assert_eq!(node.evicted().await, ["large"]);
     node.evictor.table.remove("large");
     assert_eq!(node.evicted().await, [""; 0]);
     std::fs::remove_dir(volumes).unwrap();
-    node.evictor.synchronize(&mut node.state).await.unwrap();
+    node.evictor.synchronize(&mut node.disk).await.unwrap();
     assert_eq!(node.requests.try_recv().unwrap().0, "small");
 }
 
@@ -241,7 +283,7 @@ async fn eviction_is_skipped_if_reclaim_frees_enough() {
     let stats = node.stats.clone();
     tokio::spawn(async move {
         let _done = requests.recv().await;
-        stats.0.lock().0 = [FULLY_AVAILABLE; 6];
+        stats.0.lock().signals = [FULLY_AVAILABLE; 6];
     });
     assert_eq!(node.evicted().await, [""; 0]);
 }
@@ -253,13 +295,17 @@ async fn eviction_ranks_by_usage_of_starved_filesystem() {
         node.add_pod("layer", json!({}), 0, 0);
         node.add_pod("volume", json!({}), 0, 0);
         {
-            let (signals, summary) = &mut *node.stats.0.lock();
+            let FakeStats { signals, pods, .. } = &mut *node.stats.0.lock();
             signals[3] = Availability { available: 2000 << 20, capacity: 2000 << 20 };
             signals[signal].available = 0;
-            let disk = |amount| {
-                Some(FsStats { used_bytes: amount, inodes_used: Some(amount), ..FsStats::default() })
+            let disk = |amount: u64| {
+                Some(FsStats {
+                    used_bytes: amount << 20,
+                    inodes_used: Some(amount << 20),
+                    ..FsStats::default()
+                })
             };
-            for (pod, (layer, total)) in summary.pods.iter_mut().zip([(90, 100), (1, 50)]) {
+            for (pod, (layer, total)) in pods.iter_mut().zip([(90, 100), (1, 50)]) {
                 pod.containers[0].rootfs = disk(layer);
                 pod.ephemeral_storage = disk(total);
             }
@@ -273,9 +319,9 @@ async fn disk_pressure_evicts_terminating_pod() {
     let mut node = EvictionFixture::new();
     node.add_pod("small", json!({}), 0, 10);
     node.add_pod("large", json!({}), 0, 400);
-    let mut large = Pod::clone(&node.evictor.table.get("large").unwrap());
-    large.metadata.deletion_timestamp = from_value(json!("2026-01-02T00:00:00Z")).unwrap();
-    node.evictor.table.insert("large", Arc::new(large));
+    node.edit_pod("large", |pod| {
+        pod.metadata.deletion_timestamp = from_value(json!("2026-01-02T00:00:00Z")).unwrap()
+    });
     node.fill_disk();
     assert_eq!(node.evicted().await, ["large"]);
 }
@@ -285,16 +331,16 @@ async fn writable_layers_count_toward_nodefs_if_image_filesystem_is_split() {
     const NODE_FS: usize = 1;
     const IMAGE_FS: usize = 3;
     for (is_split, signal, victim) in [
-        (false, NODE_FS, "idle"),
-        (false, IMAGE_FS, "writer"),
-        (true, NODE_FS, "writer"),
-        (true, IMAGE_FS, "idle"),
+        (false, NODE_FS, &[][..]),
+        (false, IMAGE_FS, &["writer"]),
+        (true, NODE_FS, &["writer"]),
+        (true, IMAGE_FS, &["idle"]),
     ] {
         let mut node = EvictionFixture::new();
         node.add_pod("idle", json!({"priority": 0}), 0, 0);
         node.add_pod("writer", json!({"priority": 1}), 0, 100);
-        node.stats.1.store(is_split, Ordering::Relaxed);
-        node.stats.0.lock().0[signal].available = 50 << 20;
-        assert_eq!(node.evicted().await, [victim], "{is_split} {signal}");
+        node.stats.0.lock().has_layers_on_node_fs = is_split;
+        node.stats.0.lock().signals[signal].available = 50 << 20;
+        assert_eq!(node.evicted().await, victim, "{is_split} {signal}");
     }
 }

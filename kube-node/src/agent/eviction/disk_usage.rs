@@ -1,0 +1,146 @@
+//! Measures everything that pods have written to the node's disks.
+//!
+//! The Summary API would not do: it omits pods without a running container, as a program that exits on a full
+//! disk leaves them, and it waits for volumes on other disks, which may hang.
+
+use std::{collections::BTreeMap, os::unix::fs::MetadataExt, path::Path, sync::Arc};
+
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
+use kube::Api;
+use kube_node_host::usage::{DirUsage, measure_deleted_files, measure_dir};
+use tokio::time::timeout;
+
+use super::{STEP_TIMEOUT, reclaim::pod_containers, stats_provider::HostStatsProvider};
+use crate::{
+    Config,
+    api::stats::summary::{ContainerSummary, FsStats, PodSummary},
+    host::blocking::blocking,
+    pod::{config::log_dir, spec::pod_ref},
+    seam::{ContainerFilter, ContainerId},
+    storage::volumes::{PodDirs, TrackedVolume, capacity_bytes, ephemeral_volume_paths},
+};
+
+/// The number of largest volumes whose claims are read again for each measurement.
+const MAX_REFRESHED_CLAIMS: usize = 32;
+
+/// The usage of the node's disks.
+#[derive(Debug, Clone, Default)]
+pub(in crate::agent) struct DiskUsage {
+    /// The ephemeral storage of every pod, also of those that have finished.
+    pub(super) pods: Vec<PodSummary>,
+    pub(super) volumes: Vec<MeasuredVolume>,
+    pub(super) images: DirUsage,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct MeasuredVolume {
+    pub(super) volume: TrackedVolume,
+    pub(super) used: DirUsage,
+}
+
+impl HostStatsProvider {
+    /// Measures one directory at a time, so that memory and threads do not grow with the number of pods.
+    pub(super) async fn measure_disks(&self) -> DiskUsage {
+        let mut pods = Vec::new();
+        for pod in self.table.matching(|_| true) {
+            pods.push(self.measure_pod(pod.get()).await);
+        }
+
+        let tracker = self.volumes.clone();
+        let measure = move || {
+            let volumes = tracker.existing().into_iter();
+            Ok(Vec::from_iter(volumes.map(|volume| MeasuredVolume { used: usage_of(&volume.path), volume })))
+        };
+        let mut volumes = blocking(measure).await.unwrap_or_default();
+        if timeout(STEP_TIMEOUT, self.refresh_claims(&mut volumes)).await.is_err() {
+            tracing::warn!("timed out reading the capacity of local volumes, using the last known");
+        }
+
+        let images = self.runtime.images().usage().await.unwrap_or_default();
+        DiskUsage { pods, volumes, images: DirUsage { bytes: images.used_bytes, files: images.inodes_used } }
+    }
+
+    /// Updates the claimed sizes, since expanding a directory's claim does not involve the kubelet.
+    async fn refresh_claims(&self, volumes: &mut [MeasuredVolume]) {
+        let api = Api::<PersistentVolume>::all(self.client.clone());
+        volumes.sort_by_key(|measured| std::cmp::Reverse(measured.used.bytes));
+        for MeasuredVolume { volume, .. } in volumes.iter_mut().take(MAX_REFRESHED_CLAIMS) {
+            // The kubelet may not read a PV that none of its pods uses.
+            let Ok(PersistentVolume { spec: Some(spec), .. }) = api.get(&volume.name).await else { continue };
+            if capacity_bytes(&spec) != volume.claimed_bytes {
+                volume.claimed_bytes = capacity_bytes(&spec);
+                self.volumes.track(volume.clone()).await;
+            }
+        }
+    }
+
+    async fn measure_pod(&self, pod: Arc<Pod>) -> PodSummary {
+        let owner = pod_ref(&pod);
+        let mut layers = BTreeMap::<String, DirUsage>::new();
+        for container in pod_containers(&*self.runtime, &owner).await.unwrap_or_default() {
+            let layer = self.measure_layer(&container.id).await;
+            let sum = layers.entry(container.name).or_default();
+            *sum = *sum + layer;
+        }
+
+        let mut total = self.measure_deleted_files(&pod).await;
+        let config = Arc::clone(&self.config);
+        total = total + blocking(move || Ok(measure_pod_dir(&config, &pod))).await.unwrap_or_default();
+
+        let mut containers = Vec::new();
+        for (name, layer) in layers {
+            let dir = log_dir(&self.config.log_dir, &owner).join(&name);
+            let logs = blocking(move || Ok(usage_of(&dir))).await.unwrap_or_default();
+            total = total + layer + logs;
+            let rootfs = Some(fs_stats(layer));
+            containers.push(ContainerSummary {
+                name,
+                rootfs,
+                logs: Some(fs_stats(logs)),
+                ..Default::default()
+            });
+        }
+        PodSummary {
+            pod_ref: owner,
+            containers,
+            ephemeral_storage: Some(fs_stats(total)),
+            ..Default::default()
+        }
+    }
+
+    async fn measure_layer(&self, id: &ContainerId) -> DirUsage {
+        if let Ok(Some(layer)) = self.runtime.writable_layer(id).await {
+            return DirUsage { bytes: layer.used_bytes, files: layer.inodes_used };
+        }
+        let stats = self.runtime.stats(&ContainerFilter::by_id(id.clone())).await.unwrap_or_default();
+        DirUsage { bytes: stats.iter().map(|stats| stats.fs_used).sum(), files: 0 }
+    }
+
+    /// Deleted files count as ephemeral storage wherever they were, because evicting the pod frees them.
+    async fn measure_deleted_files(&self, pod: &Pod) -> DirUsage {
+        let cgroups = Arc::clone(&self.cgroups);
+        let cgroup = self.pod_cgroup(pod);
+        let root_dir = self.config.root_dir.clone();
+        let measure = blocking(move || Ok(measure_deleted_files(&cgroups.processes(&cgroup), &root_dir)));
+        timeout(STEP_TIMEOUT, measure).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+}
+
+/// Measures a pod's ephemeral volumes, and the kubelet's files that its containers can write to.
+fn measure_pod_dir(config: &Config, pod: &Pod) -> DirUsage {
+    let dirs = PodDirs::new(&config.root_dir, &pod_ref(pod).uid);
+    let hosts = dirs.hosts().metadata().map_or(0, |file| file.blocks() * 512);
+    let mut total = usage_of(&dirs.containers()) + DirUsage { bytes: hosts, files: 0 };
+    for path in ephemeral_volume_paths(pod, &dirs) {
+        total = total + usage_of(&path);
+    }
+    total
+}
+
+fn usage_of(dir: &Path) -> DirUsage {
+    measure_dir(dir).unwrap_or_default()
+}
+
+fn fs_stats(usage: DirUsage) -> FsStats {
+    FsStats { used_bytes: usage.bytes, inodes_used: Some(usage.files), ..FsStats::default() }
+}
