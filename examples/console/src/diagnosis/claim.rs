@@ -3,18 +3,19 @@
 use kube_api_values::quantity::parse_nanos;
 use serde_json::Value;
 
-use super::kind::{POD, STORAGE_CLASS, VOLUME};
+use super::kind::{NODE, POD, STORAGE_CLASS, VOLUME};
 use super::object::{condition, explanation, has_finished, is_true, name, namespace};
-use super::{Finding, Link, Lookup, Observed, references, static_volume};
+use super::{Finding, Link, Lookup, Observed, node, references, static_volume};
 use crate::target::text;
 
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const RESIZE_FAILURES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"];
 
 pub(super) fn diagnose(claim: &Value, observed: &Observed) -> Finding {
     let volume = text(&claim["spec"]["volumeName"]);
     match text(&claim["status"]["phase"]) {
-        "Bound" => bound(claim, volume),
+        "Bound" => fills_disk(claim, observed).unwrap_or_else(|| bound(claim, volume)),
         "Lost" => Finding::error(format!("the claim has lost its PersistentVolume {volume:?}"))
             .remedy("Restore the volume, or delete the claim and create it again."),
         _ if !volume.is_empty() => pre_bound(claim, volume, observed),
@@ -26,6 +27,16 @@ pub(super) fn diagnose(claim: &Value, observed: &Observed) -> Finding {
 pub(super) fn users<'a>(claim: &Value, observed: &'a Observed) -> Option<Vec<&'a Value>> {
     let uses = |pod: &&Value| !has_finished(pod) && references::claim_names(pod).any(|it| it == name(claim));
     Some(observed.list(POD, namespace(claim))?.iter().filter(uses).collect())
+}
+
+/// Returns a finding if the claim's node names it as a cause of its full disk.
+fn fills_disk(claim: &Value, observed: &Observed) -> Option<Finding> {
+    let node = observed.get(NODE, "", text(&claim["metadata"]["annotations"][SELECTED_NODE])).found()?;
+    let mention = format!("PVC {}/{} ", namespace(claim), name(claim));
+    if !explanation(condition(node, "DiskPressure")).contains(&mention) {
+        return None;
+    }
+    Some(node::volume_shortage(node)?.about(Link::to(node)))
 }
 
 fn bound(claim: &Value, volume: &str) -> Finding {
@@ -95,7 +106,7 @@ fn pending(claim: &Value, observed: &Observed) -> Finding {
     }
     let is_delayed = class["volumeBindingMode"] == "WaitForFirstConsumer"
         || observed.last_event(claim, &["WaitForFirstConsumer", "WaitForPodScheduled"]).is_some();
-    let has_node = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"].is_string();
+    let has_node = claim["metadata"]["annotations"][SELECTED_NODE].is_string();
     match text(&class["provisioner"]) {
         _ if is_delayed && !has_node => awaiting_pod(claim, observed),
         NO_PROVISIONER => Finding::error(format!(

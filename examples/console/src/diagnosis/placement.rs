@@ -4,14 +4,17 @@ use kube_api_values::quantity::parse_nanos;
 use serde_json::Value;
 
 use super::kind::NODE;
-use super::{Container, Finding, Observed};
+use super::object::is_true;
+use super::{Container, Finding, Observed, node};
 use crate::target::text;
 
-/// Finds a node selector or request that no node can meet, even when it is empty.
+/// Finds a node selector or request that no node can meet, even when it is empty, or else volumes that keep all
+/// pods off a node.
 pub(super) fn check(pod: &Value, observed: &Observed) -> Option<Finding> {
     let nodes = observed.list(NODE, "").filter(|it| !it.is_empty() && !observed.is_truncated(NODE, ""))?;
     unknown_label(pod, nodes)
         .or_else(|| Container::all(pod).iter().find_map(|it| oversized_request(it, nodes)))
+        .or_else(|| nodes.iter().filter(|it| is_true(it, "DiskPressure")).find_map(node::volume_shortage))
 }
 
 fn unknown_label(pod: &Value, nodes: &[Value]) -> Option<Finding> {

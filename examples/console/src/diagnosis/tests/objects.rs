@@ -230,3 +230,24 @@ fn stale_ready_condition_is_not_verified() {
         check("Offer/x", &format!("Offer/x: {{metadata: {{generation: 2}}, status: {status}}}"), expected);
     }
 }
+
+#[test]
+fn volume_that_fills_the_disk_is_named_for_its_node_and_claim() {
+    let claim =
+        "PersistentVolumeClaim/data: {metadata: {annotations: {volume.kubernetes.io/selected-node: n1}}}";
+    let full = r#"Error: node "n1" has DiskPressure and gets no new pods: PVC shop/data uses 9Gi"#;
+    let low = r#"Warning: node "n1" is low on disk space: PVC shop/data uses 9Gi"#;
+    for (target, status, culprit, expected) in [
+        ("Node/n1", "True", "data", full),
+        ("Node/n1", "False", "data", low),
+        ("PersistentVolumeClaim/data", "True", "data", full),
+        ("PersistentVolumeClaim/data", "True", "data-2", "Ok: the claim is bound"),
+    ] {
+        let pressure = format!(
+            "type: DiskPressure, status: '{status}', reason: VolumesFillDisk, message: PVC shop/{culprit} uses 9Gi"
+        );
+        let node =
+            format!("Node/n1: {{status: {{conditions: [{{type: Ready, status: 'True'}}, {{{pressure}}}]}}}}");
+        check(target, &format!("{node}, {claim}"), expected);
+    }
+}

@@ -101,6 +101,8 @@ reasons! {
     ClockSkew: "node", Error, 0, "run `timedatectl set-ntp true` on all machines, or install chrony";
     NodeTunnelDown: "node", Warning, 60, "let the node reach the advertised address of every API server, and upgrade those first";
     DiskPressure: "node", Error, 0, "free space on the data directory's disk, or lower --eviction-hard";
+    VolumesFillDisk: "node", Error, 0,
+        "free space on the data directory's disk, or delete the claim with its pods, or its namespace; while the node takes new pods, expanding the claim lets its pods go on";
     MemoryPressure: "node", Error, 0, "give pods memory limits, move some to other nodes, or add memory";
     PIDPressure: "node", Error, 0, "find the pod that leaks processes, or raise kernel.pid_max";
     HttpPortTaken: "ingress", Warning, 0, "stop the program that has the port and restart, or change --ingress-http-port";

@@ -16,7 +16,8 @@ const JOINT_SETTLE_TIME: Duration = Duration::from_secs(30);
 pub(super) const REVERT_TIME: Duration = Duration::from_secs(120);
 
 /// The faults under which the kubelet evicts pods, so that a trial does not wait for its timeout.
-const PRESSURE: [Reason; 3] = [Reason::DiskPressure, Reason::MemoryPressure, Reason::PIDPressure];
+const PRESSURE: [Reason; 4] =
+    [Reason::DiskPressure, Reason::VolumesFillDisk, Reason::MemoryPressure, Reason::PIDPressure];
 /// The faults that only another start can end.
 const TAKEN_PORTS: [Reason; 2] = [Reason::HttpPortTaken, Reason::HttpsPortTaken];
 /// The other faults that a change can cause.

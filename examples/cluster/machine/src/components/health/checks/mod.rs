@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use kube_cluster_compose::certificates::CertificateFile;
+use kube_node::VOLUMES_FILL_DISK;
 use kube_node::network::mesh::DEGRADED_CONDITION;
 use serde_json::Value;
 
@@ -240,10 +241,16 @@ pub(crate) fn node(status: &Value) -> Vec<Condition> {
     ];
     let faults = faults.into_iter().filter_map(|(kind, reason, prefix)| {
         let condition = find(kind).filter(|condition| condition["status"] == "True")?;
-        Some(reason.because(format!("{prefix}{}", message(condition))))
+        let is_reported = condition["reason"] == VOLUMES_FILL_DISK;
+        (!is_reported).then(|| reason.because(format!("{prefix}{}", message(condition))))
     });
 
-    not_ready.into_iter().chain(faults).collect()
+    let volumes = find("DiskPressure").filter(|disk| disk["reason"] == VOLUMES_FILL_DISK).map(|disk| {
+        let effect = if disk["status"] == "True" { "; the node takes no new pods" } else { "" };
+        Reason::VolumesFillDisk.because(format!("{}{effect}", message(disk)))
+    });
+
+    not_ready.into_iter().chain(volumes).chain(faults).collect()
 }
 
 pub(crate) fn format_bytes(bytes: u64) -> String {

@@ -163,3 +163,13 @@ fn node_conditions_give_not_ready_and_pressure() {
         check(node(&status("False")), &[]);
     }
 }
+
+#[test]
+fn volumes_that_fill_the_disk_are_named() {
+    for (status, cause) in [("False", "PVC a/b"), ("True", "PVC a/b; the node takes no new pods")] {
+        let disk = json!({"type": "DiskPressure", "status": status, "reason": "VolumesFillDisk", "message": "PVC a/b"});
+        let found = node(&json!({"conditions": [{"type": "Ready", "status": "True"}, disk]}));
+        assert_eq!(found[0].cause, cause);
+        check(found, &[Reason::VolumesFillDisk]);
+    }
+}
