@@ -9,7 +9,7 @@ use kube_api_kinds::crd::definition::version_priority;
 use kube_api_kinds::custom_resource::crd_kinds::CrdKinds;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_kinds::shared_map::SharedMap;
-use kube_api_storage::cache::{WatchCache, WatchMemoryBudget, kind_for_cache};
+use kube_api_storage::cache::{DecodedSizes, WatchCache, WatchMemoryBudget, kind_for_cache};
 use kube_api_storage::keys;
 use kube_store::Store;
 use parking_lot::{Mutex, RwLock};
@@ -118,6 +118,10 @@ impl SharedCatalog {
     /// Returns the current catalog of served APIs.
     pub(crate) fn current(&self) -> Arc<ServedApiCatalog> {
         Arc::clone(&self.current.read())
+    }
+
+    pub(crate) fn decoded_sizes(&self) -> &DecodedSizes {
+        self.watch_memory.decoded_sizes()
     }
 
     /// Returns a receiver that is notified whenever the catalog of served APIs is replaced.

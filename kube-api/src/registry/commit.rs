@@ -46,6 +46,7 @@ impl Registry {
         let finalized = stored.filter(|_| is_ready_for_removal(kind, &new));
         if finalized.is_none() {
             check_encoded(&bytes, stored)?;
+            self.check_namespace_limit(subject, stored, &bytes)?;
             if !kind.is_storage_version() {
                 check_encoded(&response, stored)?;
             }

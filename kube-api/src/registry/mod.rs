@@ -15,6 +15,7 @@ mod inherit;
 mod lease;
 mod list;
 mod managed_fields;
+mod namespace_limit;
 mod objects;
 mod owner_references;
 mod patch;

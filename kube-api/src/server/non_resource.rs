@@ -106,6 +106,10 @@ impl ApiServerState {
             ["debug", "storage", "namespaces"] => {
                 Ok(respond::value(StatusCode::OK, &largest_namespaces(&catalog)))
             }
+            ["debug", "storage", "full-namespaces"] => {
+                let names = self.registry.shared_catalog.decoded_sizes().full_namespaces();
+                Ok(respond::value(StatusCode::OK, &json!(names)))
+            }
             ["statusz"] => Ok(self.zpage(call, ZPage::Statusz)),
             ["flagz"] => Ok(self.zpage(call, ZPage::Flagz)),
             ["openid", "v1", "jwks"] => {

@@ -12,6 +12,7 @@ use kube_store::{CompressedValue, Revision, ValueCompressor};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
+use super::decoded_sizes::decoded_size;
 use super::protobuf_cache::ProtobufCache;
 use super::selectable::SelectableAttributes;
 
@@ -26,6 +27,8 @@ pub struct CacheEntry {
     pub(crate) protobuf: ProtobufCache,
     /// The object's [`VersionedObject::type_meta_length`], so that a list knows its size without decompressing.
     pub type_meta_length: u16,
+    /// The object's part of its namespace's limit, in bytes.
+    pub(super) decoded_size: u32,
 }
 
 #[derive(Debug)]
@@ -44,7 +47,8 @@ impl CacheEntry {
         }
         let index = SelectableAttributes::from_stored(kind, &stored)
             .map_err(|error| Error::internal(format!("stored object: {error}")))?;
-        Ok(Self::from_object(key, VersionedObject::new(stored, revision), index))
+        let decoded_size = decoded_size(kind, &stored);
+        Ok(Self { decoded_size, ..Self::from_object(key, VersionedObject::new(stored, revision), index) })
     }
 
     fn from_object(key: Bytes, object: VersionedObject, index: SelectableAttributes) -> Self {
@@ -60,6 +64,7 @@ impl CacheEntry {
             other_versions: Mutex::default(),
             protobuf: ProtobufCache::default(),
             type_meta_length: 0,
+            decoded_size: 0,
         }
     }
 
@@ -75,6 +80,7 @@ impl CacheEntry {
         Some(Self {
             protobuf: self.protobuf.clone(),
             type_meta_length: self.type_meta_length,
+            decoded_size: self.decoded_size,
             ..Self::from_data(self.key.clone(), data, self.index.clone())
         })
     }

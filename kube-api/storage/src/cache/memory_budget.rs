@@ -15,11 +15,14 @@ use std::sync::{Arc, Weak};
 use kube_api_http::config::Config;
 use parking_lot::Mutex;
 
+use super::decoded_sizes::DecodedSizes;
 use super::handle::WatchCacheInner;
 use super::watcher::WatchChannel;
 
 /// The budget is a sixteenth of the machine's memory.
 const MACHINE_DIVISOR: usize = 16;
+/// One namespace's decoded objects may take a quarter.
+const NAMESPACE_DIVISOR: usize = 4;
 
 /// The memory for past revisions of objects that the watch caches of one server share. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -30,6 +33,7 @@ struct SharedBudget {
     limit: usize,
     used: AtomicUsize,
     accounts: Mutex<Vec<Weak<CacheMemoryAccount>>>,
+    decoded_sizes: DecodedSizes,
 }
 
 /// One cache's part of the budget. It outlives the cache while a watcher has unread changes.
@@ -54,7 +58,18 @@ impl WatchMemoryBudget {
     /// Creates a budget of a sixteenth of [`Config::memory_bytes`].
     pub fn new(config: &Config) -> Self {
         let limit = config.memory_bytes / MACHINE_DIVISOR;
-        Self(Arc::new(SharedBudget { limit, used: AtomicUsize::new(0), accounts: Mutex::default() }))
+        let decoded_sizes = DecodedSizes::new(config.memory_bytes / NAMESPACE_DIVISOR);
+        Self(Arc::new(SharedBudget {
+            limit,
+            used: AtomicUsize::new(0),
+            accounts: Mutex::default(),
+            decoded_sizes,
+        }))
+    }
+
+    /// Returns the sizes of the namespaces, which all caches keep up to date together.
+    pub fn decoded_sizes(&self) -> &DecodedSizes {
+        &self.0.decoded_sizes
     }
 
     pub(super) fn open_account(&self, cache: Weak<WatchCacheInner>) -> Arc<CacheMemoryAccount> {

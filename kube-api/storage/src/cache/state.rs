@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::broadcast_queue::WatchQueueLimits;
 use super::change::{ObjectChange, WatchEventType};
 use super::counts::WatchCacheCounters;
+use super::decoded_sizes::DecodedSizes;
 use super::dispatcher::WatchDispatcher;
 use super::entry::CacheEntry;
 use super::field_index::FieldIndexes;
@@ -85,6 +86,7 @@ impl WatchCacheState {
     /// Drops all state and rejects new watches.
     pub(super) fn stop(&mut self) {
         self.dispatcher.memory.set_history(0);
+        self.remove_decoded_sizes();
         *self = Self { revision: self.revision, is_stopped: true, ..Self::default() };
     }
 
@@ -101,10 +103,14 @@ impl WatchCacheState {
 
     /// Replaces the contents with a fresh list. Terminates all watchers, since they may have missed changes.
     pub(super) fn reset(&mut self, revision: Revision, entries: impl IntoIterator<Item = Arc<CacheEntry>>) {
+        self.remove_decoded_sizes();
         (self.totals, self.fields) = Default::default();
         let kept =
             entries.into_iter().inspect(|entry| self.totals.add(entry)).filter(|_| !self.is_history_only);
         self.objects = kept.map(|entry| (entry.key.clone(), entry)).collect();
+        for entry in self.objects.values() {
+            self.decoded_sizes().replace(None, Some(entry));
+        }
         self.unpacked = Some((revision, Bytes::new()));
         self.terminate_watchers();
         self.counts.lists += 1;
@@ -216,6 +222,9 @@ impl WatchCacheState {
             None => self.objects.remove(&change.entry.key),
         };
         self.fields.replace(before.as_ref(), after);
+        if !self.is_history_only {
+            self.decoded_sizes().replace(before.as_deref(), after.map(Arc::as_ref));
+        }
         before.inspect(|entry| self.totals.remove(entry));
         after.inspect(|entry| self.totals.add(entry));
         self.revision = change.revision;
@@ -247,6 +256,16 @@ impl WatchCacheState {
     pub(super) fn evict_old_changes(&mut self, now: Instant) {
         self.history.evict_old(now, compress_on_evict(&mut self.objects, &mut self.packer));
         self.weak_entries.sweep();
+    }
+
+    fn decoded_sizes(&self) -> &DecodedSizes {
+        self.dispatcher.memory.budget.decoded_sizes()
+    }
+
+    fn remove_decoded_sizes(&self) {
+        for entry in self.objects.values() {
+            self.decoded_sizes().replace(Some(entry), None);
+        }
     }
 
     /// Evicts the older half of the history.

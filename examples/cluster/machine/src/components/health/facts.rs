@@ -136,6 +136,8 @@ pub(crate) struct ApiFacts {
     pub(crate) components: Vec<Value>,
     /// A description of each leader Lease that is not renewed.
     pub(crate) missing_leaders: Vec<String>,
+    /// The namespaces that may not grow, since their objects have taken their share of the memory.
+    pub(crate) full_namespaces: Vec<String>,
     pub(crate) members_without_node: Vec<MemberFacts>,
     /// The control plane Nodes that have no etcd member.
     pub(crate) nodes_without_member: Vec<String>,

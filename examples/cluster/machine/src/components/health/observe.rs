@@ -17,11 +17,12 @@ use kube_cluster_compose::{CONTROL_PLANE_LABEL, Failure, objects};
 use kube_cluster_programs::etcdctl::number;
 use kube_cluster_programs::reach;
 use rustix::fs::{StatVfsMountFlags, statvfs};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::facts::{
     ApiFacts, ApiFailure, BackupFacts, DiskFacts, FileFacts, MachineFacts, MemberFacts, MemberState,
-    NamespaceUsage, StoreFacts,
+    StoreFacts,
 };
 use super::{MachineHealth, checks, leaders};
 use crate::components::admin_client::admin_client_at;
@@ -63,19 +64,21 @@ pub(crate) async fn machine(spec: &HealthSpec, client: Option<&Client>) -> Machi
         && is_control_plane(dir)
     {
         api.missing_leaders = leaders::missing(dir, client).await;
+        api.full_namespaces = storage_page(client, "full-namespaces").await;
     }
 
     if let (Some(client), Some(Ok(store)), Some(Ok(_))) = (client, &mut store, &api)
         && checks::store_size(store).is_some()
     {
-        // An API server of an earlier release does not name them.
-        store.largest_namespaces = within(PEER_TIMEOUT, largest_namespaces(client)).await.unwrap_or_default();
+        store.largest_namespaces = storage_page(client, "namespaces").await;
     }
     MachineFacts { files, store, api }
 }
 
-async fn largest_namespaces(client: &Client) -> Result<Vec<NamespaceUsage>, Failure> {
-    Ok(serde_json::from_slice(&get(client, "/debug/storage/namespaces").await?)?)
+/// Returns a list of namespaces, which is empty on any failure, since the API server of an earlier release has none.
+async fn storage_page<T: DeserializeOwned>(client: &Client, name: &str) -> Vec<T> {
+    let page = within(PEER_TIMEOUT, get(client, &format!("/debug/storage/{name}"))).await.unwrap_or_default();
+    serde_json::from_slice(&page).unwrap_or_default()
 }
 
 pub(crate) fn is_control_plane(dir: &Path) -> bool {

@@ -57,6 +57,7 @@ reasons! {
         "try `cluster backup` before any restart, and check the disk; then `cluster leave --force` and join again if other control plane nodes have a quorum, or else `cluster restore`";
     StoreQuotaExceeded: "store", Error, 10, "delete objects, or raise --store-quota";
     StoreNearQuota: "store", Warning, 60, "delete objects, or raise --store-quota";
+    NamespaceFull: "store", Warning, 10, "delete objects in that namespace, or add memory";
     QuorumLost: "store", Error, 30, "start the other control plane nodes; if they are lost for good, `cluster recover`";
     MemberUnreachable: "store", Error, 60,
         "start that machine, and check its ports 2379 and 2380; if it is gone, `kubectl delete node` removes its member";

@@ -164,6 +164,10 @@ fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
         .map(|it| format!("etcd member {} ({}) has no Node", it.name, it.id));
     let without_member =
         facts.nodes_without_member.iter().map(|node| format!("control plane node {node} has no etcd member"));
+    let full_namespaces = facts
+        .full_namespaces
+        .iter()
+        .map(|name| format!("namespace {name} has taken its share of the memory"));
 
     let control_plane = [
         (!failed_checks.is_empty()).then(|| {
@@ -172,6 +176,7 @@ fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
         Reason::ComponentCrashing.because_of_any(facts.components.iter().filter_map(|it| crash(it, now))),
         Reason::ComponentNotReady.because_of_any(not_crashing.filter_map(not_ready)),
         Reason::LeaderMissing.because_of_any(facts.missing_leaders.clone()),
+        Reason::NamespaceFull.because_of_any(full_namespaces),
         Reason::MemberWithoutNode.because_of_any(without_node),
         Reason::NodeWithoutMember.because_of_any(without_member),
         differences(&facts.versions).map(|list| {

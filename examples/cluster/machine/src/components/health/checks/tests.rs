@@ -23,6 +23,13 @@ fn ready_node() -> ApiFacts {
 }
 
 #[test]
+fn full_namespace_is_named() {
+    let found = api(&ApiFacts { full_namespaces: vec!["shop".into()], ..ready_node() }, hours_ago(0));
+    assert_eq!(found[0].cause, "namespace shop has taken its share of the memory");
+    check(found, &[Reason::NamespaceFull]);
+}
+
+#[test]
 fn disk_without_space_or_inodes_is_full() {
     let healthy = || DiskFacts { free_bytes: 1 << 30, ..DiskFacts::default() };
     check(disk(&healthy()), &[]);

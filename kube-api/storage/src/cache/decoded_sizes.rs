@@ -1,0 +1,115 @@
+//! Estimates the memory that each namespace's objects take in the informers of controllers, schedulers and proxies.
+//!
+//! The store's quota counts bytes, which is not enough: `{"name":"a"}` has 12 of them, and takes hundreds as a struct.
+
+use std::collections::HashMap;
+
+use kube_api_kinds::kinds::Kind;
+use parking_lot::Mutex;
+
+use super::entry::CacheEntry;
+use crate::keys;
+
+/// The estimate for a field, a map entry or a string in a list. An object counts three times as much.
+const FIELD_BYTES: usize = 64;
+/// The control plane needs to create objects here, whatever else the namespace holds.
+const EXEMPT_NAMESPACES: [&[u8]; 2] = [b"kube-system", b"kube-node-lease"];
+
+/// The decoded sizes of all namespaces, and the limit for each.
+#[derive(Debug)]
+pub struct DecodedSizes {
+    limit: usize,
+    by_namespace: Mutex<HashMap<Box<[u8]>, usize>>,
+}
+
+impl DecodedSizes {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { limit, by_namespace: Mutex::default() }
+    }
+
+    /// Returns the bytes that one namespace's objects may take.
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Whether the namespace has reached the limit.
+    pub fn is_full(&self, namespace: &str) -> bool {
+        self.by_namespace.lock().get(namespace.as_bytes()).is_some_and(|bytes| *bytes >= self.limit)
+    }
+
+    /// Returns the namespaces that have reached the limit, in alphabetical order.
+    pub fn full_namespaces(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for (name, bytes) in self.by_namespace.lock().iter() {
+            if *bytes >= self.limit {
+                names.push(String::from_utf8_lossy(name).into_owned());
+            }
+        }
+        names.sort_unstable();
+        names
+    }
+
+    /// Records that an object was created, changed or deleted.
+    pub(super) fn replace(&self, before: Option<&CacheEntry>, after: Option<&CacheEntry>) {
+        let removed = before.map_or(0, |entry| entry.decoded_size as usize);
+        let added = after.map_or(0, |entry| entry.decoded_size as usize);
+        let Some(namespace) = before.or(after).and_then(|entry| keys::namespace(&entry.key)) else { return };
+        if removed == added || EXEMPT_NAMESPACES.contains(&namespace) {
+            return;
+        }
+
+        let mut by_namespace = self.by_namespace.lock();
+        match by_namespace.get_mut(namespace) {
+            Some(bytes) if *bytes + added > removed => *bytes = *bytes + added - removed,
+            Some(_) => _ = by_namespace.remove(namespace),
+            None if added > 0 => _ = by_namespace.insert(namespace.into(), added),
+            None => {}
+        }
+    }
+}
+
+/// Estimates the bytes of an object's structs and maps, without the text in them, which the store's quota bounds.
+///
+/// Only built-in kinds, which are those with a strategic merge patch, are decoded whole. Nobody caches Events.
+pub fn decoded_size(kind: &Kind, json: &[u8]) -> u32 {
+    let lifecycle = kind.strategy.lifecycle();
+    if !kind.is_namespaced() || !lifecycle.strategic_merge || lifecycle.expires {
+        return 0;
+    }
+    u32::try_from(count_fields(json) * FIELD_BYTES).unwrap_or(u32::MAX)
+}
+
+/// Counts `,"` once and `{"` three times. A quote inside a string is escaped, so a file in a ConfigMap adds nothing.
+fn count_fields(json: &[u8]) -> usize {
+    // A chunk's sum fits into a byte, which lets the compiler vectorize the loop.
+    const CHUNK: usize = 128;
+
+    let following = json.get(1..).unwrap_or_default();
+    let mut total = 0;
+    for (bytes, following) in json.chunks(CHUNK).zip(following.chunks(CHUNK)) {
+        let mut sum = 0_u8;
+        for (byte, next) in bytes.iter().zip(following) {
+            let weight = u8::from(*byte == b',') + 3 * u8::from(*byte == b'{');
+            sum += weight * u8::from(*next == b'"');
+        }
+        total += usize::from(sum);
+    }
+    total
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn decoded_size_counts_structure_but_not_text() {
+        assert_eq!(count_fields(b""), 0);
+        assert_eq!(count_fields(br#"{"a":["x","y"],"b":{},"c":{"d":1}}"#), 9);
+        assert_eq!(count_fields(r#"{""#.repeat(1000).as_bytes()), 3000);
+
+        let file = json!({"a": [{"b": 1, "c": 2}]}).to_string();
+        assert_eq!(count_fields(json!({"file": file}).to_string().as_bytes()), 3);
+    }
+}
