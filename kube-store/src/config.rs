@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
+use kube_store_memory_limit::memory_limit;
+
 use crate::{Error, InvalidRequest, Result};
+
+/// The highest quota that a store chooses by itself.
+pub(crate) const MAX_DEFAULT_QUOTA_BYTES: u64 = 8 << 30;
+const DEFAULT_RESERVE_BYTES: u64 = 64 << 20;
 
 /// Limits and retention of the stores in this crate.
 #[derive(Debug, Clone)]
@@ -12,17 +18,35 @@ pub struct Config {
     /// Maximum number of operations in each of a transaction's lists, such as its success or failure branch.
     /// Default 128, as in etcd.
     pub max_txn_ops: usize,
-    /// The storage quota in bytes: a put is rejected if keys, values and retained history would exceed it. Default 8
-    /// GiB.
+    /// The storage quota in bytes: a put is rejected if the store would exceed it. It covers only the current keys and
+    /// values if the history is [limited](Self::max_history_bytes) to less than the quota, and otherwise the history too.
+    ///
+    /// The default, 0, is a tenth of `memory_bytes` and at most 8 GiB, and allows one key for each 2 KiB of that. Data
+    /// that was written under a higher quota may still grow by half. A Raft member then uses the lowest quota of its group.
     #[doc(alias = "quota-backend-bytes")]
     pub quota_bytes: u64,
-    /// Extra bytes beyond the quota for puts that overwrite a key and grow it by at most 1 KiB. This lets a
-    /// full store still accept heartbeats and the updates that mark an object for deletion. Default 0, as in
-    /// etcd.
+    /// Extra bytes beyond the quota, with which a full store still accepts heartbeats and the updates that mark an
+    /// object for deletion. Default 0, as in etcd, which stands for 64 MiB if `quota_bytes` is 0 too.
+    ///
+    /// If the quota covers the history, this is for puts that grow a value by at most 1 KiB. Otherwise it is limited to
+    /// a 32nd of `memory_bytes`, a put may grow a value by 16 KiB, and the keys of one owner may take a quarter.
+    /// The owner of `/pods/shop/web` is `shop`.
     pub quota_reserve_bytes: u64,
     /// Key prefixes under which any put may use the extra `quota_reserve_bytes`, such as the keys without
     /// which the store's clients cannot run. Default none.
     pub quota_reserve_prefixes: Vec<String>,
+    /// Text in a value that marks it for deletion. A full store accepts a put that adds it, even if the key's owner has
+    /// used up its part of the reserve. Default none.
+    pub deletion_marker: Option<&'static str>,
+    /// The maximum size of overwritten and deleted versions, in bytes. A write that exceeds it compacts the oldest
+    /// history, unless `auto_compaction` is off. Default: a 16th of the machine's memory, at most 4 GiB.
+    pub max_history_bytes: u64,
+    /// The memory from which the default quota and the reserve take their shares, in bytes. Default: that of the machine
+    /// or of the process's cgroup.
+    pub memory_bytes: u64,
+    /// The disk space that the engine holds for when others have filled the disk, in bytes; see
+    /// [`Engine::reserve`](crate::engine::Engine::reserve). Default 0.
+    pub disk_reserve_bytes: u64,
     /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it
     /// buffers for a slow reader. Default 1 MiB.
     pub watch_batch_bytes: usize,
@@ -48,6 +72,8 @@ pub struct Config {
 pub enum AutoCompaction {
     /// No auto-compaction: the caller has to call `compact`.
     Off,
+    /// Compacts only what exceeds [`Config::max_history_bytes`]. The following policies do that too.
+    Size,
     /// Compacts history older than this, give or take 10%.
     #[doc(alias = "periodic")]
     Age(Duration),
@@ -60,9 +86,13 @@ impl Default for Config {
         Self {
             max_request_bytes: 3 * 512 * 1024,
             max_txn_ops: 128,
-            quota_bytes: 8 << 30,
+            quota_bytes: 0,
             quota_reserve_bytes: 0,
             quota_reserve_prefixes: Vec::new(),
+            deletion_marker: None,
+            max_history_bytes: (memory_limit() / 16).min(MAX_DEFAULT_QUOTA_BYTES / 2),
+            memory_bytes: memory_limit(),
+            disk_reserve_bytes: 0,
             watch_batch_bytes: 1 << 20,
             progress_interval: Duration::from_secs(600),
             auto_compaction: AutoCompaction::Age(Duration::from_secs(300)),
@@ -89,5 +119,25 @@ impl Config {
             return Err(Error::Unavailable { reason: "intervals must not be zero".into() });
         }
         Ok(())
+    }
+
+    /// Returns `quota_bytes`, or the share of the memory that 0 stands for.
+    pub fn quota(&self) -> u64 {
+        match self.quota_bytes {
+            0 => (self.memory_bytes / 10).min(MAX_DEFAULT_QUOTA_BYTES),
+            bytes => bytes,
+        }
+    }
+
+    /// Returns the size at which history is compacted, or `u64::MAX`.
+    pub(crate) fn history_limit(&self) -> u64 {
+        if self.auto_compaction == AutoCompaction::Off { u64::MAX } else { self.max_history_bytes }
+    }
+
+    /// Returns the reserve above a quota that leaves out the history.
+    pub(crate) fn live_reserve(&self) -> u64 {
+        let is_default = self.quota_bytes == 0 && self.quota_reserve_bytes == 0;
+        let reserve = if is_default { DEFAULT_RESERVE_BYTES } else { self.quota_reserve_bytes };
+        reserve.min(self.memory_bytes / 32)
     }
 }

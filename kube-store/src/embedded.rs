@@ -80,7 +80,7 @@ impl EmbeddedStore {
             let mut engine = open(&dir).map_err(Error::storage)?;
             crate::etcd::server::restore(&snapshot, check, &mut engine)
         };
-        tokio::task::spawn_blocking(fill).await.map_err(|_| Error::closed())?
+        crate::blocking::run(fill).await?
     }
 
     async fn open_with<E: Engine>(
@@ -93,7 +93,7 @@ impl EmbeddedStore {
             std::fs::create_dir_all(&dir)?;
             open(&dir)
         };
-        let engine = tokio::task::spawn_blocking(open).await.map_err(|_| Error::closed())?;
+        let engine = crate::blocking::run(open).await?;
         let engine = engine.map_err(|error| match error.kind() {
             ErrorKind::ResourceBusy => Error::Unavailable { reason: error.to_string() },
             _ => Error::storage(error),
@@ -106,7 +106,7 @@ impl EmbeddedStore {
         config.validate()?;
         let now = Instant::now();
         let load = move || MvccState::load(&engine, now).map(|state| (state, engine));
-        let (state, engine) = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
+        let (state, engine) = crate::blocking::run(load).await??;
         let driver = MvccDriver::start_durable(state, config, Box::new(engine))?;
         driver.flush().await?;
         Ok(Self(driver))

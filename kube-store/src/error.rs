@@ -34,11 +34,11 @@ pub enum Error {
     /// The lease or key that the request relies on does not exist, or exists already.
     #[error("{0}")]
     Precondition(#[from] Precondition),
-    /// The quota is exceeded: puts are rejected until keys are deleted and history is compacted. Reads, deletes and
-    /// compaction still work.
+    /// The quota is exceeded: puts are rejected until keys are deleted and, if the quota covers it, history is
+    /// compacted. Reads, deletes and compaction still work.
     #[error("no space: {}", quota_message(*used, *quota))]
     NoSpace {
-        /// Bytes used by keys, values and retained history.
+        /// The bytes that count against the quota.
         used: u64,
         /// The configured quota in bytes. Both this and `used` are 0 in errors from an etcd server, which
         /// reports neither.
@@ -59,8 +59,9 @@ pub enum Error {
     /// A watcher read too slowly and was cancelled; restart it from the last revision it saw.
     #[error("watcher is too slow")]
     WatcherTooSlow,
-    /// A disk write or sync failed, and may or may not have taken effect. All further writes are rejected until the
-    /// store is reopened; reads are served from the last durable revision.
+    /// A disk write or sync failed, and may or may not have taken effect. Reads are served from the last durable
+    /// revision. Writes resume by themselves after a shortage of space, memory or descriptors. After any other fault
+    /// the store must be reopened, which [`Store::failed`](crate::Store::failed) reports.
     #[error("storage failed, writes are stopped: {0}")]
     Storage(#[source] Arc<std::io::Error>),
     /// Stored data is corrupt; nothing is served from it.
@@ -162,6 +163,10 @@ impl Error {
 
     pub(crate) fn corrupt(what: impl Into<String>) -> Self {
         Self::Corrupt { what: what.into() }
+    }
+
+    pub(crate) fn panicked(task: &str) -> Self {
+        Self::storage(std::io::Error::other(format!("{task} panicked")))
     }
 
     pub(crate) fn closed() -> Self {

@@ -211,6 +211,10 @@ impl<S: Store + ?Sized> Store for Arc<S> {
         (**self).head().await
     }
 
+    async fn failed(&self) -> Error {
+        (**self).failed().await
+    }
+
     async fn status(&self) -> Result<StoreStatus> {
         (**self).status().await
     }

@@ -52,7 +52,7 @@
 //! |---|---|
 //! | `key_value`, `error`, `config`, `range`, `txn`, `watch`, `lease` | requests, responses, errors and limits |
 //! | `store`, `ext`, `rooted` | the trait, its conveniences, and a store under a key prefix |
-//! | `metric_types`, `packer`, [`engine`] | counters, compression of values in memory, and storage on disk |
+//! | `blocking`, `metric_types`, `packer`, [`engine`] | threads for blocking work, counters, compression of values in memory, and storage on disk |
 //! | `mvcc` | the pure, synchronous core that all our stores share: revisions, transactions, leases, compaction |
 //! | `driver`, `memory` | the task that runs the core, with group commit and watchers; the store without a disk |
 //! | `net` | dialing, listening and TLS |
@@ -61,6 +61,7 @@
 //! | `embedded` | the store in a directory, and its restore from an etcd snapshot |
 //! | `testing` | the conformance suite for every [`Store`], and the Raft simulation |
 
+mod blocking;
 mod config;
 mod driver;
 mod embedded;
@@ -107,7 +108,7 @@ pub use net::{
 pub use packer::{CompressedValue, ValueCompressor};
 pub use range::{RangeContent, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget};
 pub use rooted::RootedStore;
-pub use store::{Store, StoreStatus};
+pub use store::{QuotaStatus, Store, StoreStatus};
 pub use txn::{
     Compare, CompareOp, CompareTarget, DeleteRequest, DeleteResponse, Op, OpResult, PutRequest, PutResponse,
     TxnRequest, TxnResponse,

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 
 use crate::{
-    KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op, OpResult, RangeRequest, RangeResponse, Result,
-    Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchResponse, WatchStream,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op, OpResult, RangeRequest, RangeResponse,
+    Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchResponse, WatchStream,
 };
 
 /// A view of the keys under a prefix as a store of its own, with the prefix hidden. It lets several users share one
@@ -136,6 +136,10 @@ impl Store for RootedStore {
 
     async fn defragment(&self) -> Result<()> {
         self.inner.defragment().await
+    }
+
+    async fn failed(&self) -> Error {
+        self.inner.failed().await
     }
 
     async fn head(&self) -> Result<Revision> {

@@ -134,6 +134,12 @@ pub trait Store: Send + Sync + Debug + 'static {
         Ok(self.status().await?.revision)
     }
 
+    /// Waits until the store has stopped for good, as after a failed sync, and returns the cause. A program should then
+    /// exit, so that it is restarted. A fault that can end, such as a full disk, does not count. The default never returns.
+    async fn failed(&self) -> Error {
+        std::future::pending().await
+    }
+
     /// Returns the store's status.
     async fn status(&self) -> Result<StoreStatus>;
 }
@@ -150,6 +156,8 @@ pub struct StoreStatus {
     pub keys: u64,
     /// Bytes of keys and values, including retained history and bookkeeping overhead in memory.
     pub bytes: u64,
+    /// The quota and its use, unless it is a configured number that applies to `bytes`.
+    pub quota: Option<QuotaStatus>,
     /// The size on disk in bytes, or 0 for an in-memory store.
     pub bytes_on_disk: u64,
     /// Number of watchers.
@@ -158,4 +166,13 @@ pub struct StoreStatus {
     pub leases: u64,
     /// The error that makes the store reject writes, if any.
     pub failure: Option<Error>,
+}
+
+/// A store's current quota, and how much of it is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct QuotaStatus {
+    /// The bytes that count against the quota.
+    pub used: u64,
+    /// The quota in bytes.
+    pub limit: u64,
 }

@@ -15,8 +15,8 @@
 //! undo a later successful one. With syncs of 50 to 90 µs the store is CPU-bound and there is nothing to
 //! gain.
 //!
-//! When the disk is full, waiting callers get an error, new writes are rejected, and the commit thread
-//! retries the batch until it fits. The failed writes then take effect after all, as they can after any lost
+//! When space, memory or descriptors run out, waiting callers get an error, new writes are rejected, and the commit
+//! thread retries the batch until it succeeds. The failed writes then take effect after all, as they can after any lost
 //! response.
 //!
 //! An inline commit blocks its tokio worker, even the only one, for no longer than a task may block: writes
@@ -37,7 +37,7 @@ use super::{CommitLatency, MvccDriverState};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
-/// The delay before a commit that failed on a full disk is retried.
+/// The delay before a commit that failed for a shortage is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a caller may delay other writes before it starts its inline commit.
 const MAX_RESERVATION: Duration = Duration::from_millis(1);
@@ -151,6 +151,7 @@ impl GroupCommitter {
             } else {
                 tracing::error!(%error, "defragmentation failed, rejecting all further writes");
                 shared.state.write().fail(error.clone());
+                shared.report_fatal(error.clone());
             }
         }
         *slot = Some(writer);
@@ -205,6 +206,7 @@ impl GroupCommitter {
             let mut queue = self.queue.lock();
             queue.stop = true;
             queue.waiting = Vec::new();
+            shared.report_fatal(Error::panicked("the storage engine"));
             return Err(Error::closed());
         };
         let (revision, waiting) = {
@@ -262,7 +264,9 @@ impl GroupCommitter {
         if let Err(error) = &outcome {
             writer.stalled = false;
             tracing::error!(%error, "commit failed, rejecting all further writes");
+            shared.report_fatal(error.clone());
         }
+        shared.set_disk_room(writer.engine.room());
         writer.commits += 1;
         if writer.commits.is_multiple_of(256) {
             self.disk_bytes.store(writer.engine.disk_bytes(), Ordering::Relaxed);
@@ -362,6 +366,9 @@ impl CommitThread {
 impl Drop for CommitThread {
     /// Closes the engine and fails the waiting callers, so that they do not hang even if the engine panics.
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.shared.report_fatal(Error::panicked("the commit thread"));
+        }
         let mut queue = self.journal.queue.lock();
         queue.stop = true;
         queue.waiting.clear();
@@ -442,6 +449,7 @@ mod tests {
         let (store, _) = inline_store(&engine).await;
         engine.break_with(Fault::Before);
         store.txn(put("a")).await.unwrap_err();
+        assert!(futures::poll!(store.failed()).is_pending());
         engine.repair();
         wait_until(|| store.shared.state.read().failure().is_none()).await;
         assert_eq!(store.txn(put("b")).await.unwrap().revision, 4);

@@ -3,26 +3,30 @@
 //! paused clock see only their own timers.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::MvccDriverState;
 use crate::mvcc::MvccState;
-use crate::{AutoCompaction, Revision};
+use crate::{AutoCompaction, Error, Revision};
 
 /// Runs the maintenance loop until the store is dropped or `stop` is cancelled.
 pub(super) async fn run(shared: Weak<MvccDriverState>, wake: Arc<Notify>, stop: CancellationToken) {
     let mut task = MaintenanceTask::default();
     loop {
-        let next = match shared.upgrade() {
-            Some(shared) => task.tick(&shared, Instant::now()).await,
-            None => return,
+        let Some(store) = shared.upgrade() else { return };
+        let Ok(next) = AssertUnwindSafe(task.tick(&store, Instant::now())).catch_unwind().await else {
+            return store.report_fatal(Error::panicked("the store's maintenance task"));
         };
+        drop(store);
+
         let timer = async {
             match next {
                 Some(next) => sleep_until(next).await,
@@ -43,6 +47,8 @@ pub(super) fn exceeds_retention(state: &MvccState, keep: u64) -> bool {
     kept > keep.saturating_add(keep / 10).saturating_add(1)
 }
 
+/// The delay before expired leases are revoked again while the store rejects writes.
+const EXPIRY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of leases checkpointed in one write.
 const CHECKPOINT_BATCH_SIZE: usize = 1000;
 /// The number of loaded values that are compressed under one lock, and the pause after each batch. Compression
@@ -66,7 +72,7 @@ impl MaintenanceTask {
     async fn tick(&mut self, shared: &MvccDriverState, now: Instant) -> Option<Instant> {
         let lease = expire_leases(shared, now).await;
         let compaction = match shared.config.auto_compaction {
-            AutoCompaction::Off => None,
+            AutoCompaction::Off | AutoCompaction::Size => None,
             AutoCompaction::Revisions(keep) => {
                 compact_by_revisions(shared, keep).await;
                 None
@@ -207,8 +213,9 @@ async fn expire_leases(shared: &MvccDriverState, now: Instant) -> Option<Instant
             _ => Ok(()),
         };
         if let Err(error) = shared.write(revoke).await {
-            tracing::warn!(lease = id, %error, "failed to revoke expired lease");
-            return None;
+            // The commit has logged the cause.
+            tracing::debug!(lease = id, %error, "failed to revoke expired lease");
+            return shared.fatal.get().is_none().then(|| now + EXPIRY_RETRY_INTERVAL);
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Drives the I/O-free MVCC state: locking, watchers, timers and persistence.
 
 mod commit_latency;
+mod delegate;
 mod journal;
+mod limits;
 mod maintenance;
 mod range_index;
 #[cfg(feature = "raft")]
@@ -18,13 +20,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub(crate) use self::commit_latency::CommitLatency;
+pub(crate) use self::delegate::delegate;
 use self::journal::{GroupCommitter, PendingCommit};
+use self::limits::Limits;
 use self::watcher_registry::WatcherRegistry;
+use crate::blocking::BlockingThread;
 use crate::engine::Engine;
 use crate::mvcc::{self, MvccState, RangeCountCache, RangeScan, SubRevisionScan};
 use crate::{
@@ -34,6 +39,9 @@ use crate::{
 
 /// The number of keys a range read visits, or revisions a compaction frees, before releasing the lock.
 const ITEMS_PER_LOCK: usize = 1024;
+/// The size of a batch from which large writes wait for the next one. A commit copies its batch twice, and on a full disk
+/// it has to fit in one reserved file.
+const FULL_BATCH_BYTES: u64 = 2 << 20;
 
 /// A running store. Dropping it stops its maintenance task and commit thread, and ends its watches.
 #[derive(Debug)]
@@ -49,6 +57,9 @@ pub(crate) struct MvccDriverState {
     state: RwLock<MvccState>,
     watchers: Mutex<WatcherRegistry>,
     config: Config,
+    limits: Limits,
+    /// The fault that has stopped the store for good.
+    fatal: SetOnce<Error>,
     /// The group committer that persists changes; `None` for in-memory and replicated stores.
     journal: Option<Arc<GroupCommitter>>,
     rng: Mutex<fastrand::Rng>,
@@ -69,22 +80,34 @@ impl MvccDriver {
     /// Starts a store without persistence. Lease expiry and auto-compaction only work if this is called
     /// within a tokio runtime.
     pub(crate) fn start(state: MvccState, config: Config) -> Self {
-        Self::with_journal(state, config, None)
+        Self::with_journal(state, config, None, limits::STANDALONE)
     }
 
     /// Starts a store that persists its changes in `engine`.
-    pub(crate) fn start_durable(state: MvccState, config: Config, engine: Box<dyn Engine>) -> Result<Self> {
+    pub(crate) fn start_durable(
+        state: MvccState,
+        config: Config,
+        mut engine: Box<dyn Engine>,
+    ) -> Result<Self> {
+        engine.reserve(config.disk_reserve_bytes);
         let journal = Arc::new(GroupCommitter::new(engine));
-        let mut driver = Self::with_journal(state, config, Some(journal.clone()));
+        let mut driver = Self::with_journal(state, config, Some(journal.clone()), limits::STANDALONE);
         let committer =
             journal::spawn_commit_thread(driver.shared.clone(), journal).map_err(Error::storage)?;
         driver.committer = Some(committer);
         Ok(driver)
     }
 
-    fn with_journal(state: MvccState, config: Config, journal: Option<Arc<GroupCommitter>>) -> Self {
+    fn with_journal(
+        state: MvccState,
+        config: Config,
+        journal: Option<Arc<GroupCommitter>>,
+        member: u64,
+    ) -> Self {
         let rng = config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
         let shared = Arc::new(MvccDriverState {
+            limits: Limits::new(&state, &config, member),
+            fatal: SetOnce::new(),
             state: RwLock::new(state),
             watchers: Mutex::default(),
             config,
@@ -149,6 +172,7 @@ impl MvccDriverState {
             return Err(failure.clone());
         }
         let output = change(&mut state)?;
+        self.enforce_limits(&mut state)?;
         self.sync_records_version(&state);
         match &self.journal {
             // Even a write that changes nothing may have read data that is not durable yet.
@@ -161,6 +185,11 @@ impl MvccDriverState {
                 Ok((output, None))
             }
         }
+    }
+
+    /// Reports a fault that cannot end to those who wait in [`Store::failed`]. The first one counts.
+    fn report_fatal(&self, error: Error) {
+        let _ = self.fatal.set(error);
     }
 
     fn sync_records_version(&self, state: &MvccState) {
@@ -220,15 +249,16 @@ impl MvccDriverState {
         Ok(true)
     }
 
-    /// Reads a range in steps, releasing the lock in between. A read at the current revision restarts if
-    /// compaction overtakes it.
+    /// Reads a range in steps, releasing the lock in between. If compaction overtakes a read at the current
+    /// revision, it starts over in a single step, which cannot be overtaken again.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        let mut first_step = ITEMS_PER_LOCK;
         loop {
             let (mut scan, mut done) = {
                 let state = self.state.read();
                 let mut scan = RangeScan::new(&state, request.clone(), state.visible())?;
                 scan.load_cached_count(&self.counts.lock());
-                let done = scan.step(&state, ITEMS_PER_LOCK);
+                let done = scan.step(&state, first_step);
                 (scan, done)
             };
             while let Ok(false) = done {
@@ -236,7 +266,7 @@ impl MvccDriverState {
                 done = scan.step(&self.state.read(), ITEMS_PER_LOCK);
             }
             match done {
-                Err(Error::Compacted { .. }) if request.revision().is_none() => {}
+                Err(Error::Compacted { .. }) if request.revision().is_none() => first_step = usize::MAX,
                 Err(error) => return Err(error),
                 Ok(_) => {
                     scan.cache_remaining_count(&mut self.counts.lock());
@@ -290,10 +320,23 @@ impl Store for MvccDriver {
         if request.is_read_only() {
             return self.shared.state.read().read(request);
         }
-        let config = &self.shared.config;
-        self.shared
-            .write(|state| state.check_space(&request, config).and_then(|()| state.apply(request)))
-            .await
+
+        let shared = &self.shared;
+        let mut request = request;
+        loop {
+            let attempt = shared.write(|state| {
+                let is_batch_full = state.unstaged_bytes() > FULL_BATCH_BYTES && shared.journal.is_some();
+                if is_batch_full && mvcc::growth(&request) > mvcc::LARGE_WRITE_BYTES {
+                    return Ok(None);
+                }
+                shared.check_space(state, &request)?;
+                state.apply(std::mem::take(&mut request)).map(Some)
+            });
+            // An attempt that finds the batch full waits for its commit.
+            if let Some(response) = attempt.await? {
+                return Ok(response);
+            }
+        }
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
@@ -322,7 +365,7 @@ impl Store for MvccDriver {
     }
 
     async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        let quota = self.shared.config.quota_bytes;
+        let quota = self.shared.records_quota();
         if !changes.is_empty() {
             self.shared.write(|state| state.write_records(changes, quota)).await?;
         }
@@ -334,7 +377,7 @@ impl Store for MvccDriver {
         expected: (Bytes, Option<Bytes>),
         changes: Vec<(Bytes, Option<Bytes>)>,
     ) -> Result<bool> {
-        let quota = self.shared.config.quota_bytes;
+        let quota = self.shared.records_quota();
         self.shared.write(|state| state.swap_records(&expected, changes, quota)).await
     }
 
@@ -354,16 +397,19 @@ impl Store for MvccDriver {
 
     async fn defragment(&self) -> Result<()> {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
+        let thread = BlockingThread::start()?;
         loop {
             let journal = journal.clone();
             let shared = self.shared.clone();
-            // Each defragmentation step blocks, so it runs on tokio's blocking pool. Commits can proceed
-            // between steps.
-            let step = tokio::task::spawn_blocking(move || journal.shrink(&shared));
-            if !step.await.map_err(|_| Error::closed())?? {
+            // Commits can proceed between steps.
+            if !thread.run(move || journal.shrink(&shared)).await?? {
                 return Ok(());
             }
         }
+    }
+
+    async fn failed(&self) -> Error {
+        self.shared.fatal.wait().await.clone()
     }
 
     async fn status(&self) -> Result<StoreStatus> {
@@ -373,6 +419,7 @@ impl Store for MvccDriver {
             compacted: state.compacted(),
             keys: state.keys(),
             bytes: state.bytes(),
+            quota: self.shared.quota_status(&state),
             bytes_on_disk: self.shared.journal.as_ref().map_or(0, |journal| journal.disk_bytes()),
             watchers: self.shared.watchers.lock().watcher_count(),
             leases: state.lease_count(),
@@ -380,86 +427,3 @@ impl Store for MvccDriver {
         })
     }
 }
-
-/// Implements [`Store`] for a newtype around a [`MvccDriver`].
-macro_rules! delegate {
-    ($store:ty) => {
-        #[async_trait]
-        impl Store for $store {
-            // The frequently called `Store` methods return the driver's futures directly, to avoid boxing
-            // them twice.
-            fn range<'a, 'async_trait>(
-                &'a self,
-                request: RangeRequest,
-            ) -> futures::future::BoxFuture<'async_trait, Result<RangeResponse>>
-            where
-                'a: 'async_trait,
-                Self: 'async_trait,
-            {
-                self.0.range(request)
-            }
-
-            fn txn<'a, 'async_trait>(
-                &'a self,
-                request: TxnRequest,
-            ) -> futures::future::BoxFuture<'async_trait, Result<TxnResponse>>
-            where
-                'a: 'async_trait,
-                Self: 'async_trait,
-            {
-                self.0.txn(request)
-            }
-
-            async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
-                self.0.watch(request).await
-            }
-
-            async fn compact(&self, revision: Revision) -> Result<()> {
-                self.0.compact(revision).await
-            }
-
-            async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
-                self.0.lease(request).await
-            }
-
-            async fn records(
-                &self,
-                changes: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
-            ) -> Result<std::collections::BTreeMap<bytes::Bytes, bytes::Bytes>> {
-                self.0.records(changes).await
-            }
-
-            async fn swap_records(
-                &self,
-                expected: (bytes::Bytes, Option<bytes::Bytes>),
-                changes: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
-            ) -> Result<bool> {
-                self.0.swap_records(expected, changes).await
-            }
-
-            fn records_version(&self) -> u64 {
-                self.0.records_version()
-            }
-
-            async fn places(
-                &self,
-                revision: Revision,
-            ) -> Result<Option<std::collections::BTreeMap<bytes::Bytes, u32>>> {
-                self.0.places(revision).await
-            }
-
-            async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-                self.0.raise_revision(revision).await
-            }
-
-            async fn defragment(&self) -> Result<()> {
-                self.0.defragment().await
-            }
-
-            async fn status(&self) -> Result<StoreStatus> {
-                self.0.status().await
-            }
-        }
-    };
-}
-pub(crate) use delegate;

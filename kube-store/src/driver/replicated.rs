@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{MvccDriver, MvccDriverState};
+use crate::engine::DiskRoom;
 use crate::mvcc::MvccState;
 use crate::{Config, Error, Result, Revision, TxnRequest};
 
@@ -37,8 +38,8 @@ impl ReplicationHooks {
 
 impl MvccDriver {
     /// Starts a driver for a state that is changed only through [`MvccDriver::with_state`].
-    pub(crate) fn start_replicated(state: MvccState, config: Config) -> Self {
-        let driver = Self::with_journal(state, config, None);
+    pub(crate) fn start_replicated(state: MvccState, config: Config, member: u64) -> Self {
+        let driver = Self::with_journal(state, config, None, member);
         driver.shared.replicated.is_enabled.get_or_init(|| ());
         driver
     }
@@ -53,9 +54,15 @@ impl MvccDriver {
         let shared = &self.shared;
         let mut state = shared.state.write();
         let before = state.visible();
+        let compacted = state.compacted();
         let output = change(&mut state);
+        shared.track_reserve(&mut state);
         shared.sync_records_version(&state);
         let woken = shared.notify_watchers(&state, before);
+        // A compaction does not say why it was proposed. With this much history, the reason is probably its size.
+        if state.compacted() > compacted && state.history_bytes() > shared.limits.history() / 2 {
+            shared.watchers.lock().save_overtaken(&state, compacted, shared.config.watch_batch_bytes);
+        }
         shared.pack(&mut state, before);
         drop(state);
         woken.into_iter().for_each(std::task::Waker::wake);
@@ -67,18 +74,42 @@ impl MvccDriver {
         self.shared.state.write().fail(error);
     }
 
+    pub(crate) fn clear_failure(&self) {
+        self.shared.state.write().clear_failure();
+    }
+
+    pub(crate) fn set_disk_room(&self, room: DiskRoom) {
+        self.shared.set_disk_room(room);
+    }
+
+    pub(crate) fn history_limit(&self) -> u64 {
+        self.shared.limits.history()
+    }
+
+    /// Returns the revision to compact if the history exceeds its limit.
+    pub(crate) fn compaction_for_size(&self) -> Option<Revision> {
+        self.shared.state.read().compaction_for_size(self.history_limit())
+    }
+
+    /// Adopts the lowest quota of `members`. Returns the record to write if the group lacks this member's.
+    pub(crate) fn share_quota(&self, members: impl Iterator<Item = u64>) -> Option<(Bytes, Bytes)> {
+        let state = self.shared.state.read();
+        self.shared.adopt_group_quota(&state, members);
+        self.shared.due_quota_record(&state)
+    }
+
     pub(crate) fn failure(&self) -> Option<Error> {
         self.shared.state.read().failure().cloned()
     }
 
     /// Rejects puts that would exceed the quota.
     pub(crate) fn check_space(&self, request: &TxnRequest) -> Result<()> {
-        self.shared.state.read().check_space(request, &self.shared.config)
+        self.shared.check_space(&self.shared.state.read(), request)
     }
 
     /// Rejects writes of metadata records (server state outside the keyspace) that would exceed the quota.
     pub(crate) fn check_records(&self, changes: &[(Bytes, Option<Bytes>)]) -> Result<()> {
-        self.shared.state.read().check_records(changes, self.shared.config.quota_bytes)
+        self.shared.state.read().check_records(changes, self.shared.records_quota())
     }
 }
 
@@ -95,7 +126,7 @@ impl MvccDriverState {
         let mut hub = self.watchers.lock();
         // The history in an installed Raft snapshot may start after the last revision that watchers saw.
         // Those watchers get a compaction error when they next read the history.
-        if state.compacted() > before + 1 {
+        if state.first_revision() > before + 1 {
             return hub.rewind(before + 1);
         }
         hub.publish(state, before + 1..=state.visible())

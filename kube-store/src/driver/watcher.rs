@@ -71,6 +71,14 @@ impl WatcherStream {
             WatcherPollResult::Progress => {
                 self.ready.push_back(WatchResponse { revision: state.visible(), events: Vec::new() })
             }
+            WatcherPollResult::Backlog(responses) => {
+                for WatchResponse { revision, events } in responses {
+                    let events: Vec<_> = events.iter().filter_map(|event| self.filter_event(event)).collect();
+                    if !events.is_empty() {
+                        self.ready.push_back(WatchResponse { revision, events });
+                    }
+                }
+            }
             WatcherPollResult::Events(from) => {
                 if let Some(rest) = self.collect_events(&state, from)? {
                     shared.watchers.lock().requeue(self.id, rest);
@@ -116,7 +124,7 @@ impl WatcherStream {
     }
 }
 
-fn event_size(event: &Event) -> usize {
+pub(super) fn event_size(event: &Event) -> usize {
     event.kv.bytes() + event.prev.as_ref().map_or(0, |kv| kv.bytes()) + size_of::<Event>()
 }
 

@@ -2,15 +2,17 @@
 //!
 //! Watchers have no queues. Each keeps only the first revision that it has yet to report, and reads its
 //! events from the MVCC history. A slow watcher therefore costs nothing until compaction overtakes it, and is
-//! then cancelled.
+//! then cancelled. Only a compaction by size, which others' large writes can bring about within milliseconds, first
+//! saves a limited backlog for it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use std::task::Waker;
 
 use super::range_index::RangeIndex;
+use super::watcher::event_size;
 use crate::mvcc::MvccState;
-use crate::{Event, EventFilter, KeyRange, Revision, WatchRequest};
+use crate::{Event, EventFilter, KeyRange, Revision, WatchRequest, WatchResponse};
 
 /// All watchers of a store, indexed by key or key range.
 #[derive(Debug, Default)]
@@ -33,6 +35,9 @@ struct RegisteredWatcher {
     start: Revision,
     /// The first matching revision that the watcher has not consumed.
     pending: Option<Revision>,
+    /// The events before `pending` that were saved from a compaction, and their size.
+    backlog: Vec<WatchResponse>,
+    backlog_bytes: usize,
     progress_requested: bool,
     progress_notify: bool,
     waker: Option<Waker>,
@@ -45,6 +50,8 @@ pub(crate) enum WatcherPollResult {
     Nothing,
     /// Events are pending, starting at this revision.
     Events(Revision),
+    /// These events were saved from a compaction.
+    Backlog(Vec<WatchResponse>),
     /// A progress notification is due.
     Progress,
     /// The store is closed.
@@ -54,6 +61,25 @@ pub(crate) enum WatcherPollResult {
 impl RegisteredWatcher {
     fn matches(&self, event: &Event) -> bool {
         event.kv.mod_revision >= self.start && self.filter.admits(event.kind)
+    }
+
+    /// Moves the pending events from `from` up to the compaction revision to the backlog, as far as they fit in `limit` bytes.
+    fn save_backlog(&mut self, state: &MvccState, from: Revision, limit: usize) {
+        for revision in from..state.compacted() {
+            if state.touches(revision, &self.range) {
+                let all = state.events(revision).unwrap_or_default();
+                let watched =
+                    all.iter().filter(|event| self.matches(event) && self.range.contains(&event.kv.key));
+                let bytes = self.backlog_bytes + watched.clone().map(event_size).sum::<usize>();
+                if bytes > limit {
+                    return;
+                }
+                let events = watched.cloned().collect();
+                self.backlog.push(WatchResponse { revision, events });
+                self.backlog_bytes = bytes;
+            }
+            self.pending = Some(revision + 1);
+        }
     }
 
     fn mark_pending(&mut self, revision: Revision, woken: &mut Vec<Waker>) {
@@ -73,6 +99,8 @@ impl WatcherRegistry {
             filter: request.filter,
             start,
             pending: (start <= visible).then_some(start),
+            backlog: Vec::new(),
+            backlog_bytes: 0,
             progress_requested: false,
             progress_notify: request.progress_notify,
             waker: None,
@@ -121,6 +149,10 @@ impl WatcherRegistry {
     /// current revision.
     pub(crate) fn take_pending(&mut self, id: u64, waker: &Waker, visible: Revision) -> WatcherPollResult {
         let Some(slot) = self.slots.get_mut(&id) else { return WatcherPollResult::Closed };
+        if !slot.backlog.is_empty() {
+            slot.backlog_bytes = 0;
+            return WatcherPollResult::Backlog(std::mem::take(&mut slot.backlog));
+        }
         if let Some(from) = slot.pending.take() {
             return WatcherPollResult::Events(from);
         }
@@ -138,6 +170,17 @@ impl WatcherRegistry {
         }
         slot.waker = Some(waker.clone());
         WatcherPollResult::Nothing
+    }
+
+    /// Saves up to `limit` bytes of events for each watcher that the last compaction has overtaken. That compaction must
+    /// not have been swept yet, and `previous` is the one before it.
+    pub(crate) fn save_overtaken(&mut self, state: &MvccState, previous: Revision, limit: usize) {
+        let oldest = previous.max(state.first_revision());
+        for slot in self.slots.values_mut() {
+            if let Some(from) = slot.pending.filter(|from| *from >= oldest) {
+                slot.save_backlog(state, from, limit);
+            }
+        }
     }
 
     /// Marks a watcher's revisions from `from` onwards as pending again, after it has read only part of its events.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kube_store_prometheus::Histogram;
 use tokio::time::Instant;
 
-use super::{Batch, Engine, LoadCallback, ScanCallback};
+use super::{Batch, DiskRoom, Engine, LoadCallback, ScanCallback};
 use crate::metric_types::Counter;
 
 /// The disk metrics of an engine, for `/metrics`.
@@ -66,6 +66,14 @@ impl<E: Engine> Engine for InstrumentedEngine<E> {
 
     fn shrink(&mut self) -> io::Result<bool> {
         self.engine.shrink()
+    }
+
+    fn reserve(&mut self, bytes: u64) {
+        self.engine.reserve(bytes);
+    }
+
+    fn room(&self) -> DiskRoom {
+        self.engine.room()
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -137,7 +137,7 @@ pub trait Engine: Send + Debug + 'static {
     fn commit(&mut self, batch: &Batch) -> io::Result<()>;
 
     /// Whether a failed commit can be retried with the same batch, or one that starts with it; no other call is made in
-    /// between. This lets a store recover by itself once a full disk has space again. Default: false.
+    /// between. This lets a store recover by itself once a shortage of space, memory or descriptors ends. Default: false.
     fn can_go_on(&self) -> bool {
         false
     }
@@ -149,6 +149,17 @@ pub trait Engine: Send + Debug + 'static {
         Ok(false)
     }
 
+    /// Asks the engine to hold up to `bytes` of disk space, with which it goes on once others have filled the disk. Called
+    /// before the first commit. [`LogEngine`] holds at most an eighth of the disk. The default holds nothing.
+    fn reserve(&mut self, bytes: u64) {
+        let _ = bytes;
+    }
+
+    /// Returns how much the disk has room for. Called after every commit. The default sets no limit.
+    fn room(&self) -> DiskRoom {
+        DiskRoom::UNLIMITED
+    }
+
     /// Returns the approximate size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
 
@@ -157,6 +168,21 @@ pub trait Engine: Send + Debug + 'static {
     fn verifies(&self) -> bool {
         false
     }
+}
+
+/// The amount of data with which an engine can go on committing. A store whose quota leaves out the history lowers its
+/// limits to these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskRoom {
+    /// The bytes of current keys and values.
+    pub live_bytes: u64,
+    /// The bytes of overwritten and deleted versions.
+    pub history_bytes: u64,
+}
+
+impl DiskRoom {
+    /// The room of a disk that sets no limit.
+    pub const UNLIMITED: Self = Self { live_bytes: u64::MAX, history_bytes: u64::MAX };
 }
 
 /// Whether `engine` has an entry whose key starts with `prefix`.

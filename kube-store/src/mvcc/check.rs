@@ -1,13 +1,12 @@
-//! Request validation and quota checks.
+//! Request validation.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{MvccState, version::StoredKeyVersion};
 use crate::{
-    Compare, CompareTarget, Config, Error, InvalidRequest, KeyRange, Op, PutRequest, RangeRequest,
-    TxnRequest, WatchRequest,
+    Compare, CompareTarget, Config, InvalidRequest, KeyRange, Op, PutRequest, RangeRequest, TxnRequest,
+    WatchRequest,
 };
 
 type ValidationResult = Result<(), InvalidRequest>;
@@ -33,56 +32,6 @@ pub(crate) fn check_txn(request: &TxnRequest, config: &Config) -> ValidationResu
     write_set(&request.success)?;
     write_set(&request.failure)?;
     Ok(())
-}
-
-/// The maximum number of bytes by which a put may grow a value when it uses the quota reserve.
-const SMALL_GROWTH: usize = 1 << 10;
-
-impl MvccState {
-    /// Rejects puts that would exceed the quota. Deletes are always allowed.
-    pub(crate) fn check_space(&self, request: &TxnRequest, config: &Config) -> Result<(), Error> {
-        let growth = growth(&request.success, &request.failure);
-        let quota = config.quota_bytes;
-        let excess = self.bytes.saturating_add(growth).saturating_sub(quota);
-        if growth > 0
-            && excess > 0
-            && (excess > config.quota_reserve_bytes || !self.may_use_reserve(request, config))
-        {
-            return Err(Error::NoSpace { used: self.bytes, quota });
-        }
-        Ok(())
-    }
-
-    /// Whether a transaction may use the space reserved beyond the quota: every put is under a reserved
-    /// prefix, or grows an existing value only slightly.
-    fn may_use_reserve(&self, request: &TxnRequest, config: &Config) -> bool {
-        let is_reserved = |key: &Bytes| {
-            config.quota_reserve_prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
-        };
-        request.success.iter().chain(&request.failure).all(|op| match op {
-            Op::Put(put) if is_reserved(&put.key) => true,
-            Op::Put(put) => {
-                let current = self.at(&put.key, self.head()).filter(|version| version.is_live());
-                current.is_some_and(|old| growth_of(op) <= old.cost(&put.key) + SMALL_GROWTH as u64)
-            }
-            Op::Txn(txn) => self.may_use_reserve(txn, config),
-            Op::Range(_) | Op::Delete(_) => true,
-        })
-    }
-}
-
-/// Returns the bytes that the puts add, for the larger of the two branches.
-fn growth(success: &[Op], failure: &[Op]) -> u64 {
-    let of_list = |list: &[Op]| list.iter().map(growth_of).fold(0, u64::saturating_add);
-    of_list(success).max(of_list(failure))
-}
-
-fn growth_of(op: &Op) -> u64 {
-    match op {
-        Op::Put(put) => StoredKeyVersion::cost_of(put.key.len() + put.value.len()),
-        Op::Range(_) | Op::Delete(_) => 0,
-        Op::Txn(txn) => growth(&txn.success, &txn.failure),
-    }
 }
 
 fn check_key(range: &KeyRange) -> ValidationResult {

@@ -9,7 +9,36 @@ use super::log::{EventLog, EventLogEntry};
 use super::{MvccChange, MvccState};
 use crate::{Error, Result, Revision};
 
+/// The maximum number of revisions in one compaction by size, which bounds the time under the lock.
+pub(crate) const MAX_COMPACTION_STEP: u16 = 4096;
+/// The most that a compaction by size frees beyond the excess, so that not every write needs one.
+const MAX_SLACK_BYTES: u64 = 8 << 20;
+
 impl MvccState {
+    /// Returns the revision to compact if the history exceeds `limit` bytes. Earlier compactions must have been swept.
+    pub(crate) fn compaction_for_size(&self, limit: u64) -> Option<Revision> {
+        let mut excess = self.history_bytes().saturating_sub(limit);
+        if excess == 0 {
+            return None;
+        }
+
+        excess += (limit / 8).min(MAX_SLACK_BYTES);
+        let start = self.compacted.max(Self::INITIAL_REVISION);
+        let end = self.visible.min(start + Revision::from(MAX_COMPACTION_STEP));
+        let mut revision = start;
+        while revision < end && excess > 0 {
+            revision += 1;
+            excess = excess.saturating_sub(self.superseded_bytes(revision));
+        }
+        (revision > start).then_some(revision)
+    }
+
+    /// Returns the size of the versions that `revision` has overwritten or deleted.
+    fn superseded_bytes(&self, revision: Revision) -> u64 {
+        let keys = self.log.get(revision).into_iter().flat_map(EventLogEntry::keys);
+        keys.filter_map(|key| Some(self.at(key, revision - 1)?.cost(key))).sum()
+    }
+
     /// Compacts the history up to `revision`. Earlier revisions become unreadable at once, and
     /// [`MvccState::sweep`] frees them.
     pub(crate) fn compact(&mut self, revision: Revision) -> Result<()> {

@@ -156,6 +156,7 @@ impl StateLoader {
             }
             if let Some(version) = history.current() {
                 state.keys += 1;
+                state.live_bytes += version.cost(&key);
                 state.leases.reattach(&key, 0, version.lease);
             }
             histories.push((key, history));

@@ -18,6 +18,7 @@ mod loaded_versions;
 mod log;
 mod metadata;
 mod pack;
+mod quota;
 mod record;
 mod scan;
 mod state;
@@ -25,10 +26,12 @@ mod sub_revisions;
 mod version;
 
 pub(crate) use check::{check_range, check_txn, check_watch};
+pub(crate) use compact::MAX_COMPACTION_STEP;
 #[cfg(feature = "raft")]
 pub(crate) use dump::StateDump;
 #[cfg(feature = "raft")]
 pub(crate) use load::StateLoader;
+pub(crate) use quota::{BYTES_PER_KEY, LARGE_WRITE_BYTES, LiveQuota, growth};
 pub(crate) use record::MvccChange;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use record::checksum;

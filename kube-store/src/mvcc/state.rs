@@ -9,6 +9,7 @@ use super::history::KeyHistory;
 use super::lease::LeaseTable;
 use super::log::EventLog;
 use super::pack::PackCursor;
+use super::quota::ReserveUsage;
 use super::record::{MvccChange, encode_version};
 use super::version::StoredKeyVersion;
 use crate::engine::Batch;
@@ -30,6 +31,12 @@ pub(crate) struct MvccState {
     pub(super) staged_revision: Revision,
     pub(super) keys: u64,
     pub(super) bytes: u64,
+    /// The part of `bytes` that the current versions of the keys take.
+    pub(super) live_bytes: u64,
+    /// The size of the versions after `staged_revision`.
+    unstaged_bytes: u64,
+    /// Who has used the reserve, while the store exceeds its quota.
+    pub(super) reserve_usage: Option<ReserveUsage>,
     /// The metadata records, which have no history, and their change counter.
     pub(super) records: BTreeMap<Bytes, Bytes>,
     pub(super) records_version: u64,
@@ -58,6 +65,9 @@ impl MvccState {
             staged_revision: Self::INITIAL_REVISION,
             keys: 0,
             bytes: 0,
+            live_bytes: 0,
+            unstaged_bytes: 0,
+            reserve_usage: None,
             records: BTreeMap::new(),
             records_version: 0,
             outbox: durable.then(Vec::new),
@@ -83,6 +93,21 @@ impl MvccState {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the size of everything but the current versions of the keys.
+    pub(crate) fn history_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.live_bytes)
+    }
+
+    /// Returns the size of the versions that the next [`MvccState::encode_changes`] encodes.
+    pub(crate) fn unstaged_bytes(&self) -> u64 {
+        self.unstaged_bytes
+    }
+
+    /// Returns the oldest revision whose events have not been freed.
+    pub(crate) fn first_revision(&self) -> Revision {
+        self.log.first()
     }
 
     pub(crate) fn failure(&self) -> Option<&Error> {
@@ -119,6 +144,7 @@ impl MvccState {
             events.iter().zip(0..).for_each(|(event, sub)| encode_version(&event.kv, sub, batch));
         }
         self.staged_revision = self.head;
+        self.unstaged_bytes = 0;
         self.head
     }
 
@@ -195,7 +221,9 @@ impl MvccState {
         let (key, version) = StoredKeyVersion::new(kv, sub);
         let lease = version.lease;
         let live = version.is_live();
-        self.bytes += version.cost(&key);
+        let cost = version.cost(&key);
+        self.bytes += cost;
+        self.unstaged_bytes += cost;
         let prev = match self.index.get_mut(&key) {
             Some(history) => {
                 let prev = history.current().map(|prev| prev.kv(&key));
@@ -207,6 +235,15 @@ impl MvccState {
                 None
             }
         };
+
+        let added = if live { cost } else { 0 };
+        let replaced =
+            prev.as_ref().map_or(0, |prev| StoredKeyVersion::cost_of(key.len() + prev.value.len()));
+        self.live_bytes = (self.live_bytes + added).saturating_sub(replaced);
+        if let Some(usage) = &mut self.reserve_usage {
+            usage.add(&key, added.cast_signed() - replaced.cast_signed());
+        }
+
         self.keys = self.keys + u64::from(live) - u64::from(prev.is_some());
         self.leases.reattach(&key, prev.as_ref().map_or(0, |kv| kv.lease), lease);
         prev

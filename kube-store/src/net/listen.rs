@@ -140,15 +140,19 @@ async fn accept(
 ) {
     let AcceptConfig { tls, keepalive, traffic } = accept_config;
     let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
+    let mut is_failing = false;
     while !sender.is_closed() {
         let stream = match listener.accept(keepalive).await {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::warn!(%error, "failed to accept connection");
+                if !std::mem::replace(&mut is_failing, true) {
+                    tracing::warn!(%error, "failed to accept a connection, trying again until it works");
+                }
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
+        is_failing = false;
         match &tls {
             None => {
                 let connection = AcceptedConnection::new(stream, ClientIdentity::default(), traffic.clone());

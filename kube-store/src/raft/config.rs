@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kube_store_memory_limit::memory_limit;
+
 use super::MemberInfo;
 use crate::{Config, Error, Result};
 
@@ -24,15 +26,15 @@ pub struct RaftConfig {
     pub max_message_bytes: u64,
     /// Maximum in-flight append messages per follower. Default 64.
     pub max_inflight: usize,
-    /// Maximum size of the uncommitted proposals in a leader's log, in bytes; further ones are rejected. Default 64
-    /// MiB.
+    /// Maximum size of the uncommitted proposals in a leader's log, in bytes; further ones are rejected. Default: a
+    /// 16th of the machine's memory, from 16 to 64 MiB.
     pub max_uncommitted_bytes: u64,
     /// Applied entries retained for slow followers; a follower that is further behind gets a snapshot. Default 5,000,
     /// as in etcd.
     #[doc(alias = "SnapshotCatchUpEntries")]
     pub keep_entries: u64,
-    /// Maximum size of the applied entries retained for slow followers, in bytes; the log is held in memory. Default 64
-    /// MiB.
+    /// Maximum size of the applied entries retained for slow followers, in bytes; the log is held in memory. Default: a
+    /// 32nd of the machine's memory, from 8 to 64 MiB.
     pub keep_bytes: u64,
     /// Size of a snapshot chunk, in bytes. Default 256 KiB.
     pub chunk_bytes: usize,
@@ -91,9 +93,9 @@ impl RaftConfig {
             election_ticks: 10,
             max_message_bytes: 1 << 20,
             max_inflight: 64,
-            max_uncommitted_bytes: 64 << 20,
+            max_uncommitted_bytes: default_queue_bytes(),
             keep_entries: 5_000,
-            keep_bytes: 64 << 20,
+            keep_bytes: (memory_limit() / 32).clamp(8 << 20, 64 << 20),
             chunk_bytes: 256 << 10,
             timeout: Duration::from_secs(7),
             reads: ReadMode::default(),
@@ -134,4 +136,9 @@ impl RaftConfig {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the default size of the entries that are on their way to a peer.
+pub(super) fn default_queue_bytes() -> u64 {
+    (memory_limit() / 16).clamp(16 << 20, 64 << 20)
 }

@@ -87,6 +87,8 @@ pub(crate) struct RaftCore {
     /// The time of the last lease checkpoint.
     last_checkpoint: Instant,
     sweeping: bool,
+    /// The size at which the driver has the history compacted. It also limits the retained entries.
+    pub(super) history_limit: u64,
     /// Whether to persist the applied state even if nothing else needs a sync.
     flush: bool,
     /// Whether the next batch drops all applied entries, instead of retaining some for lagging followers.
@@ -181,6 +183,7 @@ impl RaftCore {
             expiring: BTreeSet::new(),
             last_checkpoint: now,
             sweeping: true,
+            history_limit: u64::MAX,
             flush: false,
             drop_applied: false,
             idle_ticks: 0,
@@ -309,6 +312,11 @@ impl RaftCore {
         self.sweeping && self.transfers.is_empty() && self.install.is_none() && !self.has_left()
     }
 
+    /// Whether all compacted revisions have been freed.
+    pub(super) fn is_swept(&self) -> bool {
+        !self.sweeping
+    }
+
     fn wants_flush(&self, state: &MvccState) -> bool {
         let behind = self.applied().index - self.persisted_applied;
         let sweep = self.sweeping && state.has_changes();
@@ -337,7 +345,8 @@ impl RaftCore {
         record::put_applied(batch, &log.applied);
         self.persisted_applied = log.applied.position.index;
         let keep = if std::mem::take(&mut self.drop_applied) { 0 } else { self.config.keep_entries };
-        let dropped = log.truncate(self.persisted_applied, keep, self.config.keep_bytes);
+        let dropped =
+            log.truncate(self.persisted_applied, keep, self.config.keep_bytes.min(self.history_limit));
         if !dropped.is_empty() {
             record::put_truncated(batch, log.truncated());
             dropped.for_each(|index| record::delete_entry(batch, index));

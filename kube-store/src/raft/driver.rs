@@ -15,6 +15,7 @@ use super::MemberChange;
 use super::command::{CommandResult, RaftCommand};
 use super::core::{OutgoingFrame, RaftCore, RaftDriverActions, member_removed_error};
 use super::{RaftStatus, Transport};
+use crate::blocking::BlockingThread;
 use crate::driver::{CommitLatency, MvccDriver};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
@@ -73,6 +74,18 @@ struct PendingRequests {
     flushes: u8,
 }
 
+/// A kind of command that the member proposes by itself, one at a time.
+#[derive(Debug, Default)]
+struct OwnProposal(Option<(oneshot::Receiver<Result<CommandResult>>, Instant)>);
+
+impl OwnProposal {
+    /// Whether the last command has neither a result nor timed out.
+    fn is_pending(&mut self) -> bool {
+        self.0.take_if(|(result, deadline)| !result.is_empty() || *deadline <= Instant::now());
+        self.0.is_some()
+    }
+}
+
 /// The task that drives one Raft member.
 pub(super) struct RaftTask {
     pub(super) core: RaftCore,
@@ -86,6 +99,10 @@ pub(super) struct RaftTask {
     pub(super) stop: CancellationToken,
     pending: PendingRequests,
     pace: CommitLatency,
+    /// The thread for slow disk work. It starts with the member, so that a later shortage of threads stops no write.
+    disk_thread: BlockingThread,
+    compaction: OwnProposal,
+    quota_record: OwnProposal,
 }
 
 impl RaftTask {
@@ -99,10 +116,22 @@ impl RaftTask {
         status: watch::Sender<RaftStatus>,
         gauges: Arc<RaftGauges>,
         stop: CancellationToken,
-    ) -> Self {
-        let pending = PendingRequests::default();
-        let pace = CommitLatency::default();
-        Self { core, store, engine: Some(engine), transport, inputs, status, gauges, stop, pending, pace }
+    ) -> Result<Self> {
+        Ok(Self {
+            core,
+            store,
+            engine: Some(engine),
+            transport,
+            inputs,
+            status,
+            gauges,
+            stop,
+            pending: PendingRequests::default(),
+            pace: CommitLatency::default(),
+            disk_thread: BlockingThread::start()?,
+            compaction: OwnProposal::default(),
+            quota_record: OwnProposal::default(),
+        })
     }
 
     /// Runs until the task is cancelled, the disk fails or the member is removed.
@@ -136,6 +165,9 @@ impl RaftTask {
                 () = std::future::ready(()), if !self.pending.defragments.is_empty() => {}
             }
             self.process_work().await?;
+            if self.limit_history() {
+                self.process_work().await?;
+            }
             self.defragment_step().await?;
             if self.core.is_removed() {
                 return Err(member_removed_error());
@@ -159,6 +191,30 @@ impl RaftTask {
         });
         let core = &mut self.core;
         self.store.with_state(|state| core.tick(state, now));
+
+        if let Some((name, value)) = self.store.share_quota(self.core.members().all.keys().copied())
+            && !self.quota_record.is_pending()
+        {
+            self.quota_record = self.propose_own(RaftCommand::Records(vec![(name, Some(value))]));
+        }
+    }
+
+    /// Proposes a compaction if the history exceeds its limit, and returns whether it did. Followers do so too, since
+    /// they may have less memory than the leader.
+    fn limit_history(&mut self) -> bool {
+        self.core.history_limit = self.store.history_limit();
+        if !self.core.is_swept() || self.compaction.is_pending() {
+            return false;
+        }
+        let Some(revision) = self.store.compaction_for_size() else { return false };
+        self.compaction = self.propose_own(RaftCommand::Compact(revision));
+        true
+    }
+
+    fn propose_own(&mut self, command: RaftCommand) -> OwnProposal {
+        let (caller, result) = oneshot::channel();
+        self.handle_inputs(std::iter::once(RaftInput::Propose(command, caller)));
+        OwnProposal(Some((result, Instant::now() + self.core.config.timeout)))
     }
 
     fn handle_inputs(&mut self, inputs: impl Iterator<Item = RaftInput>) {
@@ -237,12 +293,37 @@ impl RaftTask {
         Ok(())
     }
 
-    /// Commits a batch to disk: inline if that is fast, and otherwise on a blocking thread. Inputs that
-    /// arrive meanwhile are batched afterwards.
+    /// Commits a batch to disk. While space, memory or descriptors are short, the member rejects requests, sends nothing
+    /// and tries again, so that its peers go on without it.
     async fn commit(&mut self, batch: Batch) -> Result<()> {
         if batch.is_empty() {
             return Ok(());
         }
+
+        let batch = Arc::new(batch);
+        let mut is_stalled = false;
+        while let Err(error) = self.try_commit(batch.clone()).await {
+            if !self.engine.as_ref().is_some_and(|engine| engine.can_go_on()) {
+                self.store.clear_failure();
+                return Err(error);
+            }
+            if !std::mem::replace(&mut is_stalled, true) {
+                tracing::error!(%error, "commit failed, rejecting requests until it succeeds");
+                self.store.fail(error.clone());
+            }
+            self.stop.run_until_cancelled(tokio::time::sleep(self.core.config.tick)).await.ok_or(error)?;
+        }
+
+        if is_stalled {
+            tracing::info!("commit succeeded, accepting requests again");
+            self.store.clear_failure();
+        }
+        Ok(())
+    }
+
+    /// Commits inline if that is fast, and otherwise on the disk thread. Inputs that arrive meanwhile are batched
+    /// afterwards.
+    async fn try_commit(&mut self, batch: Arc<Batch>) -> Result<()> {
         let is_small = batch.bytes() <= MAX_INLINE_BATCH_BYTES;
         // The engine is not put back if it panics, because its contents are then unknown.
         let mut engine = self.engine.take().ok_or_else(Error::closed)?;
@@ -252,13 +333,15 @@ impl RaftTask {
             (start.elapsed(), engine, outcome)
         };
         // Do not block the runtime's only worker thread, which has messages to deliver.
-        let done = match is_small && self.pace.allows_inline(2) {
-            true => std::panic::catch_unwind(AssertUnwindSafe(commit)).map_err(|_| Error::closed()),
-            false => tokio::task::spawn_blocking(commit).await.map_err(|_| Error::closed()),
+        let done = if is_small && self.pace.allows_inline(2) {
+            std::panic::catch_unwind(AssertUnwindSafe(commit)).map_err(|_| Error::closed())
+        } else {
+            self.disk_thread.run(commit).await
         };
         let (elapsed, engine, outcome) = done?;
         self.pace.record(elapsed);
         self.gauges.disk_bytes.store(engine.disk_bytes(), Ordering::Relaxed);
+        self.store.set_disk_room(engine.room());
         self.engine = Some(engine);
         outcome.map_err(Error::storage)
     }
@@ -274,13 +357,19 @@ impl RaftTask {
             return Ok(());
         }
         let mut engine = self.engine.take().ok_or_else(Error::closed)?;
-        let part = tokio::task::spawn_blocking(move || (engine.shrink(), engine));
-        let (more, engine) = part.await.map_err(|_| Error::closed())?;
+        let (more, engine) = self.disk_thread.run(move || (engine.shrink(), engine)).await?;
+        let can_go_on = engine.can_go_on();
         self.gauges.disk_bytes.store(engine.disk_bytes(), Ordering::Relaxed);
         self.engine = Some(engine);
-        if !more.map_err(Error::storage)? {
-            // Notify the callers that requested the defragmentation, ignoring any that have stopped waiting.
-            self.pending.defragments.drain(..).for_each(|caller| drop(caller.send(Ok(()))));
+
+        let outcome = match more.map_err(Error::storage) {
+            Ok(true) => return Ok(()),
+            Err(error) if !can_go_on => return Err(error),
+            outcome => outcome.map(drop),
+        };
+        for caller in self.pending.defragments.drain(..) {
+            // Ignore a failed send of the result: the caller may have stopped waiting.
+            let _ = caller.send(outcome.clone());
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ const INPUT_QUEUE_CAPACITY: usize = 2 * MAX_CONCURRENT_REQUESTS;
 /// An acknowledged write is durable on a quorum.
 ///
 /// A write that failed with [`Error::Unavailable`] may have been applied. A member whose disk fails or holds corrupt
-/// data stops and serves nothing.
+/// data stops and serves nothing. One that is short of space, memory or descriptors resumes when the shortage ends.
 ///
 /// Requires the `raft` feature.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl RaftStore {
     /// # Errors
     /// [`Error::Corrupt`] if the disk holds corrupt data or belongs to another member.
     pub async fn open(
-        engine: impl Engine,
+        mut engine: impl Engine,
         config: RaftConfig,
         transport: Arc<dyn Transport>,
     ) -> Result<Self> {
@@ -78,11 +78,11 @@ impl RaftStore {
         let now = Instant::now();
         let core_config = config.clone();
         let load = move || {
+            engine.reserve(core_config.store.disk_reserve_bytes);
             RaftCore::load(&engine, core_config, nonce, now).map(|(core, state)| (engine, core, state))
         };
-        let (engine, core, state) =
-            tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
-        let store = Arc::new(MvccDriver::start_replicated(state, config.store.clone()));
+        let (engine, core, state) = crate::blocking::run(load).await??;
+        let store = Arc::new(MvccDriver::start_replicated(state, config.store.clone(), config.id));
         let (inputs, input_rx) = mpsc::channel(INPUT_QUEUE_CAPACITY);
         let initial_status = core.status();
         transport.members(&initial_status.members);
@@ -100,7 +100,7 @@ impl RaftStore {
             status_tx,
             task_gauges,
             task_stop,
-        );
+        )?;
         compact_by_leader(&store, inputs.downgrade(), status.clone());
         let task = tokio::spawn(task.run());
         let rng = Mutex::new(rng);
@@ -343,6 +343,13 @@ impl Store for RaftStore {
         let (caller, done) = oneshot::channel();
         self.inputs.send(RaftInput::Defragment(caller)).await.map_err(|_| Error::closed())?;
         done.await.map_err(|_| self.store.failure().unwrap_or_else(Error::closed))?
+    }
+
+    /// Also returns once this member has been removed from its group.
+    async fn failed(&self) -> Error {
+        // The status channel closes when the member's task ends.
+        let _ = self.wait_for(|_| false).await;
+        self.store.failure().unwrap_or_else(|| Error::panicked("the Raft member's task"))
     }
 
     async fn status(&self) -> Result<StoreStatus> {

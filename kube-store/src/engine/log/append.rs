@@ -5,7 +5,7 @@ use std::io;
 use std::thread::JoinHandle;
 
 use super::LogEngine;
-use super::disk::{SEGMENT_HEADER_LEN, SegmentDir};
+use super::disk::{SEGMENT_HEADER_LEN, SegmentDir, is_disk_full, is_shortage};
 use super::frame::{self, FRAME_HEADER_LEN, FrameMeta};
 use super::index::ValueLocation;
 use super::recover::SegmentExtent;
@@ -22,6 +22,8 @@ pub(super) struct SegmentPreallocation {
 
 impl SegmentPreallocation {
     fn start(disk: SegmentDir, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<Self> {
+        #[cfg(test)]
+        disk.faults.start_thread()?;
         let thread = std::thread::Builder::new().name("kube-store-log".into());
         let thread = thread.spawn(move || disk.create(segment, capacity, retired))?;
         Ok(Self { capacity, thread })
@@ -83,9 +85,8 @@ impl LogEngine {
     pub(super) fn roll_segment(&mut self, space: usize) -> io::Result<()> {
         let next = self.next_segment_number()?;
         let ready = match self.preallocation.take().map(SegmentPreallocation::finish) {
-            // Preallocation failed on a full disk, so create the segment here: a smaller one may still fit,
-            // or space may have been freed since.
-            Some(Err(error)) if error.kind() == io::ErrorKind::StorageFull => None,
+            // Create the segment here: a smaller one may still fit, or the shortage may have ended since.
+            Some(Err(error)) if is_shortage(&error) => None,
             ready => ready.transpose()?,
         };
         let (file, capacity) = match ready {
@@ -98,19 +99,45 @@ impl LogEngine {
         Ok(())
     }
 
-    /// Creates a segment of the usual size with room for `space` bytes, falling back to the minimum size
-    /// if the disk is full.
-    fn create_segment(&self, segment: u32, space: usize) -> io::Result<(File, u32)> {
-        let usual = self.next_segment_capacity(space);
-        let least = min_capacity(space).max(self.sizes.min);
-        let create = |capacity| self.disk.create(segment, capacity, None).map(|file| (file, capacity));
-        match create(usual) {
-            Err(error) if error.kind() == io::ErrorKind::StorageFull && least < usual => create(least),
+    /// Creates a segment with room for `space` bytes, from the reserve if the disk is short.
+    fn create_segment(&mut self, segment: u32, space: usize) -> io::Result<(File, u32)> {
+        let size = min_capacity(space);
+        if self.reserve.is_short()
+            && let Some(created) = self.reuse_spare(segment, size)?
+        {
+            return Ok(created);
+        }
+
+        match self.allocate_segment(segment, space) {
+            Err(error) if is_disk_full(&error) => {
+                self.reserve.set_short(true);
+                self.reserve.merge(&self.disk, size)?;
+                self.reuse_spare(segment, size)?.ok_or(error)
+            }
             result => result,
         }
     }
 
-    /// Zeroes the header of a frame torn by a full disk, because the retry may be written elsewhere.
+    fn reuse_spare(&mut self, segment: u32, size: u32) -> io::Result<Option<(File, u32)>> {
+        if self.shrinking.is_some() {
+            self.reserve.wipe(&self.disk)?;
+        }
+        self.reserve.take(&self.disk, segment, size)
+    }
+
+    /// Creates a segment of the usual size with room for `space` bytes, falling back to the minimum size
+    /// if the disk is full.
+    fn allocate_segment(&self, segment: u32, space: usize) -> io::Result<(File, u32)> {
+        let usual = self.next_segment_capacity(space);
+        let least = min_capacity(space).max(self.sizes.min);
+        let create = |capacity| self.disk.create(segment, capacity, None).map(|file| (file, capacity));
+        match create(usual) {
+            Err(error) if is_disk_full(&error) && least < usual => create(least),
+            result => result,
+        }
+    }
+
+    /// Zeroes the header of a frame torn by a shortage, because the retry may be written elsewhere.
     pub(super) fn erase_torn_frame(&self) -> io::Result<()> {
         match self.extents.get(&self.current) {
             Some(extent) if self.free_bytes() >= FRAME_HEADER_LEN => {
@@ -123,12 +150,19 @@ impl LogEngine {
     /// Starts preallocating the next segment once the active one is half full.
     pub(super) fn preallocate_next(&mut self) -> io::Result<()> {
         let half = self.extents.get(&self.current).is_some_and(|extent| extent.end > extent.capacity / 2);
-        if half && self.preallocation.is_none() {
+        if half && self.preallocation.is_none() && !self.reserve.is_short() {
             let next = self.next_segment_number()?;
             let capacity = self.next_segment_capacity(0);
             let disk = self.disk.clone();
             let retired = self.retired.take_if(|_| self.shrinking.is_none());
-            self.preallocation = Some(SegmentPreallocation::start(disk, next, capacity, retired)?);
+            match SegmentPreallocation::start(disk, next, capacity, retired) {
+                Ok(preallocation) => self.preallocation = Some(preallocation),
+                // The commit that needs the segment creates it, unless a thread can start before.
+                Err(error) => {
+                    tracing::debug!(%error, "failed to start preallocating the next log segment");
+                    self.retired = self.retired.or(retired);
+                }
+            }
         }
         Ok(())
     }
@@ -138,7 +172,10 @@ impl LogEngine {
         while let Some(first) = self.extents.first_entry()
             && *first.key() < self.last_frame.oldest
         {
-            let segment = first.remove_entry().0;
+            let (segment, extent) = first.remove_entry();
+            if self.reserve.keep(&self.disk, segment, extent.capacity) {
+                continue;
+            }
             let spare = self.retired.replace(segment);
             if let Some(Err(error)) = spare.map(|spare| self.disk.remove(spare)) {
                 tracing::warn!(%error, "failed to remove obsolete log segment");

@@ -8,14 +8,14 @@
 use std::io;
 
 use super::LogEngine;
-use super::disk::{SegmentDir, corrupt};
+use super::disk::{SegmentDir, corrupt, is_shortage};
 use super::frame::{self, ENTRY_HEADER_LEN, FRAME_HEADER_LEN};
 use super::index::{KeyIndex, ValueLocation};
 use super::segment_reader::{FIRST_FRAME_OFFSET, SegmentReader};
 use crate::engine::Batch;
 
 /// The minimum number of bytes of the oldest segment that one commit scans.
-const MIN_SCAN_BYTES: usize = 64 << 10;
+pub(super) const MIN_SCAN_BYTES: usize = 64 << 10;
 /// The bytes of old segments that garbage collection scans per byte committed. Must exceed 2, or garbage
 /// would accumulate faster than it is collected.
 pub(super) const SCAN_RATIO: usize = 4;
@@ -32,9 +32,8 @@ pub(super) struct SegmentCleaner {
 }
 
 impl LogEngine {
-    /// Copies live entries from the oldest segment to `self.moved`. The amount scanned grows with `fresh`,
-    /// the size of the current commit in bytes.
-    pub(super) fn collect_live_entries(&mut self, fresh: usize) -> io::Result<()> {
+    /// Copies live entries from the oldest segment to `self.moved`, scanning about `budget` bytes.
+    pub(super) fn collect_live_entries(&mut self, budget: usize) -> io::Result<()> {
         self.moved.clear();
         let oldest = self.index.oldest_live_segment().unwrap_or(self.current);
         if self.cleaner.as_ref().is_some_and(|cleaner| cleaner.window.segment != oldest) {
@@ -49,18 +48,22 @@ impl LogEngine {
             Some(cleaner) => cleaner,
             None => {
                 let end = self.extents.get(&oldest).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
-                SegmentCleaner::open(&self.disk, oldest, end)?
+                match SegmentCleaner::open(&self.disk, oldest, end) {
+                    // Garbage can wait for a descriptor, whereas the commit needs none.
+                    Err(error) if is_shortage(&error) => return Ok(()),
+                    opened => opened?,
+                }
             }
         };
-        cleaner.step(&self.index, &mut self.moved, MIN_SCAN_BYTES.max(fresh.saturating_mul(SCAN_RATIO)))?;
+        cleaner.step(&self.index, &mut self.moved, budget)?;
         self.cleaner = Some(cleaner);
         Ok(())
     }
 
-    /// Whether less than half of the log is live, ignoring garbage of up to two segments.
+    /// Whether less than half of the log is live, ignoring garbage of up to two segments, or the reserve is running out.
     fn needs_cleaning(&self) -> bool {
         let capacity = self.extents.get(&self.current).map_or(0, |extent| extent.capacity);
-        self.used_bytes() > 2 * self.index.bytes() + 2 * u64::from(capacity)
+        self.reserve.is_running_out() || self.used_bytes() > 2 * self.index.bytes() + 2 * u64::from(capacity)
     }
 }
 

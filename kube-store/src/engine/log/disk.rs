@@ -1,11 +1,14 @@
 //! File operations on log segments. They all go through this module so that tests can inject a failure at any step.
 
+mod spare_files;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 
 /// The size of a segment's header, which precedes the first frame.
 pub(super) const SEGMENT_HEADER_LEN: u32 = 64;
@@ -156,6 +159,8 @@ impl SegmentDir {
                 open(temp_path, SYNC_WRITE_FLAGS)?
             }
             None => {
+                #[cfg(test)]
+                self.faults.allocate()?;
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
                 self.zero_fill(&open(temp_path, flags)?, capacity)?;
                 open(temp_path, SYNC_WRITE_FLAGS)?
@@ -251,6 +256,17 @@ fn write_header(segment: u32, capacity: u32) -> [u8; SEGMENT_HEADER_LEN as usize
 fn read_header(segment: u32, header: &[u8; SEGMENT_HEADER_LEN as usize]) -> Option<u32> {
     let capacity = u32::from_be_bytes(*header.get(20..)?.first_chunk()?);
     (*header == write_header(segment, capacity)).then_some(capacity)
+}
+
+/// Whether the disk, or the user's quota on it, is full.
+pub(super) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether an operation has failed for lack of space, memory, threads or descriptors, and may succeed later.
+pub(super) fn is_shortage(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    is_disk_full(error) || matches!(errno, Some(Errno::AGAIN | Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
 pub(super) fn corrupt(message: String) -> io::Error {

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustix::io::Errno;
 
 /// Counts the log engine's I/O operations and fails those beyond a limit. Clones share their state.
 #[derive(Debug, Clone, Default)]
@@ -15,21 +16,40 @@ struct FaultInjectorState {
     remaining_steps: Option<usize>,
     /// The fraction of the failing write that reaches the disk, in tenths.
     tenths: usize,
-    disk_full: bool,
+    shortage: Option<Errno>,
+    /// Whether another writer takes all space that is or becomes free.
+    has_no_free_space: bool,
+    has_no_free_thread: bool,
 }
 
 impl FaultInjector {
     /// Simulates a crash after `steps` more I/O operations. Only `tenths` tenths of the next write reach the disk.
     pub(super) fn crash_after(&self, steps: usize, tenths: usize) {
         *self.0.lock() =
-            FaultInjectorState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: false };
+            FaultInjectorState { remaining_steps: Some(steps), tenths, ..FaultInjectorState::default() };
     }
 
-    /// Simulates a full disk after `steps` more I/O operations. Only `tenths` tenths of the next write reach
+    /// Simulates a shortage after `steps` more I/O operations. Only `tenths` tenths of the next write reach
     /// the disk.
-    pub(super) fn disk_full_after(&self, steps: usize, tenths: usize) {
-        *self.0.lock() =
-            FaultInjectorState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: true };
+    pub(super) fn shortage_after(&self, steps: usize, tenths: usize, errno: Errno) {
+        self.crash_after(steps, tenths);
+        self.0.lock().shortage = Some(errno);
+    }
+
+    pub(super) fn take_all_free_space(&self) {
+        self.0.lock().has_no_free_space = true;
+    }
+
+    pub(super) fn take_all_threads(&self) {
+        self.0.lock().has_no_free_thread = true;
+    }
+
+    pub(super) fn allocate(&self) -> io::Result<()> {
+        if self.0.lock().has_no_free_space { Err(Errno::NOSPC.into()) } else { Ok(()) }
+    }
+
+    pub(super) fn start_thread(&self) -> io::Result<()> {
+        if self.0.lock().has_no_free_thread { Err(Errno::AGAIN.into()) } else { Ok(()) }
     }
 
     /// Stops injecting failures.
@@ -58,9 +78,9 @@ impl FaultInjector {
     }
 
     pub(super) fn error(&self) -> io::Error {
-        match self.0.lock().disk_full {
-            true => io::ErrorKind::StorageFull.into(),
-            false => io::Error::other("injected disk failure"),
+        match self.0.lock().shortage {
+            Some(errno) => errno.into(),
+            None => io::Error::other("injected disk failure"),
         }
     }
 }

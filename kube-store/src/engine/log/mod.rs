@@ -8,6 +8,7 @@
 //! kube-store.head   a frame that the log must contain, so that the loss of its newest segments is noticed
 //! 00000007.log      a segment: a header, frames; its whole space is written with zeros before it gets its name
 //! 00000008.log      the next one
+//! kube-store.spare.0  space for a segment on a full disk; see `reserve`
 //! ```
 //!
 //! - **Segment size.** A segment is as large as the log before it, from 1 MiB to 64 MiB, or larger if a batch
@@ -32,6 +33,7 @@ mod head;
 mod index;
 mod read_only;
 mod recover;
+mod reserve;
 mod scan;
 mod segment_reader;
 mod shrink;
@@ -48,19 +50,22 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::append::SegmentPreallocation;
-use self::clean::SegmentCleaner;
+use self::clean::{MIN_SCAN_BYTES, SegmentCleaner};
 pub(super) use self::disk::MAGIC;
-use self::disk::{DirLock, SegmentDir};
+use self::disk::{DirLock, SegmentDir, is_shortage};
 use self::frame::FrameMeta;
 use self::head::LogHead;
 use self::index::KeyIndex;
 use self::recover::{RecoveredLog, RecoveryMode, SegmentExtent};
+use self::reserve::{DiskReserve, SPARE_BYTES};
 use self::segment_reader::FIRST_FRAME_OFFSET;
 use self::value_cache::RecoveredValueCache;
-use super::{Batch, Engine, Format, LoadCallback, ScanCallback};
+use super::{Batch, DiskRoom, Engine, Format, LoadCallback, ScanCallback};
 
 /// The maximum buffer capacity retained between batches, in bytes.
 const MAX_RETAINED_BUFFER: usize = 1 << 20;
+/// A smaller reserve is a sign of little memory or a small disk, and limits segments to the size of a spare file.
+const LARGE_RESERVE_BYTES: u64 = 128 << 20;
 
 /// A log-structured storage engine in a directory, which it locks against other processes.
 pub struct LogEngine {
@@ -82,6 +87,7 @@ pub struct LogEngine {
     preallocation: Option<SegmentPreallocation>,
     /// An obsolete segment whose file can be recycled.
     retired: Option<u32>,
+    reserve: DiskReserve,
     cleaner: Option<SegmentCleaner>,
     /// During defragmentation, segments up to this number are garbage-collected regardless of how much of
     /// them is live.
@@ -104,8 +110,8 @@ enum LogWriteHealth {
     /// Nothing has been written since the log was opened.
     Untouched,
     Healthy,
-    /// The last write failed on a full disk, so the tail of the log must be rewritten.
-    DiskFull,
+    /// The last write failed for lack of space, memory or descriptors, so the tail of the log must be rewritten.
+    Shortage,
     /// A write or sync failed. The state on disk is unknown, and a retry would not reveal it.
     Failed,
 }
@@ -159,6 +165,7 @@ impl LogEngine {
             last_frame: mark,
             preallocation: None,
             retired: None,
+            reserve: DiskReserve::default(),
             cleaner: None,
             shrinking: None,
             moved: Batch::default(),
@@ -169,7 +176,7 @@ impl LogEngine {
         Ok(engine)
     }
 
-    /// Runs a write operation and records its outcome. Any failure other than a full disk is permanent.
+    /// Runs a write operation and records its outcome. Any failure other than a shortage is permanent.
     fn run_write<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         *self.value_cache.get_mut() = RecoveredValueCache::default();
         if self.state == LogWriteHealth::Failed {
@@ -177,14 +184,14 @@ impl LogEngine {
         }
         // The engine's state stays `Failed` if the write operation panics.
         let before = std::mem::replace(&mut self.state, LogWriteHealth::Failed);
-        let result = if before == LogWriteHealth::DiskFull { self.erase_torn_frame() } else { Ok(()) };
+        let result = if before == LogWriteHealth::Shortage { self.erase_torn_frame() } else { Ok(()) };
         let result = result.and_then(|()| work(self));
         self.state = match &result {
             Ok(_) => LogWriteHealth::Healthy,
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => LogWriteHealth::DiskFull,
+            Err(error) if is_shortage(error) => LogWriteHealth::Shortage,
             Err(_) => LogWriteHealth::Failed,
         };
-        if self.state == LogWriteHealth::DiskFull {
+        if self.state == LogWriteHealth::Shortage {
             // Restart garbage collection of the oldest segment, because the entries that it moved were in the
             // frame that failed to be written.
             self.cleaner = None;
@@ -194,7 +201,22 @@ impl LogEngine {
 
     /// Writes `batch` together with the live entries that garbage collection moves for a commit of `bytes` bytes.
     fn write_batch(&mut self, batch: &Batch, bytes: usize) -> io::Result<()> {
-        self.collect_live_entries(bytes)?;
+        self.reserve.maintain(&self.disk, bytes);
+
+        let ratio = self.reserve.scan_ratio(|| self.used_bytes());
+        let mut budget = MIN_SCAN_BYTES.max(bytes.saturating_mul(ratio));
+        let per_frame = self.reserve.max_scan_bytes();
+        while budget > per_frame {
+            budget -= per_frame;
+            self.collect_live_entries(per_frame)?;
+            if !self.moved.is_empty() {
+                frame::encode(&mut self.buffer, &[&self.moved])?;
+                self.append()?;
+                self.retire_segments();
+            }
+        }
+
+        self.collect_live_entries(budget)?;
         frame::encode(&mut self.buffer, &[&self.moved, batch])?;
         self.append()?;
         self.record_active_segment();
@@ -248,11 +270,28 @@ impl Engine for LogEngine {
     }
 
     fn can_go_on(&self) -> bool {
-        self.state == LogWriteHealth::DiskFull
+        self.state == LogWriteHealth::Shortage
     }
 
     fn shrink(&mut self) -> io::Result<bool> {
         self.shrink_step()
+    }
+
+    fn reserve(&mut self, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
+        match DiskReserve::open(&self.disk, bytes, SPARE_BYTES) {
+            Ok(reserve) => self.reserve = reserve,
+            Err(error) => tracing::warn!(%error, "failed to reserve disk space for the store"),
+        }
+        if self.reserve.target() < LARGE_RESERVE_BYTES {
+            self.sizes.max = SPARE_BYTES;
+        }
+    }
+
+    fn room(&self) -> DiskRoom {
+        self.reserve.room(|| self.extents.values().map(|extent| u64::from(extent.capacity)).sum())
     }
 
     fn disk_bytes(&self) -> u64 {

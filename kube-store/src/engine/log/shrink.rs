@@ -29,9 +29,12 @@ impl LogEngine {
             return Ok(true);
         }
         self.shrinking = None;
-        if let Some(spare) = self.retired.take() {
-            self.disk.remove(spare)?;
-        }
+        self.run_write(|log| {
+            if let Some(retired) = log.retired.take() {
+                log.disk.remove(retired)?;
+            }
+            log.reserve.wipe(&log.disk)
+        })?;
         Ok(false)
     }
 

@@ -1,4 +1,5 @@
 mod lost_files;
+mod shortages;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
+use rustix::io::Errno;
 
 use super::disk::SEGMENT_HEADER_LEN;
 use super::*;
@@ -404,9 +406,9 @@ fn crash_at_any_io_operation_loses_no_acknowledged_write() {
     }
 }
 
-/// Injects a full disk at every I/O step, with partial writes, for one or two commit attempts.
+/// Injects a shortage at every I/O step, with partial writes, for one or two commit attempts.
 #[test]
-fn commit_retry_succeeds_after_disk_full() {
+fn commit_retry_succeeds_after_shortage() {
     let rounds = 120;
     let counting = tempfile::tempdir().unwrap();
     let faults = faults::FaultInjector::default();
@@ -418,7 +420,16 @@ fn commit_retry_succeeds_after_disk_full() {
         let dir = tempfile::tempdir().unwrap();
         let faults = faults::FaultInjector::default();
         let mut engine = open_faulty(dir.path(), &faults).unwrap();
-        faults.disk_full_after(stop - opening, stop % 11);
+        let shortages = [
+            Errno::NOSPC,
+            Errno::MFILE,
+            Errno::NOSPC,
+            Errno::NFILE,
+            Errno::NOMEM,
+            Errno::AGAIN,
+            Errno::DQUOT,
+        ];
+        faults.shortage_after(stop - opening, stop % 11, shortages[stop % shortages.len()]);
         let mut map = ModelKeyValues::new();
         for n in 0..rounds {
             let mut changes = churn(n);

@@ -20,7 +20,7 @@ use crate::etcd::r#gen::{etcdserverpb as pb, v3electionpb, v3lockpb};
 use crate::net::accepted_connection::AcceptedConnection;
 use crate::net::client_identity::ClientIdentity;
 use crate::net::listen::{self, AcceptConfig, Keepalive, Listener};
-use crate::{Revision, Store, StoreStatus};
+use crate::{QuotaStatus, Revision, Store, StoreStatus};
 
 /// The etcd version whose API is implemented. Clients use it for feature detection.
 pub(super) const VERSION: &str = "3.5.21";
@@ -54,7 +54,7 @@ pub struct ServerConfig {
     /// The store's maximum request size, in bytes. A message that exceeds it by half a MiB is rejected before it is
     /// read; one in between gets the store's error. Default 1.5 MiB, as in etcd and the store.
     pub max_request_bytes: usize,
-    /// The quota that `status` reports, in bytes; the store enforces its own. Default 8 GiB.
+    /// The quota that `status` reports, in bytes, unless the store [has its own figure](StoreStatus::quota). Default 8 GiB.
     pub quota_bytes: u64,
     /// Whether a `NOSPACE` alarm rejects all puts until it is disarmed. If not, it only reports that the store was full, and the
     /// store's own quota decides. Default true, as in etcd.
@@ -196,7 +196,8 @@ impl Default for ServerConfig {
 /// The database size is the space on disk, excluding preallocated space; the size in use is the retained data plus its
 /// bookkeeping overhead in memory. The difference is reclaimed by the engine when more than half of the log is garbage,
 /// or immediately by `defragment`, which does not block other requests. Each member applies its own quota, so one with
-/// a smaller quota than the others raises its alarm when it serves a request itself.
+/// a smaller quota than the others raises its alarm when it serves a request itself. A store whose
+/// [quota](crate::Config::quota_bytes) leaves out the history reports what counts against it as the size in use.
 ///
 /// # JSON
 /// Everything under `/v3/` behaves like etcd 3.5's gateway; a test compares the responses byte for byte. Differences:
@@ -401,7 +402,11 @@ impl EtcdServer {
 
     /// Returns the database size: the bytes on disk, but at least the bytes in use.
     pub(super) fn db_size(&self, status: &StoreStatus) -> u64 {
-        status.bytes_on_disk.max(status.bytes)
+        status.bytes_on_disk.max(status.bytes).max(self.quota(status).used)
+    }
+
+    pub(super) fn quota(&self, status: &StoreStatus) -> QuotaStatus {
+        status.quota.unwrap_or(QuotaStatus { used: status.bytes, limit: self.config.quota_bytes })
     }
 
     pub(super) async fn revision(&self) -> Result<Revision, Status> {

@@ -16,8 +16,8 @@ use super::convert;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::StoredKeyVersion;
 use crate::{
-    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Precondition, RangeRequest, RangeResponse,
-    Result, Revision, Store, ValueCompressor, WatchRequest,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, OpResult, Precondition, RangeRequest,
+    RangeResponse, Result, Revision, Store, TxnRequest, TxnResponse, ValueCompressor, WatchRequest,
 };
 
 /// The name of etcd's bucket of key revisions.
@@ -37,7 +37,7 @@ const REQUIRED_BUCKETS: [&str; 8] =
 
 /// The page size for range reads, which bounds how many values are decompressed at once.
 const PAGE_SIZE: usize = 1024;
-/// How often a read of the current keys starts over after a compaction has overtaken it.
+/// How often a read of the history starts over after a compaction has overtaken it, before it leaves the history out.
 const MAX_RESTARTS: usize = 5;
 
 /// The gRPC metadata key with which a Snapshot request asks for [`History::Omitted`]. etcd ignores it.
@@ -82,12 +82,18 @@ impl MvccHistorySnapshot {
 
     /// Reads the history up to `revision`, or up to the current revision if `None`.
     pub(super) async fn read(store: &dyn Store, revision: Option<Revision>) -> Result<Self> {
+        let mut restarts = 0;
         loop {
             let status = store.status().await?;
-            let revision = revision.unwrap_or(status.revision);
-            match Self::read_between(store, status.compacted, revision).await {
-                // A concurrent compaction shortened the history, so retry.
-                Err(Error::Compacted { compacted }) if compacted < revision => {}
+            let last = revision.unwrap_or(status.revision);
+            match Self::read_between(store, status.compacted, last).await {
+                // A store at the limit of its history compacts all the time, so the start of the history is never read.
+                Err(Error::Compacted { .. }) if revision.is_none() && restarts == MAX_RESTARTS => {
+                    return Self::read_current(store).await;
+                }
+                Err(Error::Compacted { compacted }) if revision.is_none() || compacted < last => {
+                    restarts += 1
+                }
                 read => return read,
             }
         }
@@ -95,15 +101,32 @@ impl MvccHistorySnapshot {
 
     /// Reads the keys at the current revision, without history.
     async fn read_current(store: &dyn Store) -> Result<Self> {
-        let mut restarts = 0;
-        loop {
-            // A read is linearizable, whereas the status may come from a member that lags.
-            let revision = store.range(RangeRequest::key("/").count_only()).await?.revision;
-            match Self::read_between(store, revision, revision).await {
-                Err(Error::Compacted { .. }) if restarts < MAX_RESTARTS => restarts += 1,
-                read => return read,
-            }
+        // A read is linearizable, whereas the status may come from a member that lags.
+        let revision = store.range(RangeRequest::key("/").count_only()).await?.revision;
+        match Self::read_between(store, revision, revision).await {
+            Err(Error::Compacted { .. }) => Self::read_despite_compaction(store, revision).await,
+            read => read,
         }
+    }
+
+    /// Reads the keys without relying on any history: each page as it is by then, and at last, in one transaction, which
+    /// keys exist and what has changed since `start`. That transaction delays writes, so this is not the first choice.
+    async fn read_despite_compaction(store: &dyn Store, start: Revision) -> Result<Self> {
+        let mut packer = ValueCompressor::default();
+        let mut versions = BTreeMap::from_iter(read_pages(store, None, &mut packer).await?);
+
+        let changed = RangeRequest { min_mod_revision: start + 1, ..RangeRequest::default() };
+        let request = TxnRequest::of([RangeRequest::default().keys_only().into(), changed.into()]);
+        let TxnResponse { revision, results, .. } = store.txn(request).await?;
+        let Ok([OpResult::Range(existing), OpResult::Range(changed)]) = <[OpResult; 2]>::try_from(results)
+        else {
+            return Err(Error::corrupt("store response does not match the transaction"));
+        };
+
+        versions.extend(changed.kvs.into_iter().map(|kv| pack_version(kv, 0, &mut packer)));
+        let mut base = Vec::from_iter(existing.kvs.iter().filter_map(|kv| versions.remove_entry(&kv.key)));
+        sort_as_written(&mut base, None);
+        Ok(Self { revision, compacted: revision, base, changes: Vec::new() })
     }
 
     /// Reads the leases of the keys that existed at the compaction revision.
@@ -235,34 +258,46 @@ fn pack_version(kv: KeyValue, sub: u32, packer: &mut ValueCompressor) -> KeyVers
     (key, version)
 }
 
-/// Reads the keys at `revision` in the order in which they were written. If the store does not know
-/// sub-revisions, the keys of each transaction are numbered from 0 in key order.
+/// Reads the keys at `revision` in the order in which they were written.
 async fn read_base(
     store: &dyn Store,
     revision: Revision,
     packer: &mut ValueCompressor,
 ) -> Result<Vec<KeyVersion>> {
     let sub_revisions = store.places(revision).await?;
-    let mut base = Vec::<KeyVersion>::new();
-    let mut request = RangeRequest::default().at_revision(revision).with_limit(PAGE_SIZE);
+    let mut base = read_pages(store, Some(revision), packer).await?;
+    sort_as_written(&mut base, sub_revisions.as_ref());
+    Ok(base)
+}
+
+/// Reads all keys in key order. Without a `revision`, each page is read at the current one.
+async fn read_pages(
+    store: &dyn Store,
+    revision: Option<Revision>,
+    packer: &mut ValueCompressor,
+) -> Result<Vec<KeyVersion>> {
+    let mut versions = Vec::<KeyVersion>::new();
+    let mut request = RangeRequest { revision, limit: PAGE_SIZE, ..RangeRequest::default() };
     loop {
         let RangeResponse { kvs, more, .. } = store.range(request.clone()).await?;
-        base.extend(kvs.into_iter().map(|kv| pack_version(kv, 0, packer)));
-        let next = base.last().filter(|_| more).and_then(|(last, _)| KeyRange::Key(last.clone()).end());
-        let Some(next) = next else { break };
+        versions.extend(kvs.into_iter().map(|kv| pack_version(kv, 0, packer)));
+        let next = versions.last().filter(|_| more).and_then(|(last, _)| KeyRange::Key(last.clone()).end());
+        let Some(next) = next else { return Ok(versions) };
         request.range = KeyRange::From(next);
         tokio::task::yield_now().await;
     }
-    base.sort_by_key(|(_, version)| version.revision);
-    for written in base.chunk_by_mut(|a, b| a.1.revision == b.1.revision) {
+}
+
+/// Sorts versions from key order into the order in which they were written. Without `sub_revisions`, the keys of each
+/// transaction are numbered from 0 in key order.
+fn sort_as_written(versions: &mut [KeyVersion], sub_revisions: Option<&BTreeMap<Bytes, u32>>) {
+    versions.sort_by_key(|(_, version)| version.revision);
+    for written in versions.chunk_by_mut(|a, b| a.1.revision == b.1.revision) {
         for ((key, version), position) in written.iter_mut().zip(0..) {
-            version.sub = sub_revisions
-                .as_ref()
-                .map_or(position, |sub_revisions| sub_revisions.get(key).copied().unwrap_or(0));
+            version.sub = sub_revisions.map_or(position, |known| known.get(key).copied().unwrap_or(0));
         }
         written.sort_by_key(|(_, version)| version.sub);
     }
-    Ok(base)
 }
 
 /// Encodes a revision as a key of etcd's `key` bucket.
@@ -285,4 +320,42 @@ async fn leases(store: &dyn Store) -> Result<Vec<pb::LeaseRecord>> {
     }
     leases.sort_unstable_by_key(|lease| lease.id);
     Ok(leases)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::Poll;
+
+    use super::*;
+    use crate::{Config, MemoryStore, StoreExt};
+
+    #[tokio::test]
+    async fn snapshot_finishes_although_every_write_compacts() {
+        for history in [History::Included, History::Omitted] {
+            let store =
+                MemoryStore::with_config(Config { max_history_bytes: 1, ..Config::default() }).unwrap();
+            for number in 0..3 * PAGE_SIZE {
+                store.put(format!("/{number:04}"), "old").await.unwrap();
+            }
+
+            let mut read = pin!(MvccHistorySnapshot::read_with_leases(&store, history));
+            let mut rounds = 0;
+            let snapshot = loop {
+                store.delete(format!("/{rounds:04}")).await.unwrap();
+                store.put("/1000", format!("{rounds}")).await.unwrap();
+                store.put("/new", format!("{rounds}")).await.unwrap();
+                if let Poll::Ready(read) = futures::poll!(&mut read) {
+                    break read.unwrap().0;
+                }
+                rounds += 1;
+                assert!(rounds < 500, "the snapshot does not finish");
+            };
+
+            let mut saved = Vec::from_iter(snapshot.base.iter().map(|(key, version)| version.kv(key)));
+            saved.sort_by(|a, b| a.key.cmp(&b.key));
+            let current = store.list("/").await.unwrap();
+            assert_eq!((snapshot.revision, saved), (current.revision, current.kvs));
+        }
+    }
 }

@@ -16,6 +16,7 @@ use super::etcd_server::{EtcdServer, RpcResult, VERSION};
 use super::group::ResponseHeaderFields;
 use super::history::{History, MvccHistorySnapshot, OMIT_HISTORY_KEY};
 use super::metrics::GaugeGuard;
+use crate::blocking::BlockingThread;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Error, Revision};
 use pb::downgrade_request::DowngradeAction;
@@ -104,6 +105,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         self.caller(&request).await?.require_user()?;
         let status = self.store_status().await?;
         let bytes = |n| i64::try_from(n).unwrap_or(i64::MAX);
+        let quota = self.quota(&status);
         let view = self.group.raft_view(status.revision);
         let alarms = self.alarms.list(pb::AlarmType::None).await?;
         let alarms = alarms.iter().map(|alarm| {
@@ -116,8 +118,8 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
             header: self.group.header_fields().header(status.revision),
             version: VERSION.into(),
             db_size: bytes(self.db_size(&status)),
-            db_size_in_use: bytes(status.bytes),
-            db_size_quota: bytes(self.config.quota_bytes),
+            db_size_in_use: bytes(quota.used),
+            db_size_quota: bytes(quota.limit),
             leader: view.leader,
             raft_index: view.committed,
             raft_applied_index: view.applied,
@@ -181,7 +183,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         let (sender, receiver) = mpsc::channel(SNAPSHOT_QUEUE_LEN);
         let header_fields = self.group.header_fields();
         let metrics = self.metrics.clone();
-        tokio::task::spawn_blocking(move || {
+        BlockingThread::start().map_err(convert::status)?.spawn(move || {
             let sent = send_snapshot(header_fields, &history, &leases, &records, &sender);
             metrics.snapshots.observe_duration(start.elapsed());
             if let Err(error) = sent {

@@ -17,7 +17,7 @@ use crate::driver::MvccDriver;
 use crate::engine::{Batch, Engine, has_prefix};
 use crate::etcd::r#gen::etcdserverpb::LeaseRecord;
 use crate::mvcc::{MvccChange, MvccState};
-use crate::{Config, Error, Result, Revision, Store};
+use crate::{AutoCompaction, Config, Error, Result, Revision, Store};
 
 #[cfg(feature = "etcd")]
 pub use super::download::download_without_history;
@@ -51,8 +51,9 @@ async fn save_engine(engine: impl Engine, file: File, history: History) -> Resul
         #[cfg(not(feature = "raft"))]
         false => MvccState::load_prefixes(&engine, &MvccState::PREFIXES, now),
     };
-    let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
-    let store = MvccDriver::start(state, Config::default());
+    let state = crate::blocking::run(load).await??;
+    let store =
+        MvccDriver::start(state, Config { auto_compaction: AutoCompaction::Off, ..Config::default() });
     let (history, leases) = MvccHistorySnapshot::read_with_leases(&store, history).await?;
     let records = store.records(Vec::new()).await?;
     write_file(file, history, leases, records).await
@@ -60,9 +61,6 @@ async fn save_engine(engine: impl Engine, file: File, history: History) -> Resul
 
 /// Writes the keys of any `store` at one revision, with their leases, to an empty file that is open for reading and
 /// writing. Returns the revision. The store may be in use. History and metadata records are left out.
-///
-/// # Errors
-/// [`Error::Compacted`] if compactions keep overtaking the read, which starts over five times.
 pub async fn save_current(store: &dyn Store, file: File) -> Result<Revision> {
     let (current, leases) = MvccHistorySnapshot::read_with_leases(store, History::Omitted).await?;
     write_file(file, current, leases, BTreeMap::new()).await
@@ -77,7 +75,7 @@ async fn write_file(
     let revision = history.revision;
     let write =
         move || checksum::append(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
-    tokio::task::spawn_blocking(write).await.map_err(|_| Error::closed())?.map_err(Error::storage)?;
+    crate::blocking::run(write).await?.map_err(Error::storage)?;
     Ok(revision)
 }
 

@@ -15,7 +15,8 @@ use super::super::wire::{PeerFrame, ProposalRejectReason};
 use super::apply::conf_change;
 use super::leader_removal::member_removed_error;
 use super::{RaftCore, StateRole};
-use crate::mvcc::MvccState;
+use crate::config::MAX_DEFAULT_QUOTA_BYTES;
+use crate::mvcc::{LARGE_WRITE_BYTES, MvccState};
 use crate::{Error, Precondition, Result};
 
 /// The number of commands buffered during a leadership transfer, beyond which they are rejected.
@@ -191,7 +192,8 @@ impl RaftCore {
         }
         let from = chunk.from;
         let id = chunk.id;
-        let quota = self.config.store.quota_bytes.saturating_mul(4);
+        // The sender's quota may follow a larger memory than this member has.
+        let quota = self.config.store.quota_bytes.max(MAX_DEFAULT_QUOTA_BYTES).saturating_mul(4);
         let limits =
             SnapshotSizeLimits { bytes: quota, record: usize::try_from(quota).unwrap_or(usize::MAX) };
         let (offset, complete) = self.transfers.receive_chunk(chunk, limits, now);
@@ -278,6 +280,13 @@ impl RaftCore {
             self.check_membership_change(changes)?;
             let proposed = self.node.propose_conf_change(encoded.to_vec(), change);
             return proposed.map_err(|_| ProposalRejectReason::Busy);
+        }
+        // History cannot be freed while a snapshot is being sent.
+        if !self.transfers.is_empty()
+            && encoded.len() as u64 > LARGE_WRITE_BYTES
+            && state.history_bytes() / 2 > self.history_limit
+        {
+            return Err(ProposalRejectReason::Busy);
         }
         self.stage(encoded, origin);
         if let RaftCommand::KeepAlive(id) = command {

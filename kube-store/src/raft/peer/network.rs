@@ -40,14 +40,16 @@ pub struct PeerConfig {
     pub members: Vec<MemberInfo>,
     /// The TLS configuration for `https` peer URLs. Defaults to `None`.
     pub tls: Option<PeerTls>,
-    /// Size of the send queue per peer, in bytes; beyond it the oldest frames are dropped. Default 64 MiB.
+    /// Size of the send queue per peer, in bytes; beyond it the oldest frames are dropped. Default: a 16th of the
+    /// machine's memory, from 16 to 64 MiB.
     pub queue_bytes: usize,
 }
 
 impl PeerConfig {
     /// Creates the configuration of member `id`, without TLS.
     pub fn new(cluster: u64, id: u64, members: Vec<MemberInfo>) -> Self {
-        Self { cluster, id, members, tls: None, queue_bytes: 64 << 20 }
+        let queue_bytes = usize::try_from(crate::raft::config::default_queue_bytes()).unwrap_or(usize::MAX);
+        Self { cluster, id, members, tls: None, queue_bytes }
     }
 }
 

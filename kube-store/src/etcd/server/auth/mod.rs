@@ -286,7 +286,7 @@ impl AuthStore {
         let to_status =
             |error: &dyn std::fmt::Display| Status::invalid_argument(format!("etcdserver: {error}"));
         let _permit = self.hash_permits.acquire().await.map_err(|error| to_status(&error))?;
-        let done = tokio::task::spawn_blocking(work).await.map_err(|error| to_status(&error))?;
+        let done = crate::blocking::run(work).await.map_err(super::convert::status)?;
         done.map_err(|error| to_status(&error))
     }
 }

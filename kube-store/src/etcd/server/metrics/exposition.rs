@@ -39,7 +39,7 @@ impl EtcdServer {
             (Gauge, "etcd_server_proposals_committed_total", view.committed),
             (Gauge, "etcd_server_proposals_applied_total", view.applied),
             (Counter, "etcd_server_heartbeat_send_failures_total", view.late_heartbeats),
-            (Gauge, "etcd_server_quota_backend_bytes", self.config.quota_bytes),
+            (Gauge, "etcd_server_quota_backend_bytes", self.quota(&status).limit),
             (Gauge, "etcd_mvcc_db_total_size_in_bytes", self.db_size(&status)),
             (Gauge, "etcd_mvcc_db_total_size_in_use_in_bytes", status.bytes),
             (Gauge, "etcd_debugging_mvcc_keys_total", status.keys),
