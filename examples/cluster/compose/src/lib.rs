@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `error`, `objects`, `clients`, `client_metrics`, `rbac`, `certificates`, `wrap` | Errors, API access, and the components' identities and permissions |
 //! | `blocking_pool`, `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
-//! | `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: store compaction, the path to kubelets, and local volumes |
+//! | `store`, `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: the store's limits and compaction, the path to kubelets, and local volumes |
 //! | `endpoint_address`, `policy_gate`, `policies`, `dns`, `node`, `ingress` | A node and its add-ons |
 //! | `cluster`, `serve`, `builder` | The running cluster, its TLS listener, and its startup |
 //! | `testing` | The test cluster |
@@ -49,6 +49,8 @@ mod policies;
 mod policy_gate;
 pub mod rbac;
 mod serve;
+#[doc(hidden)]
+pub mod store;
 mod supervisor;
 #[cfg(any(feature = "testing", feature = "test-cluster"))]
 pub mod testing;

@@ -88,8 +88,13 @@ async fn encryption_enable_and_rotate_erase_old_revisions_from_disk() {
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
+    /// Mounts a disk that is too small for the store's spare files.
     fn mount(machine: &mut MachineFixture) -> Self {
-        machine.shell("mkdir disk && mount -t tmpfs -o size=48m none disk").unwrap();
+        Self::mount_with_size(machine, "48m")
+    }
+
+    fn mount_with_size(machine: &mut MachineFixture, size: &str) -> Self {
+        machine.shell(&format!("mkdir disk && mount -t tmpfs -o size={size} none disk")).unwrap();
         machine.data_dir = "disk/data";
         Self(machine.path("disk"))
     }
@@ -126,6 +131,20 @@ async fn full_disk_allows_start_with_and_without_reserve() {
     fill_disk(&machine);
     machine.start("--backup-retention 0").await;
     machine.kubectl("get nodes").unwrap();
+}
+
+#[tokio::test]
+async fn full_disk_leaves_the_store_its_spare_files() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    let _disk = SmallDisk::mount_with_size(&mut machine, "256m");
+    machine.start("").await;
+    wait_until(|| machine.path("disk/data/store/kube-store.spare.3").exists()).await;
+
+    for _ in 0..10 {
+        fill_disk(&machine);
+        create_config_map(&machine, "kube-public", 900_000).unwrap();
+        machine.kubectl("delete configmaps --all -n kube-public").unwrap();
+    }
 }
 
 #[tokio::test]

@@ -33,7 +33,10 @@ pub struct StartingCluster {
 
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
-        let store = builder.store.clone().unwrap_or_else(|| Arc::new(MemoryStore::new()));
+        let store = match builder.store.clone() {
+            Some(store) => store,
+            None => default_store()?,
+        };
         let clock = builder.clock.unwrap_or(builder.api.clock);
         let seed = builder.seed.or(builder.api.seed);
         builder.api.clock = clock;
@@ -80,6 +83,9 @@ impl StartingCluster {
         supervisor.spawn("kube-apiserver", async { failure.await.map_or(Ok(()), Err) });
 
         let interval = builder.compaction_interval.unwrap_or(compaction::DEFAULT_INTERVAL);
+        if let Some(store) = builder.store.clone() {
+            crate::store::supervise(store, &cluster.assembly.supervisor);
+        }
         // The default store compacts itself.
         if let Some(store) = builder.store.take().filter(|_| !interval.is_zero()) {
             cluster.assembly.supervisor.spawn_until_shutdown("compaction", compaction::run(store, interval));
@@ -230,4 +236,9 @@ async fn start_dns(cluster: &Cluster, dns: ClusterDnsServer, node: &str) -> Resu
     let dns = dns.component(&cluster.assembly, node, supervisor.shutdown())?;
     supervisor.spawn(dns.name, dns.run);
     cluster.wait_until_ready(dns.name, dns.ready).await
+}
+
+fn default_store() -> Result<Arc<dyn Store>> {
+    let store = MemoryStore::with_config(crate::store::config(None));
+    Ok(Arc::new(store.map_err(Error::for_component("store"))?))
 }

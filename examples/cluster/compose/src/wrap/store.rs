@@ -56,6 +56,7 @@ wrapper! {
         fn raise_revision(&self, revision: Revision) -> Result<bool>;
         fn defragment(&self) -> Result<()>;
         fn head(&self) -> Result<Revision>;
+        fn failed(&self) -> kube_store::Error;
         fn status(&self) -> Result<StoreStatus>;
     }
     sync {

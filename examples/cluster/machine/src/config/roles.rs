@@ -10,7 +10,7 @@ use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, KUBE
 use kube_cluster_programs::{role_arguments as role, scheduler};
 use serde::{Deserialize, Serialize};
 
-use super::{labels, store_quota};
+use super::labels;
 
 /// A machine's node labels and taints, and the extra arguments of its components as `--NAME=VALUE`.
 ///
@@ -24,7 +24,7 @@ pub struct ComponentOptions {
     /// Default: the cluster's version, or the latest for a new cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub emulated_version: Option<String>,
-    /// The size limit of this machine's store, in bytes. Default: 8 GiB.
+    /// The size limit of the objects in this machine's store, in bytes. Default: a tenth of the memory, at most 8 GiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_quota: Option<u64>,
     /// The directory for this node's new local volumes. Existing ones stay where they are, and keep working.
@@ -137,10 +137,6 @@ impl ComponentOptions {
         let is_feature =
             |argument: &&String| ["feature-gates", "runtime-config"].contains(&role::name(argument));
         self.kube_apiserver_arg.iter().filter(is_feature).cloned().collect()
-    }
-
-    pub(crate) fn quota_bytes(&self) -> u64 {
-        self.store_quota.unwrap_or(store_quota::DEFAULT_BYTES)
     }
 
     pub(crate) fn has_taints(&self) -> bool {

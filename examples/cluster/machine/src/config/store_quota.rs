@@ -1,6 +1,5 @@
 //! The store's size limit.
 
-pub(crate) const DEFAULT_BYTES: u64 = 8 << 30;
 /// The minimum quota. The default objects alone take about a megabyte.
 const MIN_BYTES: u64 = 4 << 20;
 const EXPECTED: &str = "expected a size of at least 4Mi, such as 512Mi or 16Gi";

@@ -9,7 +9,7 @@ use kube_cluster_programs::etcd::EtcdFlags;
 use tokio::sync::OnceCell;
 
 use super::backends::{CustomizeFnChain, StoreFactory};
-use super::{CustomBackends, MachineConfig, Store, store_quota};
+use super::{CustomBackends, MachineConfig, Store};
 
 type DynStore = Arc<dyn kube_store::Store>;
 
@@ -42,10 +42,6 @@ impl StoreSpec {
             egress_selector_file: config.roles.egress_selector_file().map(PathBuf::from),
             quota: config.roles.store_quota,
         }
-    }
-
-    pub(crate) fn quota_bytes(&self) -> u64 {
-        self.quota.unwrap_or(store_quota::DEFAULT_BYTES)
     }
 
     pub(crate) fn open_custom(&self) -> Option<BoxFuture<'static, Result<DynStore, Failure>>> {

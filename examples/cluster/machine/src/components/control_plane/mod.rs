@@ -52,6 +52,8 @@ pub(crate) async fn start(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(ControlPlaneHandle, Cluster), Failure> {
+    // The cluster supervises the wrapped store, but a wrapper may not forward its failure.
+    kube_cluster_compose::store::supervise(store.inner.clone(), supervisor);
     if spec.store.is_external {
         server::serve_for_backups(&spec.node.data_dir, store.inner, supervisor).await;
     } else {

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-use kube_cluster_compose::Failure;
+use kube_cluster_compose::{Failure, store};
 use kube_cluster_programs::logging::LogFlags;
 use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, ComponentFlagSet, SCHEDULER};
 use kube_cluster_programs::{demo_image, role_arguments as role};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::components::store::quota;
 use crate::resolve::specs::{ControlPlaneArguments, MetricsSpec};
 
 pub(super) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
@@ -43,8 +42,8 @@ pub(crate) fn manifest_patches(arguments: &ControlPlaneArguments) -> Vec<Manifes
     let mut api_server = arguments.api_server_arguments(&Path::new(KUBERNETES_DIR).join("pki"));
     api_server.push("--wait-for-etcd".to_owned());
     let mut etcd = vec![
-        format!("--quota-reserve-bytes={}", quota::RESERVE_BYTES),
-        format!("--quota-reserve-prefixes={}", quota::RESERVE_PREFIXES.join(",")),
+        format!("--quota-reserve-bytes={}", store::RESERVE_BYTES),
+        format!("--quota-reserve-prefixes={}", store::RESERVE_PREFIXES.join(",")),
     ];
     etcd.extend(options.store_quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
 

@@ -62,7 +62,7 @@ async fn call_with_timeout(
 }
 
 /// Compacts up to `revision`. Succeeds if that revision is already compacted.
-pub(super) async fn compact(dir: &Path, revision: &Value) -> Result<(), Failure> {
+async fn compact(dir: &Path, revision: &Value) -> Result<(), Failure> {
     match call_with_timeout(SNAPSHOT_TIMEOUT, dir, "kv/compaction", json!({"revision": revision})).await {
         Err(error) if !error.to_string().contains("has been compacted") => Err(error),
         _ => Ok(()),

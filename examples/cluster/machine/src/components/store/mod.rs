@@ -47,14 +47,8 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
 
 async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), Failure> {
     check(spec)?;
-    let config = Config {
-        max_request_bytes: MAX_REQUEST_BYTES,
-        pack: true,
-        quota_bytes: spec.quota_bytes(),
-        quota_reserve_bytes: quota::RESERVE_BYTES,
-        quota_reserve_prefixes: quota::RESERVE_PREFIXES.map(String::from).into(),
-        ..Config::default()
-    };
+    let limits = kube_cluster_compose::store::config(spec.quota);
+    let config = Config { max_request_bytes: MAX_REQUEST_BYTES, pack: true, ..limits };
 
     Ok(match &spec.kind {
         Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),

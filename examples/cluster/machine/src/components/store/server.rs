@@ -55,7 +55,6 @@ pub(crate) async fn serve(
     let config = ServerConfig {
         member,
         max_request_bytes: MAX_REQUEST_BYTES,
-        quota_bytes: spec.store.quota_bytes(),
         space_alarm_blocks_puts: false,
         ..ServerConfig::default()
     };

@@ -22,10 +22,9 @@ const USAGE_EXIT_CODE: u8 = 2;
 /// Runs `etcd` with default limits sized for a control plane, and with Unix sockets accessible only to their owner.
 pub fn main() -> ExitCode {
     let max_request_bytes = crate::storage::etcd_member::MAX_REQUEST_BYTES;
-    let quota_backend_bytes = 8 << 30;
     run(EtcdSettings {
         max_request_bytes,
-        quota_backend_bytes,
+        is_control_plane: true,
         private_sockets: true,
         ..EtcdSettings::default()
     })

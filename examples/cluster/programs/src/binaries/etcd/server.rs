@@ -8,7 +8,8 @@ use kube_cluster_compose::Failure;
 use kube_store::engine::{Engine, InstrumentedEngine, LogEngine};
 use kube_store::raft::{RaftStore, force_new_cluster};
 use kube_store::{
-    Config, EmbeddedStore, EtcdServer, JsonWebTokens, Keepalive, Member, MemoryStore, ServerConfig,
+    AutoCompaction, Config, EmbeddedStore, EtcdServer, JsonWebTokens, Keepalive, Member, MemoryStore,
+    ServerConfig, Store,
 };
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -101,23 +102,36 @@ async fn serve_on<E: Engine>(
     let store = EmbeddedStore::with_engine(engine, config(&settings)?).await;
     let store = Arc::new(store.map_err(|error| explain(error.into()))?);
     let config = ServerConfig { disk, ..server_config(&settings)? };
-    serve_clients(EtcdServer::with_config(store, config), listeners, shutdown).await
+    tokio::select! {
+        served = serve_clients(EtcdServer::with_config(store.clone(), config), listeners, shutdown) => served,
+        error = store.failed() => Err(explain(error.into())),
+    }
 }
 
 /// The interval between checkpoints of leases' remaining TTL, if enabled. Matches etcd.
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(crate) fn config(settings: &EtcdSettings) -> Result<Config, Failure> {
+    let mut auto_compaction = settings.auto_compaction()?;
+    // As in etcd, the size of the history is no reason to compact it, unless the cluster asks for that.
+    let mut defaults = Config { max_history_bytes: u64::MAX, ..Config::default() };
+    if settings.has_cluster_limits() {
+        defaults = kube_cluster_compose::store::config(Some(settings.quota()).filter(|quota| *quota > 0));
+        if auto_compaction == AutoCompaction::Off {
+            auto_compaction = AutoCompaction::Size;
+        }
+    }
+
     Ok(Config {
         max_request_bytes: settings.max_request_bytes,
         max_txn_ops: settings.max_txn_ops,
         quota_bytes: settings.quota(),
         quota_reserve_bytes: settings.quota_reserve_bytes,
         quota_reserve_prefixes: settings.quota_reserve_prefixes.clone(),
-        auto_compaction: settings.auto_compaction()?,
+        auto_compaction,
         progress_interval: settings.watch_progress_notify_interval,
         lease_checkpoints: settings.lease_checkpoints.then_some(LEASE_CHECKPOINT_INTERVAL),
-        ..Config::default()
+        ..defaults
     })
 }
 
@@ -188,4 +202,25 @@ pub(crate) async fn serve_clients(
         result??;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_clusters_etcd_limits_its_history_and_follows_the_memory() {
+        let limits = |is_control_plane, quota_reserve_bytes, quota_backend_bytes| {
+            let defaults = EtcdSettings::default();
+            let settings =
+                EtcdSettings { is_control_plane, quota_reserve_bytes, quota_backend_bytes, ..defaults };
+            let config = config(&settings).unwrap();
+            (config.quota_bytes, config.auto_compaction, config.max_history_bytes < config.quota())
+        };
+
+        assert_eq!(limits(false, 1, 0), (2 << 30, AutoCompaction::Off, false));
+        assert_eq!(limits(true, 0, 0), (8 << 30, AutoCompaction::Off, false));
+        assert_eq!(limits(true, 1, 0), (0, AutoCompaction::Size, true));
+        assert_eq!(limits(true, 1, 4 << 20), (4 << 20, AutoCompaction::Size, true));
+    }
 }

@@ -174,7 +174,11 @@ impl ApiServerFlags {
             self.options.egress_selector_config_file.as_deref(),
         )?);
         let (store, stock_prefix) = match self.etcd_servers.as_slice() {
-            [] => (Arc::new(MemoryStore::new()) as Arc<dyn Store>, None),
+            [] => (
+                Arc::new(MemoryStore::with_config(kube_cluster_compose::store::config(None))?)
+                    as Arc<dyn Store>,
+                None,
+            ),
             urls if self.wait_for_etcd => (etcd.open_with_quorum(urls).await?, None),
             urls => etcd.open_any(urls).await?,
         };

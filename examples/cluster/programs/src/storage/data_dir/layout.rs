@@ -40,7 +40,7 @@ pub(super) const KUBELET: &str = concat!(
     r"\w+_(manager|pods)_state|checkpoints|device-plugins|image-pulls|image_manager|owners|plugins(_registry)?",
     r"|pod-resources|pods-api|(pod-cidrs|resource_managers)\.json"
 );
-pub(super) const STORE: &str = r"[0-9a-f]{8}\.log|kube-store\.(head|reserve)|lock|next|REMOVED";
+pub(super) const STORE: &str = r"[0-9a-f]{8}\.log|kube-store\.(head|reserve|spare\.[0-9]+)|lock|next|REMOVED";
 pub(super) const ROCKSDB: &str =
     r"[0-9]{6,}\.(log|sst|blob|dbtmp)|CURRENT|IDENTITY|LOCK|LOG(\.old\.[0-9]+)?|(MANIFEST|OPTIONS)-[0-9]+";
 pub(super) const POD_UID: &str = "[0-9a-f-]{32,36}";

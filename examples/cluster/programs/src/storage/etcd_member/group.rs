@@ -9,7 +9,7 @@ use kube_store::raft::{
     MemberChange, MemberInfo, PeerConfig, PeerNetwork, PeerServer, PeerTls, RaftConfig, RaftStore,
     was_removed,
 };
-use kube_store::{EtcdServer, Member, ServerConfig};
+use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -86,7 +86,7 @@ impl GroupMember {
             // This branch stays pending after the member's attributes are published, so that the `select!`
             // does not cancel the other branches.
             () = async { publish.await; std::future::pending().await } => {}
-            _ = store.wait_for(|_| false) => return exit_result(&store),
+            error = store.failed() => return exit_result(&store, error),
         }
         transfer_leadership(&store).await;
         stop.cancel();
@@ -99,11 +99,11 @@ impl GroupMember {
 
 /// Returns the result for a member that stopped without a shutdown request. As in etcd, removal from the
 /// cluster is a clean exit.
-fn exit_result(store: &RaftStore) -> Result<(), Failure> {
+fn exit_result(store: &RaftStore, error: kube_store::Error) -> Result<(), Failure> {
     let status = store.raft_status();
     let is_member = status.members.iter().any(|member| member.id == status.id);
     if is_member && !status.removed.contains(&status.id) {
-        return Err("this member has stopped".into());
+        return Err(error.into());
     }
     tracing::warn!("this member was removed from the cluster");
     Ok(())

@@ -18,8 +18,8 @@ pub struct RoleOptions {
     #[arg(long, value_parser = |text: &str| kube_apiserver::emulated_version(text).map(|level| level.to_string()), value_name = "VERSION")]
     #[serde(skip_serializing_if = "Option::is_none")]
     emulated_version: Option<String>,
-    /// Maximum size of this machine's store, including history, such as 16Gi. Use the same value on all
-    /// control plane nodes [default: 8Gi].
+    /// Maximum size of the objects in this machine's store, such as 16Gi. Use the same value on all
+    /// control plane nodes [default: a tenth of the memory, at most 8Gi].
     #[arg(long, alias = "quota-backend-bytes", value_parser = parse::store_quota, value_name = "SIZE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_quota: Option<u64>,

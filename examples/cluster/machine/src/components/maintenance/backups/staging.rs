@@ -61,7 +61,9 @@ fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {
 
 fn store_bytes(data_dir: &Path) -> u64 {
     let files = ["store", "rocksdb"].into_iter().flat_map(|name| data_dir.join(name).read_dir()).flatten();
-    files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+    let used =
+        files.flatten().filter(|file| !file.file_name().as_encoded_bytes().starts_with(b"kube-store.spare."));
+    used.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
 #[cfg(test)]
@@ -75,8 +77,11 @@ mod tests {
         check_room_for_upgrade(dir).unwrap();
 
         std::fs::create_dir(dir.join("store")).unwrap();
-        let sparse = std::fs::File::create(dir.join("store/00000001.log")).unwrap();
-        sparse.set_len(free_bytes(dir)).unwrap();
+        let spare = dir.join("store/kube-store.spare.0");
+        std::fs::File::create(&spare).unwrap().set_len(free_bytes(dir)).unwrap();
+        check_room_for_upgrade(dir).unwrap();
+
+        std::fs::rename(spare, dir.join("store/00000001.log")).unwrap();
         assert!(check_room_for_upgrade(dir).unwrap_err().to_string().contains("free space"));
     }
 

@@ -66,7 +66,7 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
         "static-pods": config.static_pods,
         "kubeconfig": machine.kubeconfig().to_string_lossy(),
         "addons-dir": config.addons_dir.clone().unwrap_or_else(|| dir.join("addons")).to_string_lossy(),
-        "store-quota": machine.roles.quota_bytes(),
+        "store-quota": kube_cluster_compose::store::config(machine.roles.store_quota).quota(),
         "backup-dir": machine.maintenance.backup_dir(dir).to_string_lossy(),
         "backup-interval": format!("{:#}", schedule.interval).replace(' ', ""),
         "backup-retention": schedule.retention,

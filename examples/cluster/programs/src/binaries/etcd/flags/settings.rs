@@ -60,6 +60,8 @@ pub(crate) struct EtcdSettings {
     pub(crate) force_new_cluster: bool,
     /// Whether Unix sockets are accessible only to their owner. No flag sets this.
     pub(crate) private_sockets: bool,
+    /// Whether the program is the `etcd` of the `cluster` binary. No flag sets this.
+    pub(crate) is_control_plane: bool,
     pub(crate) lease_checkpoints: bool,
     /// Whether metrics include request latencies.
     pub(crate) extensive_metrics: bool,
@@ -107,6 +109,7 @@ impl Default for EtcdSettings {
             socket_reuse_port: false,
             force_new_cluster: false,
             private_sockets: false,
+            is_control_plane: false,
             lease_checkpoints: false,
             extensive_metrics: false,
             json_gateway: true,
@@ -309,9 +312,17 @@ impl EtcdSettings {
         }
     }
 
-    /// Returns the storage quota in bytes, above which writes are rejected.
+    /// Whether the store's limits follow the machine. The cluster's static pod asks for that with its reserve, since a new
+    /// flag would keep the previous release's binary from starting during an upgrade or a rollback.
+    pub(crate) fn has_cluster_limits(&self) -> bool {
+        self.is_control_plane && self.quota_reserve_bytes > 0
+    }
+
+    /// Returns the storage quota in bytes, above which writes are rejected, or 0 if it follows the memory.
     pub(crate) fn quota(&self) -> u64 {
         match u64::try_from(self.quota_backend_bytes) {
+            Ok(0) if self.has_cluster_limits() => 0,
+            Ok(0) if self.is_control_plane => 8 << 30,
             Ok(0) => 2 << 30,
             Ok(bytes) => bytes,
             Err(_) => u64::MAX,

@@ -427,7 +427,7 @@ fn kubeadm_and_envtest_command_lines_parse() {
         "--listen-peer-urls=http://127.0.0.1:41380 --data-dir=/d --unsafe-no-fsync=true \
          --advertise-client-urls=http://127.0.0.1:41379 --listen-client-urls=http://127.0.0.1:41379",
     ] {
-        let defaults = EtcdSettings { quota_backend_bytes: 8 << 30, ..EtcdSettings::default() };
+        let defaults = EtcdSettings { is_control_plane: true, ..EtcdSettings::default() };
         let read = read(defaults, line.split_whitespace().map(str::to_owned), std::iter::empty());
         let Ok(EtcdCliAction::Serve(read)) = read else { panic!("{line}: {read:?}") };
         assert_eq!(read.settings.quota(), 8 << 30, "the program's own default");

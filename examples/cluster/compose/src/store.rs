@@ -1,0 +1,91 @@
+//! The limits and the supervision of a cluster's store.
+
+use std::sync::Arc;
+
+use kube_store::{Config, Store};
+
+use crate::TaskSupervisor;
+
+/// The most that a full store still accepts for heartbeats, status updates and deletions. A small machine has less.
+pub const RESERVE_BYTES: u64 = 64 << 20;
+/// The key prefixes that may still be created when the store is at its quota, because the control plane needs
+/// these objects to run: a controller's ServiceAccount at its first request, mirror pods, and Leases. Covers
+/// both this API server's key layout and upstream's, which remains in data migrated from an upstream cluster. The
+/// last prefix admits the Event that reports the full store.
+pub const RESERVE_PREFIXES: [&str; 8] = [
+    "/registry/masterleases/",
+    "/registry/core/serviceaccounts/kube-system/",
+    "/registry/core/pods/kube-system/",
+    "/registry/coordination.k8s.io/leases/kube-system/",
+    "/registry/serviceaccounts/kube-system/",
+    "/registry/pods/kube-system/",
+    "/registry/leases/kube-system/",
+    "/registry/core/events/default/cluster-health.",
+];
+const MIN_DISK_RESERVE_BYTES: u64 = 32 << 20;
+const MAX_DISK_RESERVE_BYTES: u64 = 128 << 20;
+
+/// Returns the configuration of a store for Kubernetes objects. Without `quota`, the quota follows the memory.
+pub fn config(quota: Option<u64>) -> Config {
+    let defaults = Config { quota_bytes: quota.unwrap_or(0), ..Config::default() };
+    Config {
+        quota_reserve_bytes: RESERVE_BYTES,
+        quota_reserve_prefixes: RESERVE_PREFIXES.map(String::from).into(),
+        deletion_marker: Some(r#""deletionTimestamp":""#),
+        // A history that is smaller than the quota does not count against it, so rewrites cannot fill the store.
+        max_history_bytes: defaults.max_history_bytes.min(defaults.quota() / 8 * 5),
+        disk_reserve_bytes: defaults.quota().clamp(MIN_DISK_RESERVE_BYTES, MAX_DISK_RESERVE_BYTES),
+        ..defaults
+    }
+}
+
+/// Stops all components with the store's error once it has failed for good.
+pub fn supervise(store: Arc<dyn Store>, supervisor: &TaskSupervisor) {
+    let shutdown = supervisor.shutdown();
+    supervisor.spawn("store", async move {
+        match shutdown.run_until_cancelled(store.failed()).await {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use kube_store::{Error, MemoryStore, StoreExt, async_trait};
+
+    use super::*;
+    use crate::wrap::{StoreWrapper, WrapperAdapter};
+
+    #[derive(Debug, Default)]
+    struct FailedStore(MemoryStore);
+
+    #[async_trait]
+    impl StoreWrapper for FailedStore {
+        fn inner(&self) -> &dyn Store {
+            &self.0
+        }
+
+        async fn failed(&self) -> Error {
+            Error::Corrupt { what: "a segment".into() }
+        }
+    }
+
+    #[tokio::test]
+    async fn store_quota_is_not_filled_by_rewrites() {
+        let store = MemoryStore::with_config(config(Some(4 << 20))).unwrap();
+        for _ in 0..20 {
+            store.put("/registry/core/configmaps/tenant/state", vec![0; 900_000]).await.unwrap();
+        }
+        assert!(store.status().await.unwrap().bytes < 4 << 20);
+    }
+
+    #[tokio::test]
+    async fn store_failure_stops_the_components() {
+        let supervisor = TaskSupervisor::default();
+        supervise(Arc::new(WrapperAdapter(FailedStore::default())), &supervisor);
+        tokio::time::timeout(Duration::from_secs(60), supervisor.shutdown().cancelled()).await.unwrap();
+    }
+}
