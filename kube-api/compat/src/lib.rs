@@ -24,7 +24,8 @@
 //! | [`duration`] | `time.Duration` |
 //! | [`url`] | the escaping functions of `net/url` |
 //!
-//! For our own components, `file` replaces files atomically, and `zpages` renders `/statusz` and `/flagz`.
+//! For our own components, `bounded` reads files up to a limit, `file` replaces them atomically, and `zpages` renders
+//! `/statusz` and `/flagz`.
 
 pub mod base64;
 pub mod duration;
@@ -35,6 +36,8 @@ pub mod url;
 pub mod yaml;
 
 // Shared by the crates of this workspace, which are released together. Not a public API.
+#[doc(hidden)]
+pub mod bounded;
 #[doc(hidden)]
 pub mod file;
 #[doc(hidden)]

@@ -11,14 +11,24 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 
+use crate::bounded;
+
 const BOM: &str = "\u{feff}";
 
-/// Reads a text file.
+/// Reads a text file of at most 64 MiB.
 ///
 /// # Errors
-/// Fails if [`std::fs::read`] or [`decode`] fails.
+/// Fails if the file cannot be read, is larger, or [`decode`] fails.
 pub fn read(path: impl AsRef<Path>) -> Result<String> {
-    decode(std::fs::read(path)?)
+    decode(bounded::read(path, bounded::MAX_CONFIG_BYTES)?)
+}
+
+/// Reads a file like [`read`], and converts it with [`to_utf8`].
+///
+/// # Errors
+/// Fails if the file cannot be read or is too large.
+pub fn read_bytes(path: impl AsRef<Path>) -> Result<Vec<u8>> {
+    bounded::read(path, bounded::MAX_CONFIG_BYTES).map(to_utf8)
 }
 
 /// Decodes the contents of a text file.
@@ -92,5 +102,12 @@ mod tests {
     fn to_utf8_leaves_der_unchanged() {
         let der = vec![0x30, 0x82, 0x01, 0x00, 0xff];
         assert_eq!(to_utf8(der.clone()), der);
+    }
+
+    #[test]
+    fn text_file_is_limited_to_64_mib() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len((64 << 20) + 1).unwrap();
+        assert_eq!(read(&file).unwrap_err().to_string(), "larger than the limit of 64 MiB");
     }
 }

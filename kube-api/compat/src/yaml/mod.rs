@@ -5,12 +5,16 @@
 //! - A `null` field is treated as absent, and `null` deserializes as an empty list or map. Any scalar
 //!   deserializes as a string.
 //! - Errors give the line number and quote only the offending key or value.
-//! - The input may nest 128 levels deep and have 800,000 nodes. Aliases may expand it to 100 times its nodes
-//!   plus 100,000, up to 2 million nodes and 64 MiB of scalars. Merge keys may copy as many nodes.
+//! - A text may nest 128 levels deep and have 800,000 nodes, or 2 million with its aliases expanded. Merge keys may
+//!   copy 100 times its nodes plus 100,000.
+//! - Aliases may add 100 times the input's nodes plus 100,000, but no more than 10 times plus 500,000. They may
+//!   add 64 MiB of scalars, or 10 times those of the input, but 8 MiB if only one document is read. An
+//!   [`AliasBudget`] makes several texts one input.
 //!
 //! Three things that the YAML specification forbids but Go accepts are errors here: a quoted string with
 //! unindented continuation lines, a comment directly after a quote or bracket, and a lone `-` in brackets.
 
+mod alias_budget;
 mod deserialize;
 mod json;
 mod node;
@@ -24,6 +28,7 @@ use std::fmt;
 
 use serde::de::{DeserializeOwned, Deserializer};
 
+pub use alias_budget::AliasBudget;
 use node::YamlNode;
 
 /// Deserializes the first document of a configuration file, rejecting duplicate keys. Empty input is `null`.
@@ -39,7 +44,15 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
 /// # Errors
 /// Fails if a document is malformed or does not match `T`.
 pub fn documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, Error> {
-    Document::all(text)?.iter().map(Document::decode).collect()
+    documents_within(text, &mut AliasBudget::default())
+}
+
+/// Like [`documents`], for one of the texts that share `budget`.
+///
+/// # Errors
+/// Fails if [`Document::all_within`] fails, or a document does not match `T`.
+pub fn documents_within<T: DeserializeOwned>(text: &str, budget: &mut AliasBudget) -> Result<Vec<T>, Error> {
+    Document::all_within(text, budget)?.iter().map(Document::decode).collect()
 }
 
 /// A parsed YAML document, with the line number of each value.
@@ -55,7 +68,9 @@ impl Document {
     /// # Errors
     /// Fails if the document is malformed or exceeds the size or depth limits.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        parser::YamlParser::new(text).next().unwrap_or_else(|| Ok(Self::default()))
+        parser::YamlParser::new(text, AliasBudget::for_single_document())
+            .next()
+            .unwrap_or_else(|| Ok(Self::default()))
     }
 
     /// Like [`Document::parse`], for UTF-8, or UTF-16 with a byte order mark.
@@ -71,9 +86,25 @@ impl Document {
     /// # Errors
     /// Fails if a document is malformed, or the documents together exceed the size limits.
     pub fn all(text: &str) -> Result<Vec<Self>, Error> {
-        parser::YamlParser::new(text)
-            .filter(|found| !found.as_ref().is_ok_and(|one| one.root.is_null()))
-            .collect()
+        Self::all_within(text, &mut AliasBudget::default())
+    }
+
+    /// Like [`Document::all`], for one of the texts that share `budget`.
+    ///
+    /// # Errors
+    /// Also fails if the aliases of all these texts add too much. A text that fails is not charged to the budget.
+    pub fn all_within(text: &str, budget: &mut AliasBudget) -> Result<Vec<Self>, Error> {
+        let mut parser = parser::YamlParser::new(text, *budget);
+        let mut documents = Vec::new();
+        for document in &mut parser {
+            let document = document?;
+            if !document.root.is_null() {
+                documents.push(document);
+            }
+        }
+
+        *budget = parser.budget;
+        Ok(documents)
     }
 
     /// Rejects a document with duplicate keys.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use granit_parser::{Event, ScalarStyle, StrInput, Tag};
 
+use super::alias_budget::{AliasBudget, AliasLimit, FREE_NODES, MAX_GROWTH};
 use super::node::{self, YamlNode, YamlNodeKind};
 use super::{Document, Error, scalar};
 
@@ -11,13 +12,8 @@ pub(super) const TOO_LARGE: &str = "document has too many nodes";
 /// The maximum nesting depth. It equals the limit for JSON, to which every document is converted.
 const MAX_DEPTH: usize = 128;
 const MAX_NODES: usize = 800_000;
-/// The maximum number of nodes and scalar bytes after alias expansion.
-const MAX_EXPANDED: AliasExpandedSize =
-    AliasExpandedSize { nodes: 2_000_000, bytes: 64 << 20, height: MAX_DEPTH };
-/// Aliases may expand the input to `FREE_NODES` nodes plus `MAX_GROWTH` times its own node count. Go stops at
-/// the same factor.
-const FREE_NODES: usize = 100_000;
-const MAX_GROWTH: usize = 100;
+/// The maximum number of nodes after alias expansion.
+const MAX_EXPANDED_NODES: usize = 2_000_000;
 
 /// The size of a YAML value after alias expansion.
 #[derive(Clone, Copy, Default)]
@@ -37,6 +33,8 @@ pub(super) struct YamlParser<'t> {
     /// The expanded size of all input parsed so far. Its `height` is the greatest depth since the current
     /// node began.
     total: AliasExpandedSize,
+    /// Includes the texts that were parsed before this one.
+    pub(super) budget: AliasBudget,
     duplicate_key_error: Option<Error>,
 }
 
@@ -50,7 +48,7 @@ impl Iterator for YamlParser<'_> {
 }
 
 impl<'t> YamlParser<'t> {
-    pub(super) fn new(text: &'t str) -> Self {
+    pub(super) fn new(text: &'t str, budget: AliasBudget) -> Self {
         let options = granit_parser::options! { emit_comments: false };
         let events =
             granit_parser::Parser::new_from_str_with_options(text.trim_start_matches('\u{feff}'), options);
@@ -60,6 +58,7 @@ impl<'t> YamlParser<'t> {
             nodes: 0,
             merged_nodes: 0,
             total: AliasExpandedSize::default(),
+            budget,
             duplicate_key_error: None,
         }
     }
@@ -87,6 +86,7 @@ impl<'t> YamlParser<'t> {
         let found = match event {
             Event::Alias { anchor_id, .. } => Some((self.resolve_alias(anchor_id, depth, line)?, 0)),
             Event::Scalar { value, style, anchor_id, tag, .. } => {
+                self.budget.count_written(value.len());
                 self.count_node(AliasExpandedSize { nodes: 1, bytes: value.len(), height: depth }, line)?;
                 let kind = scalar::resolve(&value, tag_name(tag.as_deref(), style));
                 Some((kind.map_err(|cause| Error::new(line, cause))?, anchor_id))
@@ -115,11 +115,13 @@ impl<'t> YamlParser<'t> {
     fn resolve_alias(&mut self, anchor: usize, depth: usize, line: u32) -> Result<YamlNodeKind, Error> {
         let found = self.anchors.get(&anchor).cloned();
         let (node, size) = found.ok_or_else(|| Error::new(line, "anchor value contains itself"))?;
+        self.budget.count_alias(size.nodes, size.bytes).map_err(|limit| excessive_aliasing(line, limit))?;
         self.count_node(AliasExpandedSize { height: depth + size.height, ..size }, line)?;
         Ok(node.kind)
     }
 
     fn parse_children(&mut self, depth: usize, line: u32) -> Result<Vec<YamlNode>, Error> {
+        self.budget.count_written(0);
         self.count_node(AliasExpandedSize { nodes: 1, bytes: 0, height: depth + 1 }, line)?;
         std::iter::from_fn(|| self.parse_node(depth + 1).transpose()).collect()
     }
@@ -137,14 +139,10 @@ impl<'t> YamlParser<'t> {
         let written = entries.len();
         let entries = node::expand_merge_keys(entries)?;
         self.merged_nodes += 2 * entries.len().saturating_sub(written);
-        if self.merged_nodes > self.max_expanded_nodes() {
+        if self.merged_nodes > MAX_EXPANDED_NODES.min(FREE_NODES + MAX_GROWTH * self.nodes) {
             return Err(Error::new(line, "document contains excessive merging"));
         }
         Ok(YamlNodeKind::Map(entries.into()))
-    }
-
-    fn max_expanded_nodes(&self) -> usize {
-        MAX_EXPANDED.nodes.min(FREE_NODES + MAX_GROWTH * self.nodes)
     }
 
     /// Counts one input node with the expanded size `size`, and checks the limits.
@@ -155,18 +153,21 @@ impl<'t> YamlParser<'t> {
             bytes: self.total.bytes + size.bytes,
             ..size
         };
-        let allowed = self.max_expanded_nodes();
-        let cause = if self.nodes > MAX_NODES {
-            TOO_LARGE
-        } else if self.total.height > MAX_EXPANDED.height {
-            "exceeded max depth"
-        } else if self.total.nodes > allowed || self.total.bytes > MAX_EXPANDED.bytes {
-            "document contains excessive aliasing"
+
+        if self.nodes > MAX_NODES {
+            Err(Error::new(line, TOO_LARGE))
+        } else if self.total.height > MAX_DEPTH {
+            Err(Error::new(line, "exceeded max depth"))
+        } else if self.total.nodes > MAX_EXPANDED_NODES {
+            Err(excessive_aliasing(line, AliasLimit::ExpandedNodes(MAX_EXPANDED_NODES)))
         } else {
-            return Ok(());
-        };
-        Err(Error::new(line, cause))
+            Ok(())
+        }
     }
+}
+
+fn excessive_aliasing(line: u32, limit: AliasLimit) -> Error {
+    Error::new(line, format!("document contains excessive aliasing: {limit}"))
 }
 
 /// Returns a scalar's tag name: `int` for `!!int`, empty for a plain scalar, and `str` for a quoted scalar or

@@ -97,10 +97,37 @@ fn yaml_limits_reject_alias_bombs_but_allow_large_files() {
     assert_eq!(error(&format!("- &a {}\n- [*a]", nested(127))), "line 2: exceeded max depth");
     let level = |n: usize| format!("- &a{} [{}]\n", n + 1, format!("*a{n},").repeat(10));
     let bomb: String = (0..9).map(level).collect();
-    assert!(error(&format!("- &a0 x\n{bomb}")).ends_with("excessive aliasing"));
+    assert!(error(&format!("- &a0 x\n{bomb}")).contains("excessive aliasing"));
     assert!(
-        error(&format!("- &a {}\n{}", "x".repeat(1 << 20), "- *a\n".repeat(64)))
-            .ends_with("excessive aliasing")
+        error(&format!("- &a {}\n{}", "x".repeat(1 << 20), "- *a\n".repeat(9)))
+            .ends_with("excessive aliasing: aliases may add 8 MiB to the whole input")
     );
     assert!(from_str::<Value>("&a [*a]").is_err());
+}
+
+#[test]
+fn yaml_alias_budget_spans_texts() {
+    let keys: String = (0..150).map(|key| format!("k{key}: 1, ")).collect();
+    let lists = format!("- &a [{}]\n{}", "x,".repeat(300), "- *a\n".repeat(500));
+    let merges = format!("- &a {{{keys}}}\n{}", "- {<<: *a}\n".repeat(1000));
+    let scalars = format!("- &a {}\n{}", "x".repeat(1 << 20), "- *a\n".repeat(40));
+
+    for text in [lists, merges, scalars] {
+        let mut budget = AliasBudget::default();
+        let results = Vec::from_fn(4, |_| Document::all_within(&text, &mut budget));
+        assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
+        assert!(results[3].as_ref().unwrap_err().to_string().ends_with("to the whole input"));
+        assert!(Document::all_within("[&a x, *a]", &mut budget).is_ok(), "refused texts are not charged");
+    }
+}
+
+#[test]
+fn yaml_alias_budget_grows_with_the_input() {
+    let labels: String = (0..20).map(|key| format!("k{key}: v, ")).collect();
+    let manifest = format!("labels: &l {{{labels}}}\ncopies: [{}]\n", "*l,".repeat(10));
+
+    let mut budget = AliasBudget::default();
+    for _ in 0..2000 {
+        Document::all_within(&manifest, &mut budget).unwrap();
+    }
 }
