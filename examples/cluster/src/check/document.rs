@@ -5,7 +5,7 @@
 use std::sync::{Arc, OnceLock};
 
 use kube_api::decode::{MediaType, decode};
-use kube_api_compat::yaml;
+use kube_api_compat::yaml::{self, AliasBudget};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -51,14 +51,14 @@ impl Document {
     }
 
     /// Decodes the document. An error may start with `line N: `, which counts from the start of the document.
-    pub(super) fn decode(&self) -> Result<Contents, String> {
+    pub(super) fn decode(&self, aliases: &mut AliasBudget) -> Result<Contents, String> {
         if self.media_type == MediaType::Json {
             let mut decoded =
                 decode(self.text.as_bytes(), MediaType::Json).map_err(|error| error.to_string())?;
             normalize_numbers(&mut decoded.value);
             return Ok(Contents { values: vec![decoded.value], duplicates: decoded.duplicates });
         }
-        self.decode_yaml().map_err(|error| self.likely_cause().unwrap_or_else(|| error.to_string()))
+        self.decode_yaml(aliases).map_err(|error| self.likely_cause().unwrap_or_else(|| error.to_string()))
     }
 
     /// Returns the line in the file of a field, or of its closest ancestor.
@@ -81,9 +81,9 @@ impl Document {
         })
     }
 
-    fn decode_yaml(&self) -> Result<Contents, yaml::Error> {
+    fn decode_yaml(&self, aliases: &mut AliasBudget) -> Result<Contents, yaml::Error> {
         let mut contents = Contents::default();
-        for document in yaml::Document::all(&self.text)? {
+        for document in yaml::Document::all_within(&self.text, aliases)? {
             contents.values.push(document.decode()?);
             if document.strict().is_err() {
                 let decoded = decode(self.text.as_bytes(), MediaType::Yaml);

@@ -1,14 +1,14 @@
 //! Finds and reads manifest files.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{Error, Read, Result};
+use std::io::{Error, Result};
 use std::path::{Path, PathBuf};
+
+use kube_api_compat::bounded;
 
 /// The path that stands for standard input.
 pub(crate) const STDIN: &str = "-";
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
-const MAX_FILE_GIB: u64 = 2;
 
 /// Returns the YAML and JSON files below a directory, except hidden ones. Any other path is returned itself.
 pub(crate) fn find(path: &Path) -> Result<BTreeSet<PathBuf>> {
@@ -20,18 +20,12 @@ pub(crate) fn find(path: &Path) -> Result<BTreeSet<PathBuf>> {
     if files.is_empty() { Err(Error::other("no manifests found")) } else { Ok(files) }
 }
 
-/// Reads a file, or standard input.
-pub(crate) fn contents(path: &Path) -> Result<Vec<u8>> {
-    let source: Box<dyn Read> =
-        if path == Path::new(STDIN) { Box::new(std::io::stdin()) } else { Box::new(File::open(path)?) };
-    let mut limited = source.take(MAX_FILE_GIB << 30);
-    let mut contents = Vec::new();
-    limited.read_to_end(&mut contents)?;
-
-    if limited.limit() == 0 {
-        return Err(Error::other(format!("a file must be smaller than {MAX_FILE_GIB} GiB")));
+/// Reads a file, or standard input, of at most `limit` bytes.
+pub(crate) fn contents(path: &Path, limit: u64) -> Result<Vec<u8>> {
+    if path == Path::new(STDIN) {
+        return bounded::read_to_end(std::io::stdin(), limit);
     }
-    Ok(contents)
+    bounded::read(path, limit)
 }
 
 /// Links to directories are not followed, because they may form a loop.
@@ -47,6 +41,9 @@ fn manifest_files(dir: &Path) -> Result<BTreeSet<PathBuf>> {
         if entry.file_type()?.is_dir() {
             files.extend(manifest_files(&path)?);
         } else if has_manifest_extension(&path) {
+            // Nobody would write to a pipe that merely lies in the directory.
+            bounded::ensure_regular(&path)
+                .map_err(|error| Error::new(error.kind(), format!("{}: {error}", path.display())))?;
             files.insert(path);
         }
     }

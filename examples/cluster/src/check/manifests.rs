@@ -4,21 +4,29 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use kube_api_compat::yaml::AliasBudget;
+use kube_store_memory_limit::memory_limit;
 use serde_json::Value;
 
 use super::document::Document;
 use super::verdict::Message;
 use super::{Finding, Severity, files, object, redact};
 
+/// The limit for all files together, in bytes. Their objects take about ten times as much memory.
+const MAX_INPUT_BYTES: u64 = 256 << 20;
+
 /// Objects from YAML or JSON files, each with its file and its lines.
 ///
 /// A file is UTF-8 or UTF-16, and holds any number of objects and Lists. What cannot be parsed becomes an error in the
-/// [`Report`](super::Report).
+/// [`Report`](super::Report). So does a document whose YAML aliases add too much to those of the earlier ones.
 #[derive(Debug, Default)]
 pub struct Manifests {
     pub(super) objects: Vec<Manifest>,
     /// The findings of parsing.
     pub(super) findings: Vec<Finding>,
+    aliases: AliasBudget,
+    /// The total size of the files that have been read.
+    read_bytes: u64,
 }
 
 /// An object and its origin.
@@ -34,11 +42,21 @@ impl Manifests {
     /// Adds a file, the YAML and JSON files below a directory except hidden ones, or standard input for `-`.
     ///
     /// # Errors
-    /// Fails if a file cannot be read, or a directory has no such file. The message has the path.
+    /// Fails if a file cannot be read, a directory has no such file, or the files of all calls exceed 256 MiB or a
+    /// quarter of the machine's memory. The message has the path.
     pub fn read(&mut self, path: impl AsRef<Path>) -> io::Result<()> {
-        let path = path.as_ref();
+        self.read_within(path.as_ref(), MAX_INPUT_BYTES.min(memory_limit() / 4))
+    }
+
+    pub(super) fn read_within(&mut self, path: &Path, limit: u64) -> io::Result<()> {
         for file in files::find(path).map_err(|error| in_file(path, &error))? {
-            let contents = files::contents(&file).map_err(|error| in_file(&file, &error))?;
+            let contents = files::contents(&file, limit).map_err(|error| in_file(&file, &error))?;
+            self.read_bytes += contents.len() as u64;
+            if self.read_bytes > limit {
+                let cause = format!("the files together are larger than the limit of {} MiB", limit >> 20);
+                return Err(in_file(&file, &io::Error::new(io::ErrorKind::FileTooLarge, cause)));
+            }
+
             let name =
                 if file == Path::new(files::STDIN) { "<stdin>".into() } else { file.to_string_lossy() };
             self.add(&name, contents);
@@ -65,7 +83,7 @@ impl Manifests {
     }
 
     fn add_document(&mut self, document: &Arc<Document>) {
-        let contents = match document.decode() {
+        let contents = match document.decode(&mut self.aliases) {
             Ok(contents) => contents,
             Err(error) => {
                 return self.findings.push(syntax_error(&document.file, document.line_offset, &error));

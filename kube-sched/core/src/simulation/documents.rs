@@ -23,7 +23,8 @@ impl Objects {
     /// UTF-16 with a byte order mark.
     ///
     /// # Errors
-    /// [`Error::Decode`] if the file is malformed, and the errors of [`insert`](Self::insert).
+    /// [`Error::Decode`] if the file is malformed or the YAML aliases of all files add too much, and the errors of
+    /// [`insert`](Self::insert).
     pub fn read(&mut self, contents: impl Into<Vec<u8>>) -> Result<(), Error> {
         let text = text::decode(contents).map_err(malformed)?;
         let json: Result<Vec<&RawValue>, _> = serde_json::Deserializer::from_str(&text).into_iter().collect();
@@ -31,7 +32,7 @@ impl Objects {
             return documents.into_iter().try_for_each(|document| self.read_json(document.get()));
         }
 
-        match yaml::documents::<Value>(&text) {
+        match yaml::documents_within::<Value>(&text, &mut self.aliases) {
             Ok(documents) => documents.into_iter().try_for_each(|document| self.insert(document)),
             Err(error) if error.is_too_large() => self.read_yaml_in_parts(&text),
             Err(error) => Err(malformed(error)),
@@ -73,7 +74,8 @@ impl Objects {
     }
 
     fn read_yaml_part(&mut self, part: &mut String) -> Result<(), Error> {
-        for document in yaml::documents::<Value>(&std::mem::take(part)).map_err(malformed)? {
+        let text = std::mem::take(part);
+        for document in yaml::documents_within::<Value>(&text, &mut self.aliases).map_err(malformed)? {
             match document {
                 Value::Array(items) => items.into_iter().try_for_each(|item| self.insert(item))?,
                 object => self.insert(object)?,
@@ -85,4 +87,24 @@ impl Objects {
 
 fn malformed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::Decode(Box::new(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn yaml_aliases_are_limited_across_files_and_parts() {
+        let object = "apiVersion: v1\nkind: Namespace\nmetadata: {name: a}\n";
+        let file = format!("---\n{object}a: &a [{}]\nb: [{}]\n", "x,".repeat(300), "*a,".repeat(500));
+
+        let mut objects = Objects::default();
+        objects.read(file.as_str()).unwrap();
+        let in_files = objects.read(file.as_str());
+        let in_parts = Objects::default().read_yaml_in_parts(&file.repeat(2));
+
+        for result in [in_files, in_parts] {
+            assert!(format!("{result:?}").contains("excessive aliasing"), "{result:?}");
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube_api_compat::yaml::AliasBudget;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -26,6 +27,8 @@ pub struct Objects {
     pub(super) minor_version: Option<u32>,
     pub(super) default_namespace: Option<String>,
     pub(super) warnings: Warnings,
+    /// Spans all files that have been read.
+    pub(super) aliases: AliasBudget,
 }
 
 #[derive(Debug, Clone)]

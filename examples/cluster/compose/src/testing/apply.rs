@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use kube_api_compat::bounded;
+use kube_api_compat::yaml::{self, AliasBudget};
 use serde_json::Value;
 
 use super::TestCluster;
@@ -18,7 +20,7 @@ impl TestCluster {
     /// Returns an error for the first document that is malformed or rejected. Unknown fields are rejected.
     /// Nothing is applied if the text does not parse.
     pub async fn apply(&self, manifests: &str) -> Result<()> {
-        for object in parse(manifests)? {
+        for object in parse(manifests, &mut AliasBudget::default())? {
             self.apply_object(object).await?;
         }
         Ok(())
@@ -86,9 +88,11 @@ impl TestCluster {
 pub(super) fn read_manifests(root: &Path) -> Result<Vec<(PathBuf, Value)>> {
     let files = if root.is_file() { Ok(vec![root.to_owned()]) } else { manifest_files(root) };
     let mut objects = Vec::new();
+    let mut aliases = AliasBudget::default();
     for path in files.map_err(|error| in_file(root, &error))? {
+        bounded::ensure_regular(&path).map_err(|error| in_file(&path, &error))?;
         let text = kube_api_compat::text::read(&path).map_err(|error| in_file(&path, &error))?;
-        let parsed = parse(&text).map_err(|error| in_file(&path, &error))?;
+        let parsed = parse(&text, &mut aliases).map_err(|error| in_file(&path, &error))?;
         objects.extend(parsed.into_iter().map(|object| (path.clone(), object)));
     }
     if objects.is_empty() {
@@ -102,8 +106,8 @@ pub(super) fn read_manifests(root: &Path) -> Result<Vec<(PathBuf, Value)>> {
 }
 
 /// Returns the objects of YAML or JSON documents, with each `List` replaced by its items.
-fn parse(manifests: &str) -> Result<Vec<Value>> {
-    let documents = kube_api_compat::yaml::documents::<Value>(manifests)
+fn parse(manifests: &str, aliases: &mut AliasBudget) -> Result<Vec<Value>> {
+    let documents = yaml::documents_within::<Value>(manifests, aliases)
         .map_err(|error| Error::Invalid(format!("error parsing manifest: {error}")))?;
     let objects = documents.into_iter().flat_map(|mut document| {
         let items = (document["kind"] == "List").then(|| document["items"].take());

@@ -102,3 +102,33 @@ fn directory_yields_its_visible_manifests() {
     manifests.read(dir.path()).unwrap();
     assert_eq!(manifests.objects.len(), 3);
 }
+
+#[test]
+fn yaml_aliases_are_limited_across_documents_and_files() {
+    let object = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
+    let document = format!("---\n{object}a: &a [{}]\nb: [{}]\n", "x,".repeat(300), "*a,".repeat(500));
+    let mut manifests = Manifests::default();
+    manifests.add("one", document.repeat(2));
+    manifests.add("two", format!("{document}---\n{object}"));
+
+    let refused = manifests.findings.iter().filter(|finding| finding.message.contains("excessive aliasing"));
+    assert_eq!(Vec::from_iter(refused.map(|it| (it.file.as_str(), it.line))), [("one", 12), ("two", 6)]);
+    assert_eq!(manifests.objects.len(), 2);
+}
+
+#[cfg(unix)]
+#[test]
+fn input_is_limited_in_total_and_to_regular_files_of_a_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let error =
+        |path: &std::path::Path| Manifests::default().read_within(path, 1 << 20).unwrap_err().to_string();
+    assert_eq!(error("/dev/zero".as_ref()), "/dev/zero: larger than the limit of 1 MiB");
+
+    for name in ["a.yaml", "b.yaml"] {
+        std::fs::write(dir.path().join(name), "#".repeat(600_000)).unwrap();
+    }
+    assert!(error(dir.path()).ends_with("b.yaml: the files together are larger than the limit of 1 MiB"));
+
+    std::os::unix::fs::symlink("/dev/zero", dir.path().join("c.yaml")).unwrap();
+    assert!(error(dir.path()).ends_with("c.yaml: not a regular file"));
+}

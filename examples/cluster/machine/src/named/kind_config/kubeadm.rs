@@ -1,6 +1,6 @@
 //! Converts kind's patches of the kubeadm configuration to node settings and component arguments.
 
-use kube_api_compat::yaml;
+use kube_api_compat::yaml::{self, AliasBudget, Document};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::kubelet::KubeletOptions;
 use kube_cluster_programs::role_arguments::{
@@ -25,28 +25,45 @@ struct Setting {
 
 impl Conversion {
     pub(super) fn apply_kubeadm_patches(&mut self, cluster: &KindCluster) {
-        self.apply_patches(None, &cluster.kubeadm_config_patches, &cluster.kubeadm_json_patches);
+        let mut aliases = AliasBudget::default();
+        self.apply_patches(
+            None,
+            &cluster.kubeadm_config_patches,
+            &cluster.kubeadm_json_patches,
+            &mut aliases,
+        );
 
         for (index, node) in cluster.nodes.iter().enumerate() {
-            self.apply_patches(Some(index), &node.kubeadm_config_patches, &node.kubeadm_json_patches);
+            self.apply_patches(
+                Some(index),
+                &node.kubeadm_config_patches,
+                &node.kubeadm_json_patches,
+                &mut aliases,
+            );
         }
         prefer_node_arguments(&mut self.spec);
     }
 
     /// Applies the patches of one node, or those of the cluster.
-    fn apply_patches(&mut self, node: Option<usize>, patches: &[String], json_patches: &[KindJsonPatch]) {
+    fn apply_patches(
+        &mut self,
+        node: Option<usize>,
+        patches: &[String],
+        json_patches: &[KindJsonPatch],
+        aliases: &mut AliasBudget,
+    ) {
         let owner = node.map(|index| format!("nodes[{index}].")).unwrap_or_default();
 
         for (index, patch) in patches.iter().enumerate() {
             self.apply_settings(
                 &format!("{owner}kubeadmConfigPatches[{index}]"),
                 node,
-                merge_patch_settings(patch),
+                merge_patch_settings(patch, aliases),
             );
         }
         for (index, patch) in json_patches.iter().enumerate() {
             let field = format!("{owner}kubeadmConfigPatchesJSON6902[{index}]");
-            self.apply_settings(&field, node, json_patch_settings(patch));
+            self.apply_settings(&field, node, json_patch_settings(patch, aliases));
         }
     }
 
@@ -73,20 +90,23 @@ fn prefer_node_arguments(spec: &mut ClusterSpec) {
     }
 }
 
-fn merge_patch_settings(patch: &str) -> Result<Vec<Setting>, Failure> {
+fn merge_patch_settings(patch: &str, aliases: &mut AliasBudget) -> Result<Vec<Setting>, Failure> {
     let mut settings = Vec::new();
 
-    for document in yaml::documents::<Value>(patch)?.iter().filter(|document| !document.is_null()) {
+    for document in
+        yaml::documents_within::<Value>(patch, aliases)?.iter().filter(|document| !document.is_null())
+    {
         let kind = document["kind"].as_str().ok_or("the patch has no kind")?;
         settings.extend(flatten(vec![kind.to_owned()], document));
     }
     Ok(settings)
 }
 
-fn json_patch_settings(patch: &KindJsonPatch) -> Result<Vec<Setting>, Failure> {
+fn json_patch_settings(patch: &KindJsonPatch, aliases: &mut AliasBudget) -> Result<Vec<Setting>, Failure> {
     let mut settings = Vec::new();
 
-    for operation in yaml::from_str::<Vec<Value>>(&patch.patch)? {
+    let document = Document::all_within(&patch.patch, aliases)?.into_iter().next().unwrap_or_default();
+    for operation in document.strict()?.decode::<Vec<Value>>()? {
         if operation["op"] != "add" && operation["op"] != "replace" {
             return Err(format!("op {} is not supported, only add and replace", operation["op"]).into());
         }

@@ -7,10 +7,10 @@ mod kubeadm;
 #[cfg(test)]
 mod tests;
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
+use kube_api_compat::bounded;
 use kube_api_compat::yaml::Document;
 use kube_cluster_compose::Failure;
 use serde_json::Value;
@@ -79,11 +79,10 @@ impl KindConfig {
 }
 
 fn read_text(path: &Path) -> io::Result<String> {
-    let input: Box<dyn Read> = if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
-
-    let mut bytes = Vec::new();
-    if input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
-        return Err(io::ErrorKind::FileTooLarge.into());
-    }
+    let bytes = if path == "-" {
+        bounded::read_to_end(io::stdin(), MAX_FILE_BYTES)?
+    } else {
+        bounded::read(path, MAX_FILE_BYTES)?
+    };
     kube_api_compat::text::decode(bytes)
 }

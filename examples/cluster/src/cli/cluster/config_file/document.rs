@@ -9,6 +9,8 @@ use granit_parser::{Event, Parser, Span, StrInput};
 
 /// The maximum number of YAML events in a file, with aliases counted at their expanded size.
 const MAX_EVENTS: usize = 100_000;
+/// A scalar counts as one more event for each such number of bytes, since each alias copies it.
+const BYTES_PER_EVENT: usize = 64;
 const MAX_DEPTH: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -103,6 +105,9 @@ impl<'t> YamlReader<'t> {
         let size_before = self.size;
         let line = span.start.line();
         self.size += 1;
+        if let Event::Scalar { value, .. } = &event {
+            self.size += value.len() / BYTES_PER_EVENT;
+        }
         if self.size > MAX_EVENTS || depth > MAX_DEPTH {
             return error(line, "too many values, or nested too deeply");
         }

@@ -196,3 +196,10 @@ fn join_config_never_founds_cluster_with_prepared_ca() {
     let error = parse_in_dir::<Typed>(data_dir_with_files(&files).path(), "").unwrap_err();
     assert!(error.contains("address is a flag of `cluster join`"), "{error}");
 }
+
+#[test]
+fn config_file_limits_aliases_of_a_long_scalar() {
+    let text = format!("node-label: [&a {}, {}]", "x".repeat(100_000), "*a, ".repeat(100));
+    let error = parse_with_config::<Flags>(&text, "").err().unwrap();
+    assert!(error.contains("too many values"), "{error:.200}");
+}

@@ -9,6 +9,7 @@ use kube_cluster_programs::{client, reach};
 use kube_sched::framework::Registry;
 use kube_sched::simulation::Objects;
 use kube_sched::{Settings, Simulation};
+use kube_store_memory_limit::memory_limit;
 
 use super::caveats::Caveats;
 use super::controllers::Controllers;
@@ -17,6 +18,8 @@ use crate::check::files;
 use crate::cli::cluster::command::console::load_kubeconfig;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(600);
+/// The limit for one dump, in bytes. Only a compact copy of its objects outlasts it.
+const MAX_FILE_BYTES: u64 = 2 << 30;
 
 #[derive(Args, Debug)]
 pub(super) struct InputFlags {
@@ -125,7 +128,9 @@ pub(super) fn read(path: &Path, objects: &mut Objects) -> Result<(), Failure> {
 }
 
 fn read_file(path: &Path, objects: &mut Objects) -> Result<(), Failure> {
-    let contents = files::contents(path).map_err(|error| in_file(path, &error))?;
+    // Decoding the text copies it.
+    let limit = MAX_FILE_BYTES.min(memory_limit() / 2);
+    let contents = files::contents(path, limit).map_err(|error| in_file(path, &error))?;
     objects.read(contents).map_err(|error| in_file(path, &error))
 }
 
