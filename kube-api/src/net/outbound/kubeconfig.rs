@@ -1,8 +1,8 @@
 //! Loads the target of outbound calls from a kubeconfig file.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -122,7 +122,7 @@ impl KubeconfigEntry<'_> {
     /// outside the PEM blocks need not be UTF-8.
     fn pem(&self, name: &str) -> Result<Option<String>, String> {
         let bytes = match self.text(&format!("{name}-data")) {
-            "" => self.read_file(name, fs::read)?.map(kube_api_compat::text::to_utf8),
+            "" => self.read_file(name, kube_api_compat::text::read_bytes)?,
             data => {
                 let decoded = kube_api_compat::base64::decode(data);
                 Some(decoded.map_err(|_| format!("{name}-data is no text in base64"))?)
@@ -224,7 +224,7 @@ mod tests {
             "clusters: [{cluster: {server: 'https://a'}}]".to_owned(),
             format!("{context}\nclusters: [{{cluster: {{server: 'https://b', server: 'https://a'}}}}]"),
         ] {
-            fs::write(&file, &text).unwrap();
+            std::fs::write(&file, &text).unwrap();
             let host = |mode| {
                 OutboundTarget::from_kubeconfig(file.path(), mode).ok().map(|target| target.host.to_string())
             };

@@ -187,7 +187,7 @@ async fn reload_loop(shared: Weak<EncryptionState>, interval: Duration) {
 
 async fn read_config_file(path: &PathBuf) -> Result<(Vec<u8>, EncryptionConfigHash)> {
     let shown = path.display().to_string();
-    let text = tokio::fs::read(path).await.map(kube_api_compat::text::to_utf8).map_err(|error| {
+    let text = crate::reload::read_file(path).await.map_err(|error| {
         Error::bad_request(format!("error reading encryption provider configuration file {shown:?}: {error}"))
     })?;
     if text.is_empty() {

@@ -57,7 +57,7 @@ impl WatchedConfigFile {
         loop {
             tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
             let Some(target) = target.upgrade() else { return };
-            match tokio::fs::read(&self.path).await.and_then(kube_api_compat::text::decode) {
+            match read_file(&self.path).await.and_then(kube_api_compat::text::decode) {
                 Ok(text) if text == self.text => is_missing = false,
                 Ok(text) => {
                     self.record_reload(apply(&target, &text), &text);
@@ -84,6 +84,12 @@ impl WatchedConfigFile {
         }
         self.reloads.record(result.is_ok().then_some(text.as_bytes()));
     }
+}
+
+/// Reads a configuration file on a blocking thread.
+pub(crate) async fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || kube_api_compat::text::read_bytes(path)).await?
 }
 
 #[cfg(test)]

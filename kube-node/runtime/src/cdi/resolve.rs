@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io::Read,
+    fs,
     path::{Path, PathBuf},
 };
+
+use kube_api_compat::bounded;
 
 use super::spec_file::{CdiDevice, CdiSpec, ContainerEdits};
 
@@ -106,12 +107,7 @@ fn list_spec_files(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn read_spec(path: &Path) -> Result<CdiSpec, String> {
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    file.take(MAX_SPEC_BYTES + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > MAX_SPEC_BYTES {
-        return Err(format!("larger than {MAX_SPEC_BYTES} bytes"));
-    }
+    let bytes = bounded::read_regular(path, MAX_SPEC_BYTES).map_err(|error| error.to_string())?;
     let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
     if path.extension().is_some_and(|extension| extension == "json") {
         return kube_api_compat::json::from_slice(text.as_bytes()).map_err(|error| error.to_string());

@@ -2,10 +2,9 @@
 //! Rules can be conditional on capabilities, architecture and kernel version; a container's filter contains
 //! only the rules that apply to it.
 
-use std::fs::{self, File};
-use std::io::Read;
 use std::path::Path;
 
+use kube_api_compat::bounded;
 use kube_node_host::kernel::KernelVersion;
 use kube_node_host::oci::{Seccomp, SeccompAction, SeccompArg, Syscall};
 use kube_node_seam::SecurityProfile;
@@ -97,13 +96,7 @@ pub(super) fn filter(profile: &SecurityProfile, capabilities: &[String]) -> Resu
 
 fn read_profile(path: &Path) -> Result<String, String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot load seccomp profile {path:?}: {error}");
-    let meta = fs::metadata(path).map_err(|error| failed(&error))?;
-    if !meta.is_file() || meta.len() > MAX_PROFILE_BYTES {
-        return Err(failed(&format_args!("not a file of at most {MAX_PROFILE_BYTES} bytes")));
-    }
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(|error| failed(&error))?;
-    file.take(MAX_PROFILE_BYTES).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    let bytes = bounded::read_regular(path, MAX_PROFILE_BYTES).map_err(|error| failed(&error))?;
     kube_api_compat::text::decode(bytes).map_err(|error| failed(&error))
 }
 
@@ -208,7 +201,7 @@ mod tests {
             let path = dir.path().join(name).display().to_string();
             filter(&SecurityProfile::Localhost(path), &[]).unwrap_err()
         };
-        let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
+        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("broken", "{");
         write("asks", "{\"defaultAction\": \"SCMP_ACT_NOTIFY\"}");
         write(

@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Read},
+    fs, io,
     path::{Path, PathBuf},
 };
+
+use kube_api_compat::bounded;
 
 /// The maximum size of a manifest in bytes.
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
@@ -47,12 +48,7 @@ pub(super) fn has_manifest_extension(path: &Path) -> bool {
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    file.take(MAX_MANIFEST_BYTES + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > MAX_MANIFEST_BYTES {
-        return Err(format!("larger than {MAX_MANIFEST_BYTES} bytes"));
-    }
+    let bytes = bounded::read(path, MAX_MANIFEST_BYTES).map_err(|error| error.to_string())?;
     let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
     Ok(text.replace("\r\n", "\n"))
 }

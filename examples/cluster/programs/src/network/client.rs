@@ -62,12 +62,18 @@ async fn read(path: &Path) -> Result<Config, Failure> {
 /// Reads a kubeconfig. `kube`'s own parse errors lack the path, quote lines that may hold a token, and give advice about Rust options.
 #[doc(hidden)]
 pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
-    let cause = || -> Result<Kubeconfig, Failure> { Ok(yaml::from_str(&text::read(path)?)?) };
-    Kubeconfig::read_from(path).map_err(|error| match error {
-        KubeconfigError::Parse(_) => {
-            format!("{}: {}", path.display(), cause().err().unwrap_or_else(|| "not a kubeconfig".into()))
-                .into()
-        }
+    // `kube` reads a file of any size, so it gets only one that has passed our limits.
+    let text = text::read(path).map_err(|error| KubeconfigError::ReadConfig(error, path.to_owned()))?;
+    let in_file = |cause: &dyn std::fmt::Display| Failure::from(format!("{}: {cause}", path.display()));
+    yaml::Document::all(&text).map_err(|error| in_file(&error))?;
+
+    // Only `read_from` resolves relative paths, but a pipe cannot be read again.
+    let parsed = if path.is_file() { Kubeconfig::read_from(path) } else { Kubeconfig::from_yaml(&text) };
+    parsed.map_err(|error| match error {
+        KubeconfigError::Parse(_) => match yaml::from_str::<Kubeconfig>(&text) {
+            Ok(_) => in_file(&"not a kubeconfig"),
+            Err(cause) => in_file(&cause),
+        },
         other => other.into(),
     })
 }
@@ -105,5 +111,15 @@ mod tests {
         std::fs::write(&file, "users: [{name: a, user: {token: secret}}]\nusers: []\n").unwrap();
         let error = read_kubeconfig(file.path()).unwrap_err().to_string();
         assert_eq!(error, format!(r#"{}: line 2: key "users" already set in map"#, file.path().display()));
+    }
+
+    #[test]
+    fn kubeconfig_is_limited_in_size_and_aliases() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("a: &a [{}]\nb: [{}]", "x,".repeat(1000), "*a,".repeat(1000))).unwrap();
+        assert!(read_kubeconfig(file.path()).unwrap_err().to_string().contains("excessive aliasing"));
+
+        file.as_file().set_len(1 << 30).unwrap();
+        assert!(format!("{:?}", read_kubeconfig(file.path())).contains("larger than the limit of 64 MiB"));
     }
 }

@@ -1,8 +1,9 @@
 //! The node's registry configuration: mirrors, credentials, TLS and proxies.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use kube_api_compat::{bounded, text};
 use kube_api_dial::Proxies;
 use kube_node_seam::RegistryAuth;
 use kube_node_seam::{Error, Result};
@@ -65,11 +66,8 @@ impl RegistryAccess {
 
     fn read_config(&self) -> Result<RegistriesConfig> {
         let Some(path) = &self.registries_file else { return Ok(RegistriesConfig::default()) };
-        match fs::metadata(path).and_then(|meta| {
-            (meta.len() <= MAX_FILE_BYTES).then(|| kube_api_compat::text::read(path)).transpose()
-        }) {
-            Ok(Some(text)) => RegistriesConfig::parse(&text).map_err(|cause| self.invalid(&cause)),
-            Ok(None) => Err(self.invalid(&format!("larger than {MAX_FILE_BYTES} bytes"))),
+        match bounded::read_regular(path, MAX_FILE_BYTES).and_then(text::decode) {
+            Ok(text) => RegistriesConfig::parse(&text).map_err(|cause| self.invalid(&cause)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(RegistriesConfig::default()),
             Err(error) => Err(self.invalid(&error.to_string())),
         }

@@ -63,8 +63,7 @@ impl TlsSettings {
 }
 
 fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(kube_api_compat::text::to_utf8(bytes))
+    kube_api_compat::text::read_bytes(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::SystemTime;
 use std::{fs, io};
 
+use kube_api_compat::{bounded, text};
 use kube_cluster_compose::Failure;
 use serde_json::Value;
 
@@ -62,10 +63,7 @@ fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileSizesAndMtimes) -
 
 /// Reads a file's objects. Returns `None` if it has only comments and empty documents.
 pub(super) fn read_objects(path: &Path) -> Result<Option<Vec<Value>>, Failure> {
-    if !fs::metadata(path).map(|file| file.is_file() && file.len() <= MAX_FILE_BYTES)? {
-        return Err(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20).into());
-    }
-    parse(&kube_api_compat::text::read(path)?)
+    parse(&text::decode(bounded::read_regular(path, MAX_FILE_BYTES)?)?)
 }
 
 /// Parses YAML or JSON documents into objects, flattening lists. Errors never quote the file, which may

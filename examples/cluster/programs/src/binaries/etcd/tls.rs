@@ -116,7 +116,7 @@ fn load_crls(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<
 }
 
 fn read(file: &std::path::Path) -> Result<Vec<u8>, Failure> {
-    std::fs::read(file).map(kube_api_compat::text::to_utf8).map_err(|e| file_error(file, &e))
+    kube_api_compat::text::read_bytes(file).map_err(|e| file_error(file, &e))
 }
 
 fn file_error(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {

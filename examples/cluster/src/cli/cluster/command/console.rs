@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use kube::config::Kubeconfig;
+use kube::config::{Kubeconfig, KubeconfigError};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{client, host, reach};
@@ -70,12 +70,25 @@ impl ConsoleCommand {
 
 pub(super) fn load_kubeconfig(path: Option<&Path>) -> Result<Kubeconfig, Failure> {
     let admin_kubeconfig = host::default_data_dir().join("admin.kubeconfig");
-    let has_env_override = std::env::var_os("KUBECONFIG").is_some_and(|value| !value.is_empty());
-    Ok(match path {
-        Some(path) => client::read_kubeconfig(path)?,
-        None if has_env_override || !admin_kubeconfig.exists() => Kubeconfig::read()?,
-        None => Kubeconfig::read().or_else(|_| Kubeconfig::read_from(admin_kubeconfig))?,
-    })
+    if let Some(path) = path {
+        return client::read_kubeconfig(path);
+    }
+
+    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+    let paths = Vec::from_iter(std::env::split_paths(&listed).filter(|path| !path.is_empty()));
+    if !paths.is_empty() {
+        let mut merged = Kubeconfig::default();
+        for path in paths {
+            merged = merged.merge(client::read_kubeconfig(&path)?)?;
+        }
+        return Ok(merged);
+    }
+
+    let own = std::env::home_dir().ok_or_else(|| KubeconfigError::FindPath.into());
+    match own.and_then(|home| client::read_kubeconfig(&home.join(".kube/config"))) {
+        Err(_) if admin_kubeconfig.exists() => client::read_kubeconfig(&admin_kubeconfig),
+        read => read,
+    }
 }
 
 async fn serve(listener: TcpListener, console: Console) {

@@ -1,12 +1,13 @@
 //! An image archive that several nodes can read.
 
 use std::fs::{File, Permissions};
-use std::io;
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use kube_api_compat::bounded;
 use kube_cluster_compose::Failure;
 
 use crate::system::home::SudoUser;
@@ -53,15 +54,33 @@ fn spool(source: &Path, scratch_dir: &Path) -> io::Result<File> {
         return File::open(source);
     }
 
-    let mut file = tempfile::tempfile_in(scratch_dir)?;
+    let file = tempfile::tempfile_in(scratch_dir)?;
     if source == "-" {
-        io::copy(&mut io::stdin(), &mut file)?;
+        copy_stream(io::stdin(), &file)?;
     } else if source.is_dir() {
         pack_layout(source, &file)?;
     } else {
-        io::copy(&mut File::open(source)?, &mut file)?;
+        copy_stream(File::open(source)?, &file)?;
     }
     Ok(file)
+}
+
+/// Copies an archive of unknown size. It may take half of the free space, since a node extracts it afterwards.
+fn copy_stream(source: impl Read, mut output: &File) -> io::Result<()> {
+    let mut source = BufReader::new(source);
+    // A tar file starts with a name, and a compressed one with a magic number.
+    if source.fill_buf()?.first() == Some(&0) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "not an image archive"));
+    }
+
+    let disk = rustix::fs::fstatvfs(output)?;
+    let limit = if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) / 2 };
+    match io::copy(&mut bounded::Reader::new(source, limit), &mut output) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(io::Error::new(error.kind(), format!("{error}, which is half of the free disk space")))
+        }
+        copied => copied.map(drop),
+    }
 }
 
 fn pack_layout(dir: &Path, output: &File) -> io::Result<()> {
@@ -120,5 +139,12 @@ mod tests {
         for path in ["-", "--output=x", "./app", "/app", "app.tar", "out/app.tar.zst", "Cargo.toml"] {
             assert_eq!(image_name(Path::new(path)), None, "{path}");
         }
+    }
+
+    #[test]
+    fn endless_zeros_are_no_image_archive() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = ImageArchive::open(Path::new("/dev/zero"), dir.path()).unwrap_err();
+        assert_eq!(error.to_string(), "/dev/zero: not an image archive");
     }
 }
