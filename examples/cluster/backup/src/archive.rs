@@ -1,5 +1,6 @@
 //! Reads and writes the backup archive, a gzipped tar file.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -10,6 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use kube_api_compat::bounded;
 use ring::digest::{Context, SHA256, digest};
 
 use super::encryption::AgeIdentity;
@@ -18,14 +20,22 @@ use super::{Error, Manifest, Result, encryption};
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
+/// The length of a hash in the manifest.
+const HASH_BYTES: u64 = 64;
+/// The limit for the tar headers of one file, with its long name, in bytes.
+const MAX_HEADER_BYTES: u64 = 64 << 10;
+/// The limit for the padding after the last file, in bytes.
+const MAX_PADDING_BYTES: u64 = 16 << 20;
 /// The size of reads. With small ones, gzip spends much of its time on copying its window.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Returns whether a file starts with the gzip or age magic bytes of a backup.
 ///
 /// # Errors
-/// Returns [`Error::Io`] if the file cannot be read.
+/// Returns [`Error::Io`] if the file cannot be read, or is a pipe or a device.
 pub fn is_backup(path: &Path) -> Result<bool> {
+    // A restore opens the file more than once.
+    bounded::ensure_regular(path).map_err(Error::io_at(path))?;
     let mut input = BufReader::new(File::open(path).map_err(Error::io_at(path))?);
     let head = input.fill_buf().map_err(Error::io_at(path))?;
     Ok(head.starts_with(GZIP_MAGIC) || head.starts_with(encryption::AGE_MAGIC))
@@ -71,11 +81,12 @@ pub(super) fn unpack(path: &Path, identities: &[AgeIdentity], dest_dir: Option<&
             true => Box::new(encryption::decrypt(input, path, identities)?),
             false => Box::new(input),
         };
-    let (manifest, hashes) =
-        read_entries(plaintext, dest_dir).map_err(|error| match error.raw_os_error() {
-            Some(_) => Error::io_at(dest_dir.unwrap_or(path))(error),
-            None => Error::refused(path, format!("is truncated, damaged or no backup: {error}")),
-        })?;
+    let (manifest, hashes) = read_entries(plaintext, dest_dir).map_err(|error| {
+        if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::StorageFull {
+            return Error::io_at(dest_dir.unwrap_or(path))(error);
+        }
+        Error::refused(path, format!("is truncated, damaged or no backup: {error}"))
+    })?;
     let not_a_backup = || Error::refused(path, "is no backup of a cluster");
     let manifest: serde_json::Value = serde_json::from_slice(&manifest).map_err(|_| not_a_backup())?;
     if manifest["format"].as_u64().ok_or_else(not_a_backup)? > FORMAT_VERSION.into() {
@@ -96,32 +107,64 @@ fn read_entries(
     plaintext: impl Read,
     dest_dir: Option<&Path>,
 ) -> io::Result<(Vec<u8>, BTreeMap<String, String>)> {
-    let mut tar = tar::Archive::new(BufReader::with_capacity(BUFFER_BYTES, GzDecoder::new(plaintext)));
+    let allowance = Cell::new(MAX_HEADER_BYTES);
+    let gzip = BufReader::with_capacity(BUFFER_BYTES, GzDecoder::new(plaintext));
+    let mut tar = tar::Archive::new(HeaderLimit { inner: gzip, allowance: &allowance });
     let mut manifest = Vec::new();
     let mut hashes = BTreeMap::new();
+    let mut listed_bytes = 0;
     for entry in tar.entries()? {
         let entry = entry?;
+        allowance.set(entry.size().saturating_add(MAX_HEADER_BYTES));
         let name = entry.path()?.into_owned();
         let is_safe_path = name.components().all(|part| matches!(part, Component::Normal(_)));
         if !is_safe_path || !entry.header().entry_type().is_file() {
             return Err(io::Error::other(format!("unexpected entry {}", name.display())));
         }
+        listed_bytes += name.as_os_str().len() as u64 + HASH_BYTES;
+        if listed_bytes > MAX_MANIFEST_BYTES {
+            return Err(io::Error::other("it has more files than its manifest can list"));
+        }
+
         if name == Path::new(MANIFEST_FILE) {
-            entry.take(MAX_MANIFEST_BYTES).read_to_end(&mut manifest)?;
+            manifest = bounded::read_to_end(entry, MAX_MANIFEST_BYTES)?;
             continue;
         }
+        let size = entry.size();
         let mut content = HashingReader::new(entry);
         match dest_dir {
-            Some(dir) => extract(&mut content, dir.join(&name))?,
+            Some(dir) => {
+                check_free_space(dir, &name, size)?;
+                extract(&mut content, dir.join(&name))?;
+            }
             None => _ = io::copy(&mut content, &mut io::sink())?,
         }
         hashes.insert(name.display().to_string(), content.into_hex_digest());
     }
     // Reads to the end, because gzip and age verify integrity only at the end of the stream.
-    let mut gzip = tar.into_inner();
-    io::copy(&mut gzip, &mut io::sink())?;
-    io::copy(&mut gzip.into_inner().into_inner(), &mut io::sink())?;
+    let mut gzip = tar.into_inner().inner;
+    skip_padding(&mut gzip)?;
+    skip_padding(gzip.into_inner().into_inner())?;
     Ok((manifest, hashes))
+}
+
+fn skip_padding(source: impl Read) -> io::Result<()> {
+    io::copy(&mut bounded::Reader::new(source, MAX_PADDING_BYTES), &mut io::sink()).map(drop)
+}
+
+/// Refuses a file that cannot fit, before it fills the disk of the data that it should replace.
+fn check_free_space(dir: &Path, name: &Path, size: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(dir)?;
+    // Only root can use the reserved blocks, so this errs on the side of trying.
+    let free = disk.f_bfree.saturating_mul(disk.f_frsize);
+    if disk.f_blocks == 0 || size <= free {
+        return Ok(());
+    }
+
+    let needed = size.div_ceil(1 << 20);
+    let cause =
+        format!("the backup's {} needs {needed} MiB, and {} MiB are free", name.display(), free >> 20);
+    Err(io::Error::new(io::ErrorKind::StorageFull, cause))
 }
 
 fn extract(content: &mut impl Read, path: PathBuf) -> io::Result<()> {
@@ -129,6 +172,24 @@ fn extract(content: &mut impl Read, path: PathBuf) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     io::copy(content, &mut file)?;
     file.sync_all()
+}
+
+/// A reader that bounds the headers between two files. The `tar` crate buffers a long name of any size.
+struct HeaderLimit<'a, R> {
+    inner: R,
+    /// The bytes that may be read before the next file begins.
+    allowance: &'a Cell<u64>,
+}
+
+impl<R: Read> Read for HeaderLimit<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.inner.read(buffer)?;
+        let Some(rest) = self.allowance.get().checked_sub(read as u64) else {
+            return Err(io::Error::other(format!("a file's headers exceed {} KiB", MAX_HEADER_BYTES >> 10)));
+        };
+        self.allowance.set(rest);
+        Ok(read)
+    }
 }
 
 /// A reader that computes the SHA-256 of the data read through it.

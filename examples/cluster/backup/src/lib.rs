@@ -33,6 +33,7 @@ mod revision;
 #[cfg(any(feature = "s3", test))]
 mod s3;
 mod schedule;
+mod settings_files;
 mod staging_dir;
 #[cfg(test)]
 mod tests;

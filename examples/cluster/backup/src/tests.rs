@@ -159,3 +159,40 @@ async fn backup_refuses_corrupt_snapshot() {
     assert!(matches!(written, Err(Error::Refused { .. })), "{written:?}");
     assert!(!file.exists());
 }
+
+/// Returns a tar header that announces `size` bytes.
+fn tar_header(kind: tar::EntryType, name: &str, size: u64) -> Vec<u8> {
+    let mut header = tar::Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_path(name).unwrap();
+    header.set_size(size);
+    header.set_cksum();
+    header.as_bytes().to_vec()
+}
+
+#[tokio::test]
+async fn restore_refuses_archive_that_expands_beyond_its_limits() {
+    use std::io::Write;
+    use tar::EntryType::{GNULongName, Regular};
+
+    let temp = tempfile::tempdir().unwrap();
+    let long_name = [tar_header(GNULongName, "name", 1 << 40), vec![b'x'; 1 << 20]].concat();
+    for (tar, expected) in [
+        (long_name, "a file's headers exceed 64 KiB"),
+        (tar_header(Regular, "huge", 1 << 60), "the backup's huge needs 1099511627776 MiB"),
+        (
+            tar_header(Regular, manifest::MANIFEST_FILE, 0).repeat(17_000),
+            "more files than its manifest can list",
+        ),
+        (vec![0; 17 << 20], "larger than the limit of 16 MiB"),
+    ] {
+        let file = temp.path().join("backup");
+        let mut gzip =
+            flate2::write::GzEncoder::new(File::create(&file).unwrap(), flate2::Compression::fast());
+        gzip.write_all(&tar).unwrap();
+        gzip.finish().unwrap();
+
+        let error = Restore::stage(&file, temp.path(), &RestoreConfig::new(now())).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 
 use super::manifest::{FORMAT_VERSION, SNAPSHOT_FILE};
+use super::settings_files::SettingsFiles;
 use super::{Error, Manifest, PartialFile, Recipient, Result, archive, encryption};
 
 /// The entries of a data directory that hold cluster settings. Machine-specific files are not backed up.
@@ -76,7 +77,7 @@ impl Backup {
     }
 
     fn read_files(&self) -> Result<BTreeMap<String, Vec<u8>>> {
-        let mut files = BTreeMap::new();
+        let mut files = SettingsFiles::default();
         // Static pod manifests contain machine-specific addresses and paths, so they are saved for reference
         // but not restored.
         let settings = SETTINGS_FILES
@@ -84,28 +85,11 @@ impl Backup {
             .chain(["manifests"])
             .filter(|name| self.data_dir.join(name).exists() && (*name != "addons" || self.addons.is_none()));
         for (name, path) in self.addons.iter().flatten() {
-            files.insert(format!("addons/{name}"), std::fs::read(path).map_err(Error::io_at(path))?);
+            files.add(&format!("addons/{name}"), path)?;
         }
-        settings.chain(["pki"]).try_for_each(|name| self.read_recursively(name, &mut files))?;
-        Ok(files)
-    }
-
-    fn read_recursively(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> Result<()> {
-        let path = self.data_dir.join(name);
-        let io_error = Error::io_at(&path);
-        if !path.is_dir() {
-            files.insert(name.to_owned(), std::fs::read(&path).map_err(io_error)?);
-            return Ok(());
+        for name in settings.chain(["pki"]) {
+            files.add(name, &self.data_dir.join(name))?;
         }
-        // `Pki` holds this directory lock while it writes a key and its certificate, so the pair is read
-        // consistently.
-        let _lock = File::open(&path).and_then(|dir| dir.lock().map(|()| dir)).map_err(io_error)?;
-        for entry in path.read_dir().map_err(io_error)? {
-            self.read_recursively(
-                &format!("{name}/{}", entry.map_err(io_error)?.file_name().display()),
-                files,
-            )?;
-        }
-        Ok(())
+        Ok(files.contents)
     }
 }
