@@ -1,6 +1,7 @@
 //! The JSON documents of the OCI image spec and their Docker equivalents, reduced to the fields that the
 //! runtime uses.
 
+mod complexity;
 mod platform;
 
 use std::collections::BTreeMap;
@@ -9,12 +10,17 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub(super) use self::complexity::check_complexity;
 use self::platform::Platform;
 pub(super) use self::platform::architecture;
 use super::record::ImageConfig;
 
 /// The maximum size of a manifest or image config, in bytes.
 pub(super) const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
+/// The maximum number of values in a manifest or index. An index of a thousand images has about 32,000.
+const MAX_MANIFEST_VALUES: usize = 64_000;
+/// The maximum number of values in an image config, which may list each port of a range twice.
+const MAX_CONFIG_VALUES: usize = 300_000;
 /// The JSON field names of [`ImageConfig`].
 const CONFIG_FIELDS: [&str; 8] =
     ["User", "Env", "Entrypoint", "Cmd", "WorkingDir", "StopSignal", "ExposedPorts", "Volumes"];
@@ -68,7 +74,7 @@ impl ImageConfigFile {
     /// Parses an image config, matching `config` field names case-insensitively as Go does. Diff IDs must be
     /// digests, because they become directory names.
     pub(super) fn parse(bytes: &[u8]) -> serde_json::Result<Self> {
-        let mut json: Value = decode(bytes)?;
+        let mut json: Value = decode_within(bytes, MAX_CONFIG_VALUES)?;
         if let Some(Value::Object(config)) = json.get_mut("config") {
             let canonical_key = |key: String| {
                 CONFIG_FIELDS
@@ -79,7 +85,8 @@ impl ImageConfigFile {
             *config =
                 std::mem::take(config).into_iter().map(|(key, value)| (canonical_key(key), value)).collect();
         }
-        let file: Self = serde_json::from_value(json)?;
+        let mut file: Self = serde_json::from_value(json)?;
+        file.config.limit_size()?;
         match file
             .rootfs
             .diff_ids
@@ -94,14 +101,19 @@ impl ImageConfigFile {
 
 /// Returns the platform that an image config names, if the host cannot run it.
 pub(super) fn foreign_platform(config: &[u8]) -> Option<String> {
-    decode::<Platform>(config)
+    decode_within::<Platform>(config, MAX_CONFIG_VALUES)
         .ok()
         .filter(|platform| !platform.may_run())
         .map(|platform| platform.to_string())
 }
 
-/// Decodes JSON, treating `null` fields as absent, because Go encodes nil slices and maps as `null`.
+/// Decodes a manifest or index, treating `null` fields as absent, because Go encodes nil slices and maps as `null`.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
+    decode_within(bytes, MAX_MANIFEST_VALUES)
+}
+
+fn decode_within<T: DeserializeOwned>(bytes: &[u8], max_values: usize) -> serde_json::Result<T> {
+    check_complexity(bytes, max_values)?;
     let mut json = serde_json::from_slice(bytes)?;
     drop_nulls(&mut json);
     serde_json::from_value(json)
@@ -152,5 +164,25 @@ mod tests {
                 "{id}"
             );
         }
+    }
+
+    #[test]
+    fn manifest_of_many_tiny_values_is_refused() {
+        let manifest = format!(r#"{{"layers": [{}{{}}]}}"#, "{},".repeat(100_000));
+        let error = decode::<ManifestOrIndex>(manifest.as_bytes()).unwrap_err();
+        assert_eq!(error.to_string(), "the document has more than 64000 values");
+    }
+
+    #[test]
+    fn image_config_may_expose_all_ports_but_has_limited_settings() {
+        let parse =
+            |config| ImageConfigFile::parse(json!({"config": config, "rootfs": {}}).to_string().as_bytes());
+
+        let ports = Value::from_iter((1..65_536).map(|port| (format!("{port}/udp"), json!({}))));
+        assert_eq!(parse(json!({"ExposedPorts": ports})).unwrap().config.exposed_ports.len(), 1000);
+
+        assert_eq!(parse(json!({"Env": vec!["NAME=value"; 5000]})).unwrap().config.env.len(), 5000);
+        let error = parse(json!({"Env": vec!["A="; 10_000]})).unwrap_err();
+        assert!(error.to_string().ends_with("larger than the limit of 512 KiB"), "{error}");
     }
 }

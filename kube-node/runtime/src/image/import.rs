@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use futures::future::BoxFuture;
 use kube_node_seam::progress::{ByteCountingReader, LayerByteCounter, Progress};
 use kube_node_seam::{Error, Result};
+use tokio_util::sync::CancellationToken;
 
 use super::index::ImageIndex;
 use super::layer::{contains_any, extract};
 use super::layout::{self, OciLayoutImage};
 use super::record::Image;
 use super::scratch::ScratchDir;
-use super::stack::{LayerExtractor, LayerSource, StagedLayer};
+use super::stack::{LayerArchive, LayerExtractor, LayerSource, StagedLayer};
 use super::store::{ImageStore, blocking};
 
 impl ImageStore {
@@ -60,8 +61,11 @@ impl ImageStore {
     ) -> Result<Vec<Image>> {
         let scratch = ScratchDir::create(self.temp_path("import"))
             .map_err(Error::io("create a directory for the archive"))?;
+        let limits = self.memory_limits();
+        let cancel = CancellationToken::new();
+        let _cancel_on_drop = cancel.clone().drop_guard();
         let (scratch, extracted) = blocking(move || {
-            let extracted = extract(archive, scratch.path());
+            let extracted = extract(archive, scratch.path(), limits, &cancel);
             Ok((scratch, extracted))
         })
         .await?;
@@ -124,6 +128,8 @@ fn extraction_error(origin: &Path, error: io::Error) -> Error {
     let cause = if is_host_fault { "" } else { ": not an image archive" };
     Error::io(format!("import {}{cause}", origin.display()))(error)
 }
+
+impl LayerArchive for ByteCountingReader<File> {}
 
 /// A layer blob in a local file.
 struct LocalLayer(PathBuf, LayerByteCounter);

@@ -22,13 +22,19 @@ mod tree;
 mod xattrs;
 
 use std::ffi::CStr;
+use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use tokio_util::sync::CancellationToken;
+
 use self::entry::TarEntryWriter;
 pub(super) use self::owners::restore_owners;
+pub(super) use self::stream::is_zstd;
 use self::stream::{HashingReader, MAX_LAYER_BYTES, decompress};
 use self::tree::LayerTree;
+use super::disk_space::DiskSpaceGuard;
+use super::memory_limits::MemoryLimits;
 
 /// The buffer size for reading, piping and writing layer data, in bytes.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -59,17 +65,23 @@ pub(super) struct ExtractedLayer {
 
 /// Extracts a plain, gzip or Zstandard layer into the existing empty directory `target`. A second thread
 /// decompresses and hashes while the calling thread writes files.
-pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<ExtractedLayer> {
-    let (sink, archive) = pipe::pipe();
+pub(super) fn extract(
+    source: impl Read + Send,
+    target: &Path,
+    limits: MemoryLimits,
+    cancel: &CancellationToken,
+) -> io::Result<ExtractedLayer> {
+    let (sink, archive) = pipe::pipe(limits.chunks_in_flight);
     let decode = move || {
-        let mut plain = HashingReader::new(decompress(BufReader::with_capacity(CHUNK_BYTES, source))?);
-        sink.fill_from(&mut plain)?;
+        let source = BufReader::with_capacity(CHUNK_BYTES, source);
+        let mut plain = HashingReader::new(decompress(source, limits.zstd_window_log)?);
+        sink.fill_from(&mut plain, cancel)?;
         plain.finish()
     };
     std::thread::scope(|scope| {
         let decoding =
             std::thread::Builder::new().name("uncompress".to_owned()).spawn_scoped(scope, decode)?;
-        let written = write_entries(archive, target);
+        let written = write_entries(archive, target, limits);
         match (decoding.join().map_err(|_| io::Error::other("uncompressing panicked"))?, written) {
             (Ok((diff_id, bytes)), Ok(implicit_dirs)) => Ok(ExtractedLayer { diff_id, bytes, implicit_dirs }),
             // When the decompressing or the writing thread fails, the other sees a closed pipe. Report the
@@ -82,7 +94,8 @@ pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<Ext
 
 /// Reads all entries of an archive, and returns whether one has any of these paths.
 pub(super) fn contains_any(source: impl Read, paths: &[&str]) -> io::Result<bool> {
-    let plain = decompress(BufReader::with_capacity(CHUNK_BYTES, source))?;
+    let source = BufReader::with_capacity(CHUNK_BYTES, source);
+    let plain = decompress(source, MemoryLimits::default().zstd_window_log)?;
     let mut is_found = false;
 
     let read = headers::for_each_entry(plain, MAX_LAYER_BYTES, |entry, _| {
@@ -93,8 +106,9 @@ pub(super) fn contains_any(source: impl Read, paths: &[&str]) -> io::Result<bool
         .map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))
 }
 
-fn write_entries(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut writer = TarEntryWriter::new(LayerTree::open(target)?);
+fn write_entries(source: impl Read, target: &Path, limits: MemoryLimits) -> io::Result<Vec<PathBuf>> {
+    let disk = DiskSpaceGuard::new(File::open(target)?.into());
+    let mut writer = TarEntryWriter::new(LayerTree::open(target, limits.dir_path_bytes)?, disk);
     let written = headers::for_each_entry(source, MAX_LAYER_BYTES, |entry, pax_header| {
         let path = tree::clean(sparse::name(pax_header).unwrap_or(&entry.path()?));
         let written = writer.write(entry, &path, pax_header);
@@ -117,7 +131,7 @@ impl ExtractedLayer {
     /// Gives the implicit directories in `target` the metadata they have in the lower layers (lowest first),
     /// so that a missing archive entry does not change what a container sees.
     pub(super) fn inherit_from_lower(&self, target: &Path, lower_dirs: &[PathBuf]) -> io::Result<()> {
-        let tree = LayerTree::open(target)?;
+        let tree = LayerTree::open(target, 0)?;
         for path in &self.implicit_dirs {
             if let Some(dir) = tree.open_dir_if_exists(path)? {
                 lower::inherit(&dir, path, target, lower_dirs)?;

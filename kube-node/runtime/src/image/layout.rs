@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use kube_api_compat::bounded;
 use kube_node_seam::image_name::{digest_name, normalize, repository};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -16,6 +17,8 @@ use super::registry::ImageReference;
 
 /// The maximum nesting depth of image indexes.
 const MAX_INDEX_DEPTH: u8 = 4;
+/// The limit for the configs of all images in an archive, in bytes. Many entries may name the same large one.
+const MAX_TOTAL_CONFIG_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -80,10 +83,12 @@ fn for_host_platform(mut images: Vec<OciLayoutImage>) -> io::Result<Vec<OciLayou
 
 fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
     let manifests: Vec<DockerManifest> = read_document(&resolve_within(dir, Path::new("manifest.json"))?)?;
+    let mut config_bytes = 0;
     let parts = |manifest: DockerManifest| {
         let layers =
             manifest.layers.iter().map(|layer| resolve_within(dir, layer)).collect::<io::Result<_>>()?;
         let config = read_bounded(&resolve_within(dir, &manifest.config)?)?;
+        count_config(&mut config_bytes, &config)?;
         let mut names: Vec<String> = manifest.repo_tags.iter().map(|name| normalize(name)).collect();
         if names.is_empty() {
             let id: String =
@@ -119,6 +124,7 @@ fn merge(mut images: Vec<OciLayoutImage>, indexed: Vec<OciLayoutImage>) -> Vec<O
 fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
     let index: ManifestOrIndex = read_document(&resolve_within(dir, Path::new("index.json"))?)?;
     let mut images = Vec::new();
+    let mut config_bytes = 0;
     // Process the best platform last, so that it wins a name shared by several manifests.
     for entry in index.compatible_manifests().into_iter().rev() {
         let Some((config, layers)) = find_manifest(dir, &entry.digest, 0)? else { continue };
@@ -126,7 +132,9 @@ fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
         let name = normalize(&oci_name(entry, stem));
         let by_digest = (!name.starts_with("localhost/")).then(|| digest_name(&name, &entry.digest));
         let names = by_digest.into_iter().chain([name]).collect();
-        images.push(OciLayoutImage { config: read_verified(dir, &config.digest)?, layers, names });
+        let config = read_verified(dir, &config.digest)?;
+        count_config(&mut config_bytes, &config)?;
+        images.push(OciLayoutImage { config, layers, names });
     }
     Ok(images)
 }
@@ -176,11 +184,18 @@ fn read_document<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 }
 
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    if fs::metadata(path)?.len() > MAX_DOCUMENT_BYTES {
-        Err(invalid("document too large"))
-    } else {
-        fs::read(path)
+    let name = path.file_name().unwrap_or_default().display();
+    bounded::read(path, MAX_DOCUMENT_BYTES)
+        .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))
+}
+
+fn count_config(total_bytes: &mut usize, config: &[u8]) -> io::Result<()> {
+    *total_bytes += config.len();
+    if *total_bytes > MAX_TOTAL_CONFIG_BYTES {
+        let limit = MAX_TOTAL_CONFIG_BYTES >> 20;
+        return Err(invalid(format!("the configs of its images are larger than the limit of {limit} MiB")));
     }
+    Ok(())
 }
 
 /// Resolves a path from a manifest, requiring a regular file under `dir`.

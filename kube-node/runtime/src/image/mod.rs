@@ -19,6 +19,7 @@
 //! | `stack`, `weak_map`, `scratch` | creating an image's missing layers, each only once |
 //! | [`SharedLayers`] | layers that several stores use at once |
 //! | `layer` | layer extraction, hardened against malicious archives |
+//! | `disk_space`, `memory_limits`, `zstd_slots` | the disk space and memory that pulls may take |
 //! | `gc`, `file_names` | garbage collection, of the store's own files only |
 //! | `document` | OCI manifests, image configs and platforms |
 //! | `import`, `layout`, `import_dir` | importing OCI layouts and archives |
@@ -28,6 +29,7 @@
 //! | `elf` | finding the shared libraries that a binary needs |
 
 mod build;
+mod disk_space;
 mod document;
 mod download_limits;
 mod elf;
@@ -38,6 +40,7 @@ mod import_dir;
 mod index;
 mod layer;
 mod layout;
+mod memory_limits;
 mod pull;
 mod record;
 mod registry;
@@ -46,6 +49,7 @@ mod shared_layers;
 mod stack;
 mod store;
 mod weak_map;
+mod zstd_slots;
 
 pub use build::{ImageFile, Source};
 pub use elf::program_files;

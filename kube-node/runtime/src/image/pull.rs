@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kube_node_seam::RegistryAuth;
@@ -11,6 +12,7 @@ use kube_node_seam::image_name::digest_name;
 use kube_node_seam::progress::{LayerByteCounter, Progress};
 use kube_node_seam::{Error, Result};
 
+use super::disk_space::is_disk_full;
 use super::document::ManifestOrIndex;
 use super::gc::DOWNLOAD_RETENTION;
 use super::registry::{BlobDownload, ImageReference, PullEndpoints, RegistryError, ResolvedReference};
@@ -24,7 +26,8 @@ pub(super) struct InFlightPull {
     progress: Progress,
 }
 
-/// A blob file in `downloads/`. It is kept after a failed pull, so that the next pull can resume it.
+/// A blob file in `downloads/`. It is kept after a failed pull, so that the next pull can resume it, unless the
+/// image does not fit on the disk.
 #[derive(Debug)]
 pub(super) struct BlobFile {
     path: PathBuf,
@@ -91,10 +94,13 @@ impl ImageStore {
                 blob,
             }));
         }
-        let (mut image, leases) = self
-            .unpack_layers(&config, origins, progress)
-            .await
-            .map_err(|error| with_image_name(name, error))?;
+        let unpacked = self.unpack_layers(&config, origins, progress).await;
+        if unpacked.as_ref().is_err_and(is_disk_full) {
+            let store = self.clone();
+            let _pruned_later =
+                tokio::task::spawn_blocking(move || store.prune_downloads(Duration::ZERO)).await;
+        }
+        let (mut image, leases) = unpacked.map_err(|error| with_image_name(name, error))?;
         image.tags = tags_for(name);
         image.digests = [by_digest].into();
         let store = self.clone();
@@ -146,7 +152,14 @@ impl RemoteLayer<'_> {
             let _permit = self.store.permits().acquire().await;
             return extractor.extract(reader).await.map_err(RegistryError::Local);
         };
-        let (fetched, extracted) = tokio::join!(fetch, extractor.extract(reader));
+        // A full disk ends the download. After any other fault it goes on, since its digest may show the cause.
+        let extract = async {
+            match extractor.extract(reader).await {
+                Err(error) if is_disk_full(&error) => Err(RegistryError::Local(error)),
+                extracted => Ok(extracted),
+            }
+        };
+        let (fetched, extracted) = tokio::try_join!(async { Ok(fetch.await) }, extract)?;
         fetched.and(extracted.map_err(RegistryError::Local))
     }
 }

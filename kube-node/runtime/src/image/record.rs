@@ -5,6 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube_node_seam::ImageStatus;
 use serde::{Deserialize, Serialize};
 
+/// The limit for the strings of an image's settings, in bytes. They stay in memory for as long as the image does.
+const MAX_SETTINGS_BYTES: usize = 512 << 10;
+/// The memory that a string takes beyond its text.
+const STRING_OVERHEAD_BYTES: usize = 64;
+const MAX_EXPOSED_PORTS: usize = 1000;
+
 /// The default settings for an image's containers (the `config` section of an OCI image config).
 ///
 /// Requires the `embedded` feature when used through `kube-node`.
@@ -26,12 +32,36 @@ pub struct ImageConfig {
     pub working_dir: String,
     /// The signal that stops the container. Empty means SIGTERM.
     pub stop_signal: String,
-    /// The ports that the image exposes, such as `8080/tcp`. Informational only.
+    /// The ports that the image exposes, such as `8080/tcp`. Informational only, and at most 1,000 of a
+    /// pulled or imported image.
     #[serde(deserialize_with = "nullable")]
     pub exposed_ports: BTreeMap<String, serde_json::Value>,
     /// The image's `VOLUME` paths as keys, exactly as the image spells them. The values are unused.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, serde_json::Value>,
+}
+
+impl ImageConfig {
+    /// Drops what no container needs, and fails if the rest is too large.
+    pub(super) fn limit_size(&mut self) -> serde_json::Result<()> {
+        while self.exposed_ports.len() > MAX_EXPOSED_PORTS {
+            self.exposed_ports.pop_last();
+        }
+        for unused in self.exposed_ports.values_mut().chain(self.volumes.values_mut()) {
+            *unused = serde_json::Map::new().into();
+        }
+
+        let lists = self.env.iter().chain(&self.entrypoint).chain(&self.cmd);
+        let keys = self.exposed_ports.keys().chain(self.volumes.keys());
+        let strings = lists.chain(keys).chain([&self.user, &self.working_dir, &self.stop_signal]);
+        if strings.map(|text| text.len() + STRING_OVERHEAD_BYTES).sum::<usize>() > MAX_SETTINGS_BYTES {
+            return Err(serde::de::Error::custom(format!(
+                "the environment, command and volumes are larger than the limit of {} KiB",
+                MAX_SETTINGS_BYTES >> 10
+            )));
+        }
+        Ok(())
+    }
 }
 
 fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(

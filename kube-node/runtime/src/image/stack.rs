@@ -6,7 +6,7 @@
 //! is held while waiting for lower layers.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use kube_node_seam::progress::Progress;
 use kube_node_seam::{Error, Result};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
 
 use super::document::ImageConfigFile;
 use super::layer::{self, ExtractedLayer, format_digest};
@@ -42,6 +43,16 @@ pub(super) trait LayerSource: Send + Sync {
     fn extract<'a>(&'a self, extractor: &'a LayerExtractor<'a>) -> BoxFuture<'a, Result<StagedLayer>>;
 }
 
+/// A layer's archive, which may still be downloading.
+pub(super) trait LayerArchive: Read + Send + 'static {
+    /// Blocks until no read waits for a registry any more.
+    fn wait_until_complete(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl LayerArchive for io::Empty {}
+
 /// A layer that is extracted and verified, but not yet committed to the store.
 pub(super) struct StagedLayer(ScratchDir, ExtractedLayer);
 
@@ -64,20 +75,38 @@ impl LayerExtractor<'_> {
         (self.permits.acquire().await, self.store.download_limits().acquire(registry).await)
     }
 
-    pub(super) async fn extract(&self, archive: impl Read + Send + 'static) -> Result<StagedLayer> {
+    pub(super) async fn extract(&self, archive: impl LayerArchive) -> Result<StagedLayer> {
         let shared = self.store.shared_layers();
         let path = shared.map_or_else(|| self.store.temp_path("layer"), |shared| shared.temp_path("layer"));
         let diff_id = self.diff_id.to_owned();
+        let store = self.store.clone();
+        // The thread would otherwise outlive a cancelled pull, and the permits that limit such threads.
+        let cancel = CancellationToken::new();
+        let _cancel_on_drop = cancel.clone().drop_guard();
         blocking(move || {
-            stage(archive, path, &diff_id).map_err(Error::io(format!("extract layer {diff_id}")))
+            stage(&store, archive, path, &diff_id, &cancel)
+                .map_err(Error::io(format!("extract layer {diff_id}")))
         })
         .await
     }
 }
 
-fn stage(archive: impl Read + Send, path: PathBuf, diff_id: &str) -> io::Result<StagedLayer> {
+fn stage(
+    store: &ImageStore,
+    archive: impl LayerArchive,
+    path: PathBuf,
+    diff_id: &str,
+    cancel: &CancellationToken,
+) -> io::Result<StagedLayer> {
+    let mut archive = BufReader::new(archive);
+    let _zstd_slot = if layer::is_zstd(archive.fill_buf()?) {
+        store.zstd_slots().acquire(archive.get_mut())?
+    } else {
+        None
+    };
+
     let scratch = ScratchDir::create(path)?;
-    let error = match layer::extract(archive, scratch.path()) {
+    let error = match layer::extract(archive, scratch.path(), store.memory_limits(), cancel) {
         Ok(extracted) if extracted.diff_id == diff_id => return Ok(StagedLayer(scratch, extracted)),
         Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "digest mismatch"),
         Err(error) => error,

@@ -18,12 +18,14 @@ use super::gc::{DOWNLOAD_RETENTION, dir_size, remove_scratch_dirs};
 use super::import_dir::ImportFolder;
 use super::index::ImageIndex;
 use super::layer::restore_owners;
+use super::memory_limits::MemoryLimits;
 use super::pull::{BlobFile, InFlightPull};
 use super::record::Image;
 use super::registry::{RegistryAccess, RegistryClient};
 use super::shared_layers::SharedLayers;
 use super::stack::{LayerLease, MAX_PARALLEL_EXTRACTIONS};
 use super::weak_map::WeakValueMap;
+use super::zstd_slots::ZstdSlots;
 
 /// Stores a node's images and layers under one directory. Cheap to clone.
 ///
@@ -41,6 +43,8 @@ struct ImageStoreInner {
     /// Serializes index updates during disk writes, so that readers of the index are not blocked by them.
     write_lock: Mutex<()>,
     registries: RegistryClient,
+    memory_limits: MemoryLimits,
+    zstd_slots: ZstdSlots,
     /// The leases that protect layers from garbage collection during pulls and imports, keyed by layer
     /// directory name.
     leases: WeakValueMap<tokio::sync::Mutex<()>>,
@@ -100,12 +104,15 @@ impl ImageStore {
 
         let index =
             ImageIndex::load(&dir).map_err(Error::io(format!("read the images in {}", dir.display())))?;
+        let memory_limits = MemoryLimits::default();
         let shared = ImageStoreInner {
             dir,
             shared_layers,
             index: Mutex::new(index),
             write_lock: Mutex::default(),
             registries: RegistryClient::default(),
+            memory_limits,
+            zstd_slots: ZstdSlots::new(memory_limits.zstd_decoders),
             leases: WeakValueMap::default(),
             blobs: WeakValueMap::default(),
             pulls: WeakValueMap::default(),
@@ -125,6 +132,14 @@ impl ImageStore {
 
     pub(super) fn registries(&self) -> &RegistryClient {
         &self.shared.registries
+    }
+
+    pub(super) fn memory_limits(&self) -> MemoryLimits {
+        self.shared.memory_limits
+    }
+
+    pub(super) fn zstd_slots(&self) -> &ZstdSlots {
+        &self.shared.zstd_slots
     }
 
     pub(super) fn leases(&self) -> &WeakValueMap<tokio::sync::Mutex<()>> {

@@ -19,22 +19,26 @@ use super::fields::{TarEntryMetadata, device, times};
 use super::sparse;
 use super::tree::{LayerTree, clean};
 use super::xattrs::XattrWriter;
+use crate::image::disk_space::DiskSpaceGuard;
 
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
 const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
 /// Files of at least this size start writeback immediately, so that disk I/O overlaps with extraction and the
 /// layer's final sync is short.
 const EARLY_WRITEBACK_BYTES: u64 = 1 << 20;
+/// The disk space of a directory, and at most that of a file beyond its content.
+const BLOCK_BYTES: u64 = 4096;
 
 pub(super) struct TarEntryWriter {
     tree: LayerTree,
+    disk: DiskSpaceGuard,
     xattrs: XattrWriter,
     buffer: Vec<u8>,
 }
 
 impl TarEntryWriter {
-    pub(super) fn new(tree: LayerTree) -> Self {
-        Self { tree, xattrs: XattrWriter::default(), buffer: vec![0; CHUNK_BYTES] }
+    pub(super) fn new(tree: LayerTree, disk: DiskSpaceGuard) -> Self {
+        Self { tree, disk, xattrs: XattrWriter::default(), buffer: vec![0; CHUNK_BYTES] }
     }
 
     /// Writes a tar entry at `path`, applying its PAX header.
@@ -46,6 +50,11 @@ impl TarEntryWriter {
     ) -> io::Result<()> {
         let Some(kind) = entry_file_type(entry) else { return Ok(()) };
         let fields = TarEntryMetadata::from_header(entry.header())?;
+        // The announced size refuses a huge file before any of it is written. A GNU sparse file's includes its holes,
+        // and each part of the path may become a directory.
+        let content = if entry.header().entry_type().is_gnu_sparse() { 0 } else { entry.size() };
+        self.disk.charge(content + BLOCK_BYTES * path.iter().count() as u64 + pax_header.len() as u64)?;
+
         let Some(name) = path.file_name() else { return self.apply_dir_metadata(path, &fields, pax_header) };
         self.tree.enter(path.parent().unwrap_or(Path::new("")))?;
         if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
@@ -122,6 +131,8 @@ impl TarEntryWriter {
                 [..usize::try_from(remaining).map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES))];
             content.read_exact(chunk)?;
             if !has_holes || chunk.iter().any(|byte| *byte != 0) {
+                // Other writers share the disk, so the check of the whole file does not last.
+                self.disk.charge(BLOCK_BYTES.max(chunk.len() as u64))?;
                 file.write_all_at(chunk, offset)?;
             }
             offset = offset.saturating_add(chunk.len() as u64);

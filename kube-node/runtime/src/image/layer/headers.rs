@@ -15,23 +15,25 @@ use tar::{Archive, Entry, EntryType, Header};
 /// The size limit for all headers of one entry, in bytes. Go's `archive/tar`, which other runtimes use,
 /// allows 1 MiB for each of four header types.
 const MAX_HEADER_BYTES: usize = 4 << 20;
+/// The size limit for what follows the last entry, in bytes. Tools pad an archive by a few KiB.
+const MAX_TRAILING_BYTES: u64 = 64 << 20;
 const BLOCK: usize = 512;
 
 /// Calls `visit` with each entry and its PAX header, and then reads `source` to its end. Fails if the entries have
 /// more than `max_bytes` of content, with the holes of GNU sparse files, which the `tar` crate reads as zeros.
 pub(super) fn for_each_entry<R: Read>(
     source: R,
-    mut max_bytes: u64,
+    max_bytes: u64,
     mut visit: impl FnMut(&mut Entry<'_, TarHeaderRecordingReader<R>>, &[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
     let headers = Rc::new(RefCell::new(TarHeaderRecorder::default()));
     let mut archive = Archive::new(TarHeaderRecordingReader { inner: source, headers: Rc::clone(&headers) });
     headers.borrow_mut().begin();
 
+    let mut remaining = max_bytes;
     for entry in archive.entries()? {
         let mut entry = entry?;
-        max_bytes =
-            max_bytes.checked_sub(entry.size()).ok_or_else(|| io::Error::other("the layer is too large"))?;
+        remaining = remaining.checked_sub(entry.size()).ok_or_else(|| too_large(max_bytes))?;
         let pax_header = headers.borrow_mut().end();
         visit(&mut entry, &pax_header)?;
 
@@ -42,7 +44,16 @@ pub(super) fn for_each_entry<R: Read>(
     }
 
     // Trailing data after the last entry is part of the digest.
-    io::copy(&mut archive.into_inner().inner, &mut io::sink()).map(drop)
+    let mut trailing = archive.into_inner().inner.take(MAX_TRAILING_BYTES + 1);
+    if io::copy(&mut trailing, &mut io::sink())? > MAX_TRAILING_BYTES {
+        let cause = format!("more than {} MiB follow the end of the archive", MAX_TRAILING_BYTES >> 20);
+        return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+    }
+    Ok(())
+}
+
+pub(super) fn too_large(limit: u64) -> io::Error {
+    io::Error::other(format!("the layer is larger than the limit of {} GiB", limit >> 30))
 }
 
 /// Records the raw header bytes as the `tar` crate reads them.

@@ -3,13 +3,12 @@
 use std::io::{self, Cursor, Read};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 
+use tokio_util::sync::CancellationToken;
+
 use super::CHUNK_BYTES;
 
-/// The maximum number of chunks in flight, enough that a run of small files does not stall decompression.
-const MAX_CHUNKS_IN_FLIGHT: usize = 16;
-
-pub(super) fn pipe() -> (ChunkWriter, ChunkReader) {
-    let (full, incoming) = sync_channel(MAX_CHUNKS_IN_FLIGHT);
+pub(super) fn pipe(chunks_in_flight: usize) -> (ChunkWriter, ChunkReader) {
+    let (full, incoming) = sync_channel(chunks_in_flight);
     let (recycle, empty) = channel();
     (ChunkWriter { full, empty }, ChunkReader { incoming, recycle, chunk: Cursor::default() })
 }
@@ -22,8 +21,11 @@ pub(super) struct ChunkWriter {
 
 impl ChunkWriter {
     /// Sends all of `source` through the pipe. Fails with `BrokenPipe` if the reader was dropped.
-    pub(super) fn fill_from(self, source: &mut impl Read) -> io::Result<()> {
+    pub(super) fn fill_from(self, source: &mut impl Read, cancel: &CancellationToken) -> io::Result<()> {
         loop {
+            if cancel.is_cancelled() {
+                return Err(io::Error::other("the extraction was cancelled"));
+            }
             let mut chunk = self.empty.try_recv().unwrap_or_default();
             chunk.resize(CHUNK_BYTES, 0);
             let mut filled = 0;

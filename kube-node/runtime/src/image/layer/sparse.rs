@@ -8,8 +8,8 @@ use std::path::Path;
 
 use super::headers::pax_records;
 
-/// The maximum number of extents in one sparse file.
-const MAX_EXTENTS: u64 = 1 << 20;
+/// The maximum number of extents in one sparse file. Go's `archive/tar` reads a map of 1 MiB, which holds fewer.
+const MAX_EXTENTS: u64 = 1 << 18;
 const BLOCK: usize = 512;
 
 /// The positions of a tar entry's data within the extracted file.

@@ -6,11 +6,10 @@ use flate2::bufread::MultiGzDecoder;
 use ring::digest::{Context, SHA256};
 
 use super::format_digest;
+use super::headers::too_large;
 
 /// The maximum uncompressed size of a layer, in bytes.
 pub(super) const MAX_LAYER_BYTES: u64 = 64 << 30;
-/// The base 2 logarithm of the largest window that a Zstandard frame may declare: 128 MiB, as for `zstd -d`.
-const MAX_ZSTD_WINDOW_LOG: u32 = 27;
 
 /// A reader that hashes and counts the bytes it reads.
 pub(super) struct HashingReader<R> {
@@ -38,7 +37,7 @@ impl<R: Read> Read for HashingReader<R> {
         self.hasher.update(buffer.get(..n).unwrap_or_default());
         self.bytes += n as u64;
         if self.bytes > MAX_LAYER_BYTES {
-            return Err(io::Error::other("the layer is too large"));
+            return Err(too_large(MAX_LAYER_BYTES));
         }
         Ok(n)
     }
@@ -46,15 +45,43 @@ impl<R: Read> Read for HashingReader<R> {
 
 /// Wraps an archive in a decompressor chosen by its magic bytes, because media types can be wrong and image
 /// archives have none.
-pub(super) fn decompress<'a>(mut source: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
+pub(super) fn decompress<'a>(
+    mut source: impl BufRead + 'a,
+    window_log: u32,
+) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match source.fill_buf()? {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
-        // A Zstandard frame, or a skippable frame such as those holding a chunk index.
-        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+        start if is_zstd(start) => {
             let mut decoder = zstd::Decoder::with_buffer(source)?;
-            decoder.window_log_max(MAX_ZSTD_WINDOW_LOG)?;
-            Box::new(decoder)
+            decoder.window_log_max(window_log)?;
+            Box::new(ZstdReader { decoder, window_log })
         }
         _ => Box::new(source),
     })
+}
+
+/// Returns whether an archive starts with a Zstandard frame, or a skippable frame such as those holding a chunk index.
+pub(in crate::image) fn is_zstd(start: &[u8]) -> bool {
+    matches!(start, [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..])
+}
+
+/// Adds the limit to the decoder's error for a window that is too large.
+struct ZstdReader<R> {
+    decoder: R,
+    window_log: u32,
+}
+
+impl<R: Read> Read for ZstdReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.decoder.read(buffer) {
+            // The `zstd` crate reports its errors only as text.
+            Err(error) if error.to_string().contains("too much memory") => {
+                let limit = (1_u64 << self.window_log) >> 20;
+                Err(io::Error::other(format!(
+                    "the Zstandard window exceeds this machine's limit of {limit} MiB"
+                )))
+            }
+            read => read,
+        }
+    }
 }

@@ -1,4 +1,5 @@
 mod compat;
+mod limits;
 
 use std::io::Write;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -10,7 +11,7 @@ use super::*;
 
 /// Extracts a layer and inherits directory metadata from the lower layers.
 fn unpack(archive: &[u8], target: &Path, lower_dirs: &[PathBuf]) -> io::Result<ExtractedLayer> {
-    extract(archive, target)
+    extract(archive, target, MemoryLimits::default(), &CancellationToken::new())
         .and_then(|extracted| extracted.inherit_from_lower(target, lower_dirs).map(|()| extracted))
 }
 

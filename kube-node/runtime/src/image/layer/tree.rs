@@ -15,8 +15,6 @@ use rustix::io::Errno;
 
 use super::{fields::times, opaque_attribute};
 
-/// The memory budget for tracked directory paths, in bytes.
-const MAX_DIR_PATH_BYTES: usize = 128 << 20;
 const DIR_PATH_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 const DIR_READ_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
@@ -40,14 +38,15 @@ pub(super) struct LayerTree {
 }
 
 impl LayerTree {
-    pub(super) fn open(target: &Path) -> io::Result<Self> {
+    /// Opens an existing directory. The paths of the directories that are added may take `dir_path_bytes` of memory.
+    pub(super) fn open(target: &Path, dir_path_bytes: usize) -> io::Result<Self> {
         let root = open(target, DIR_PATH_FLAGS, Mode::empty())?;
         let parent = (PathBuf::new(), root.try_clone()?);
         Ok(Self {
             root,
             parent,
             dir_mtimes: [(PathBuf::new(), None)].into(),
-            remaining_bytes: MAX_DIR_PATH_BYTES,
+            remaining_bytes: dir_path_bytes,
         })
     }
 
@@ -153,10 +152,9 @@ impl LayerTree {
 
     pub(super) fn record_dir(&mut self, dir: &Path, mtime: Option<u64>) -> io::Result<()> {
         let size = dir.as_os_str().len() + size_of::<(PathBuf, Option<u64>)>();
-        self.remaining_bytes = self
-            .remaining_bytes
-            .checked_sub(size)
-            .ok_or_else(|| io::Error::other("the layer has too many directories"))?;
+        self.remaining_bytes = self.remaining_bytes.checked_sub(size).ok_or_else(|| {
+            io::Error::other("the layer has too many directories for this machine's memory")
+        })?;
         self.dir_mtimes.insert(dir.to_owned(), mtime);
         Ok(())
     }

@@ -3,6 +3,7 @@ use std::fs;
 use futures::future::try_join_all;
 use kube_node_seam::ImageService;
 use kube_node_seam::progress::PullProgressObserver;
+use rustix::mount::{MountFlags, UnmountFlags};
 use serde_json::json;
 
 use super::*;
@@ -224,4 +225,39 @@ async fn hanging_registry_does_not_delay_pull_from_another() {
         pulled = tokio::time::timeout(std::time::Duration::from_secs(60), pull_good) => pulled.unwrap().unwrap(),
     };
     assert_eq!(setup.count_entries("layers"), 1);
+}
+
+#[tokio::test]
+async fn pull_of_blob_larger_than_the_disk_fails_before_the_download() {
+    let setup = PullFixture::new().await;
+    let config = json!({"rootfs": {"diff_ids": [digest(b"huge")]}}).to_string();
+    let config = json!({"digest": setup.server.add_blob(config.as_bytes()), "size": config.len()});
+    let layers = json!([{"digest": digest(b"huge"), "size": 1_u64 << 60}]);
+    setup.server.add_manifest("v1", &json!({"schemaVersion": 2, "config": config, "layers": layers}));
+
+    let name = format!("127.0.0.1:{}/demo:v1", setup.server.port);
+    let error = setup.store.pull(&name, None).await.unwrap_err().to_string();
+    assert!(error.contains("no space left on device for the image: it needs at least"), "{error}");
+    assert_eq!((setup.blob_requests(b"huge").len(), setup.count_entries("downloads")), (0, 0));
+}
+
+#[tokio::test]
+async fn as_root_pull_that_outgrows_the_disk_fails_and_cleans_up() {
+    if !test_support::require_root() {
+        return;
+    }
+    let mut setup = PullFixture::new().await;
+    let disk = setup.data.path().to_owned();
+    rustix::mount::mount("small", &disk, "tmpfs", MountFlags::empty(), c"size=8m").unwrap();
+    let _unmount =
+        std::mem::DropGuard::new(&disk, |disk| _ = rustix::mount::unmount(disk, UnmountFlags::DETACH));
+    setup.store = ImageStore::open(&disk).await.unwrap();
+
+    // The download fits, and so would the extracted file alone.
+    let name = setup.publish("v1", &[&layer("large", 5 << 20)]);
+    let error = setup.store.pull(&name, None).await.unwrap_err().to_string();
+    assert!(error.to_lowercase().contains("no space left on device"), "{error}");
+    assert_eq!(["layers", "downloads", "tmp"].map(|dir| setup.count_entries(dir)), [0, 0, 0]);
+
+    setup.store.pull(&setup.publish("v2", &[&layer("small", 1 << 20)]), None).await.unwrap();
 }

@@ -17,6 +17,7 @@ use super::challenge::AuthChallenge;
 use super::redirect::{authority, is_redirect_allowed};
 use super::transport::{RegistryHttpClient, RegistryRequest};
 use super::{RegistryEndpoint, RegistryError};
+use crate::image::document::check_complexity;
 
 /// The maximum size of a token service response, in bytes.
 const MAX_TOKEN_RESPONSE_BYTES: u64 = 1 << 20;
@@ -26,6 +27,9 @@ const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(60);
 const MAX_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The capacity of the token cache.
 const MAX_CACHED_TOKENS: usize = 1024;
+/// The size of the largest cache entry, in bytes. A longer token is fetched again for each request.
+const MAX_CACHED_TOKEN_BYTES: usize = 16 << 10;
+const MAX_TOKEN_RESPONSE_VALUES: usize = 10_000;
 /// The OAuth `client_id` sent to token services.
 const CLIENT_ID: &str = "kube-node";
 
@@ -80,6 +84,9 @@ impl TokenCache {
     }
 
     pub(super) fn insert(&self, key: TokenCacheKey, grant: CachedAuthHeader) {
+        if key.0.len() + grant.header.len() > MAX_CACHED_TOKEN_BYTES {
+            return;
+        }
         let mut entries = self.entries.lock();
         let now = Instant::now();
         if entries.len() >= MAX_CACHED_TOKENS {
@@ -114,6 +121,7 @@ struct TokenResponse(Map<String, Value>);
 impl TokenResponse {
     /// Parses the first JSON value. Like Go's decoder, this ignores what follows it.
     fn parse(body: &[u8]) -> serde_json::Result<Self> {
+        check_complexity(body, MAX_TOKEN_RESPONSE_VALUES)?;
         let text = String::from_utf8_lossy(body);
         serde::Deserialize::deserialize(&mut serde_json::Deserializer::from_str(&text)).map(Self)
     }
@@ -295,6 +303,16 @@ mod tests {
         ] {
             let response = TokenResponse::parse(body.as_bytes()).unwrap();
             assert_eq!((response.secret(), response.ttl()), (Some("t"), DEFAULT_TOKEN_TTL), "{body}");
+        }
+    }
+
+    #[test]
+    fn token_cache_skips_huge_tokens() {
+        let cache = TokenCache::default();
+        for (length, is_cached) in [(8 << 10, true), (17 << 10, false)] {
+            let key = (length.to_string(), [0; 32]);
+            cache.insert(key.clone(), CachedAuthHeader::new("Bearer", &"x".repeat(length), None).unwrap());
+            assert_eq!(cache.get(&key).is_some(), is_cached);
         }
     }
 }

@@ -11,7 +11,9 @@ use kube_node_seam::Error;
 use kube_node_seam::progress::LayerByteCounter;
 
 use super::{RegistryError, digest::DigestVerifier};
+use crate::image::disk_space::DiskSpaceGuard;
 use crate::image::document::ManifestOrIndex;
+use crate::image::stack::LayerArchive;
 use crate::image::store::blocking;
 
 /// The number of buffered bytes that triggers a write.
@@ -32,6 +34,7 @@ pub(crate) struct BlobDownload {
 
 struct DownloadFile {
     file: File,
+    disk: DiskSpaceGuard,
     hasher: DigestVerifier,
     length: u64,
     lengths: Sender<u64>,
@@ -63,7 +66,7 @@ impl BlobDownload {
         let (sender, lengths) = channel();
         let owned = path.to_owned();
         let context = format!("open {}", path.display());
-        let open = move || DownloadFile::open(&owned, hasher, sender).map_err(Error::io(context));
+        let open = move || DownloadFile::open(&owned, size, hasher, sender).map_err(Error::io(context));
         let (stored, file) = blocking(open).await.map_err(RegistryError::Local)?;
         let digest = blob.digest.clone();
         let path = path.to_owned();
@@ -122,7 +125,12 @@ fn verifier_and_size(blob: &ManifestOrIndex) -> Result<(DigestVerifier, u64), Re
 }
 
 impl DownloadFile {
-    fn open(path: &Path, mut hasher: DigestVerifier, lengths: Sender<u64>) -> io::Result<(Self, File)> {
+    fn open(
+        path: &Path,
+        size: u64,
+        mut hasher: DigestVerifier,
+        lengths: Sender<u64>,
+    ) -> io::Result<(Self, File)> {
         let mut file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut buffer = vec![0; 128 << 10];
         let mut length = 0;
@@ -130,12 +138,16 @@ impl DownloadFile {
             hasher.update(&buffer[..n]);
             length += n as u64;
         }
-        Ok((Self { file: file.try_clone()?, hasher, length, lengths }, file))
+
+        let mut disk = DiskSpaceGuard::new(file.try_clone()?.into());
+        disk.charge(size.saturating_sub(length))?;
+        Ok((Self { file: file.try_clone()?, disk, hasher, length, lengths }, file))
     }
 
     /// Appends with positional writes, so that a late write from a cancelled pull is harmless.
     fn append(&mut self, chunks: &[Bytes]) -> io::Result<()> {
         for chunk in chunks {
+            self.disk.charge(chunk.len() as u64)?;
             self.hasher.update(chunk);
             self.file.write_all_at(chunk, self.length)?;
             self.length += chunk.len() as u64;
@@ -145,11 +157,26 @@ impl DownloadFile {
     }
 }
 
+impl DownloadReader {
+    fn wait_for_more(&mut self) -> io::Result<()> {
+        self.available = self.lengths.recv().map_err(|_| io::Error::other("the download has ended early"))?;
+        Ok(())
+    }
+}
+
+impl LayerArchive for DownloadReader {
+    fn wait_until_complete(&mut self) -> io::Result<()> {
+        while self.available < self.size {
+            self.wait_for_more()?;
+        }
+        Ok(())
+    }
+}
+
 impl Read for DownloadReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.position == self.available && self.position < self.size {
-            self.available =
-                self.lengths.recv().map_err(|_| io::Error::other("the download has ended early"))?;
+            self.wait_for_more()?;
         }
         let limit = usize::try_from(self.available - self.position)
             .map_or(buffer.len(), |limit| limit.min(buffer.len()));
