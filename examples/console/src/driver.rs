@@ -18,18 +18,25 @@ use crate::diagnosis::probe::Outcome;
 use crate::diagnosis::{LogQuery, Observed, Page, ProbeQuery, Query};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::ingress_client;
-use crate::target::{JSON, ResourceRef, fetch, text};
+use crate::target::{JSON, ResourceRef, fetch, memory_size, text};
 
 /// The most API requests for one evaluation. Further objects stay unknown.
 const MAX_QUERIES: usize = 1024;
+/// The memory for the related objects of one evaluation, in bytes. Further objects stay unknown.
+const MAX_OBSERVED_BYTES: usize = 128 << 20;
 pub(crate) const CONCURRENCY: usize = 8;
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BODY_BYTES: usize = 256 << 10;
 
 /// Runs `compute` until it asks for nothing new.
 pub(crate) async fn evaluate<T>(client: &Client, compute: impl Fn(&Observed) -> T) -> T {
+    evaluate_within(client, MAX_OBSERVED_BYTES, compute).await
+}
+
+async fn evaluate_within<T>(client: &Client, max_bytes: usize, compute: impl Fn(&Observed) -> T) -> T {
     let mut observed = Observed::at(Timestamp::now());
     let mut budget = MAX_QUERIES;
+    let mut observed_bytes = 0;
 
     loop {
         let result = compute(&observed);
@@ -39,10 +46,18 @@ pub(crate) async fn evaluate<T>(client: &Client, compute: impl Fn(&Observed) -> 
         let requests = observed.requests.take_unanswered();
 
         // Pods are contacted last, since an object may still show that there is no need.
-        if budget == 0 {
+        if budget == 0 || observed_bytes > max_bytes {
             return result;
         } else if !objects.is_empty() {
-            observed.add_objects(answer_all(objects, &mut budget, |it| read_objects(client, it)).await);
+            for queries in objects.chunks(CONCURRENCY) {
+                let answers = answer_all(queries.to_vec(), &mut budget, |it| read_objects(client, it)).await;
+                let pages = answers.iter().filter_map(|(_, page)| page.as_ref());
+                observed_bytes += pages.flat_map(|page| &page.objects).map(memory_size).sum::<usize>();
+                observed.add_objects(answers);
+                if observed_bytes > max_bytes {
+                    break;
+                }
+            }
         } else if !probes.is_empty() {
             observed.probes.extend(answer_all(probes, &mut budget, |it| probe(client, it)).await);
         } else if !logs.is_empty() {
@@ -150,4 +165,22 @@ async fn send_once(client: &Client, request: Request<Vec<u8>>) -> Result<Respons
 async fn read_body(response: Response<Body>) -> Bytes {
     let body = Limited::new(response.into_body(), MAX_BODY_BYTES).collect().await;
     body.map(|it| it.to_bytes()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::target::tests::endless_client;
+
+    #[tokio::test]
+    async fn evaluation_stops_reading_at_its_memory_limit() {
+        let compute = |observed: &Observed| {
+            let known = (0..100).filter(|number| observed.list(POD, &number.to_string()).is_some()).count();
+            (known, observed.omissions())
+        };
+
+        let (known, omissions) = evaluate_within(&endless_client(100), 1 << 20, compute).await;
+        assert_eq!(known, CONCURRENCY);
+        assert!(omissions.last().unwrap().starts_with("Some checks were skipped"), "{omissions:?}");
+    }
 }

@@ -19,6 +19,8 @@ pub(crate) enum ConsoleError {
     Rejected { code: u16, message: String },
     #[error("the API server is unavailable: {0}")]
     Unavailable(String),
+    #[error("the API server's response is larger than the limit of {} MiB", .limit >> 20)]
+    TooLarge { limit: u64 },
 }
 
 impl ConsoleError {
@@ -29,7 +31,7 @@ impl ConsoleError {
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Rejected { code, .. } => StatusCode::from_u16(*code).unwrap_or(StatusCode::BAD_REQUEST),
-            Self::Unavailable(_) => StatusCode::BAD_GATEWAY,
+            Self::Unavailable(_) | Self::TooLarge { .. } => StatusCode::BAD_GATEWAY,
         }
     }
 

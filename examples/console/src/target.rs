@@ -1,5 +1,6 @@
 //! Builds Kubernetes API requests for the resource or object that a console request refers to.
 
+use futures::AsyncReadExt;
 use http::{Method, Request, header};
 use kube::{Client, Resource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -11,8 +12,9 @@ use crate::error::{ConsoleError, Result, invalid};
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const FIELD_MANAGER: &str = "kube-console";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
-/// The `limit` of each page of a list.
-const PAGE_SIZE: &str = "500";
+/// The `limit` of a page of a list, and the lower ones to try if its objects are too large for that.
+const PAGE_SIZES: [&str; 4] = ["500", "100", "10", "1"];
+const MAX_RESPONSE_BYTES: u64 = 16 << 20;
 
 /// A reference to a resource or a single object. An empty namespace, name or selector matches everything.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -78,10 +80,16 @@ impl ResourceRef {
         accept: &'static str,
         token: &str,
     ) -> Result<(Value, String)> {
-        let request = self.request("", &[("limit", PAGE_SIZE), ("continue", token)])?;
-        let page = fetch(client, with_accept(request, accept)).await?;
-        let next = text(&page["metadata"]["continue"]).to_owned();
-        Ok((page, next))
+        for size in PAGE_SIZES {
+            let request = self.request("", &[("limit", size), ("continue", token)])?;
+            let page = match fetch(client, with_accept(request, accept)).await {
+                Err(ConsoleError::TooLarge { .. }) => continue,
+                page => page?,
+            };
+            let next = text(&page["metadata"]["continue"]).to_owned();
+            return Ok((page, next));
+        }
+        Err(ConsoleError::TooLarge { limit: MAX_RESPONSE_BYTES })
     }
 
     /// Calls `visit` for each object in the list, skipping objects that cannot be decoded.
@@ -122,7 +130,17 @@ pub(crate) fn with_json_body(
 
 /// Sends a request and returns the response, which must be a JSON object.
 pub(crate) async fn fetch(client: &Client, request: Request<Vec<u8>>) -> Result<Value> {
-    let response = serde_json::from_str(&client.request_text(request).await?).ok().filter(Value::is_object);
+    let mut body = Vec::new();
+    Box::pin(client.request_stream(request).await?)
+        .take(MAX_RESPONSE_BYTES + 1)
+        .read_to_end(&mut body)
+        .await?;
+    if body.len() as u64 > MAX_RESPONSE_BYTES {
+        return Err(ConsoleError::TooLarge { limit: MAX_RESPONSE_BYTES });
+    }
+
+    let response = str::from_utf8(&body).ok().and_then(|text| serde_json::from_str(text).ok());
+    let response = response.filter(Value::is_object);
     response.ok_or_else(|| ConsoleError::Unavailable("its answer is no JSON object".into()))
 }
 
@@ -132,4 +150,57 @@ pub(crate) fn text(value: &Value) -> &str {
 
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Estimates the memory of a decoded value in bytes.
+pub(crate) fn memory_size(value: &Value) -> usize {
+    /// A map allocates room for several entries at once.
+    const MAP_BYTES: usize = 512;
+
+    let owned = match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(memory_size).sum(),
+        Value::Object(fields) if !fields.is_empty() => {
+            MAP_BYTES + fields.iter().map(|(key, value)| key.len() + memory_size(value)).sum::<usize>()
+        }
+        _ => 0,
+    };
+    size_of::<Value>() + owned
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use http::Response;
+    use kube::client::Body;
+
+    use super::*;
+
+    /// Returns a client whose lists never end, and whose objects have `object_bytes` each.
+    pub(crate) fn endless_client(object_bytes: usize) -> Client {
+        let respond = move |request: Request<Body>| {
+            let mut query = request.uri().query().unwrap_or_default().split('&');
+            let limit = query.find_map(|pair| pair.strip_prefix("limit=")?.parse().ok()).unwrap_or(1);
+            let item = format!(r#"{{"data": "{}"}}"#, "x".repeat(object_bytes));
+            let list = format!(
+                r#"{{"metadata": {{"continue": "more"}}, "items": [{}]}}"#,
+                vec![item; limit].join(",")
+            );
+            std::future::ready(Ok::<_, std::convert::Infallible>(Response::new(Body::from(
+                list.into_bytes(),
+            ))))
+        };
+        Client::new(tower::service_fn(respond), "default")
+    }
+
+    #[tokio::test]
+    async fn page_shrinks_until_it_fits_the_response_limit() {
+        let pods = ResourceRef::new("", "v1", "pods");
+        for (object_bytes, count) in [(100, 500), (40_000, 100)] {
+            let (page, next) = pods.page(&endless_client(object_bytes), JSON, "").await.unwrap();
+            assert_eq!((items(&page["items"]).len(), next.as_str()), (count, "more"));
+        }
+
+        let error = pods.named("a", "b").get::<Value>(&endless_client(17 << 20)).await.unwrap_err();
+        assert_eq!(error.to_string(), "the API server's response is larger than the limit of 16 MiB");
+    }
 }

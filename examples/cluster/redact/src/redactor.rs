@@ -1,6 +1,6 @@
 //! Finds secrets in text, by their value and by their form.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::sync::LazyLock;
 
@@ -48,6 +48,7 @@ static FORM_REGEXES: LazyLock<[Regex; 7]> = LazyLock::new(|| FORMS.map(compile))
 #[derive(Default)]
 pub struct Redactor {
     known: BTreeSet<String>,
+    known_bytes: usize,
 }
 
 impl Redactor {
@@ -55,9 +56,14 @@ impl Redactor {
     pub fn learn(&mut self, secret: &str) {
         let secret = secret.trim();
         let is_common = COMMON_VALUES.iter().any(|common| secret.eq_ignore_ascii_case(common));
-        if KNOWN_LENGTHS.contains(&secret.len()) && !is_common {
-            self.known.insert(secret.to_owned());
+        if KNOWN_LENGTHS.contains(&secret.len()) && !is_common && self.known.insert(secret.to_owned()) {
+            self.known_bytes += size_of::<String>() + secret.len();
         }
+    }
+
+    /// Returns about how many bytes the remembered secrets take.
+    pub fn memory_size(&self) -> usize {
+        self.known_bytes
     }
 
     /// Remembers a part of a secret, unless it is short: a line such as `end`, or a word of a comment.
@@ -108,7 +114,7 @@ impl Redactor {
         let assigned = assignments(text).filter(|found| !is_file_error(text, found));
         let forms = FORM_REGEXES.iter().flat_map(|form| form.captures_iter(text)).chain(assigned);
         let by_form = forms.filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end()));
-        let known = self.known.iter().filter(|secret| text.contains(secret.as_str()));
+        let known = self.known_in(text).into_iter();
         let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
         let known =
             known.filter(|(at, secret)| secret.len() >= MIN_SUBSTRING_LENGTH || is_word(text, *at, secret));
@@ -124,6 +130,20 @@ impl Redactor {
             done = done.max(secret.end);
         }
         redacted + &text[done..]
+    }
+
+    /// Returns the remembered secrets that occur in `text`.
+    fn known_in(&self, text: &str) -> Vec<&String> {
+        /// With more secrets, an index of the text is cheaper than a search for each.
+        const MAX_SEARCHES: usize = 500;
+
+        let mut candidates = Vec::from_iter(&self.known);
+        if candidates.len() > MAX_SEARCHES {
+            let index: HashSet<&[u8; 8]> = text.as_bytes().array_windows().collect();
+            candidates.retain(|secret| secret.as_bytes().array_windows().all(|part| index.contains(&part)));
+        }
+        candidates.retain(|secret| text.contains(secret.as_str()));
+        candidates
     }
 }
 
@@ -235,5 +255,15 @@ mod tests {
         let error = "open /run/secrets/token: permission denied";
         assert_eq!(Redactor::default().redact(error), error);
         assert_eq!(Redactor::default().redact("GET /a?token=hidden"), "GET /a?token=<redacted>");
+    }
+
+    #[test]
+    fn secrets_are_redacted_among_many() {
+        let mut redactor = Redactor::default();
+        redactor.learn("4821");
+        for number in 1000..2000 {
+            redactor.learn(&format!("hunter-{number}"));
+        }
+        assert_eq!(redactor.redact("4821 hunter-1500 hunter-2500"), "<redacted> <redacted> hunter-2500");
     }
 }

@@ -12,9 +12,11 @@ use crate::diagnosis::object::{self, service_selects};
 use crate::diagnosis::{Link, Observed, needs_own_diagnosis};
 use crate::driver::{resource, typed_items};
 use crate::error::{ConsoleError, Result, invalid};
-use crate::target::{JSON, ResourceRef, items, text};
+use crate::target::{JSON, ResourceRef, items, memory_size, text};
 
 const MAX_PAGES: usize = 10;
+/// The memory for all listed objects, in bytes. Beyond it, only the first page of each kind is read.
+const MAX_LISTED_BYTES: usize = 256 << 20;
 const NAMESPACE_KINDS: [Kind; 16] = [
     kind::DEPLOYMENT,
     kind::STATEFUL_SET,
@@ -39,6 +41,7 @@ pub(super) struct Selection {
     pub(super) objects: Vec<Value>,
     /// Sentences on what was left out.
     pub(super) notes: Vec<String>,
+    listed_bytes: usize,
 }
 
 impl Selection {
@@ -131,9 +134,13 @@ impl Selection {
 
         for _ in 0..MAX_PAGES {
             let (page, next) = target.page(client, JSON, &token).await?;
+            self.listed_bytes += memory_size(&page);
             objects.extend(typed_items(page));
             if next.is_empty() {
                 return Ok(objects);
+            }
+            if self.listed_bytes > MAX_LISTED_BYTES {
+                break;
             }
             token = next;
         }
@@ -218,10 +225,20 @@ mod tests {
             let owner = json!({"metadata": {"uid": "u"}});
             let dependent = json!({"kind": kind, "status": {"conditions": [{"type": condition, "status": "True"}]},
                 "metadata": {"ownerReferences": [{"uid": "u"}], field: format!("2026-01-01T{time}Z")}});
-            let mut selection = Selection { objects: vec![owner, dependent.clone()], notes: Vec::new() };
+            let mut selection = Selection { objects: vec![owner, dependent.clone()], ..Selection::default() };
 
             selection.remove_dependents(&observed);
             assert_eq!(selection.objects.contains(&dependent), is_kept, "{dependent}");
+        }
+    }
+
+    #[tokio::test]
+    async fn selection_stops_paging_at_its_memory_limit() {
+        let client = crate::target::tests::endless_client(100);
+        for (listed_bytes, count) in [(0, 5000), (MAX_LISTED_BYTES, 500)] {
+            let mut selection = Selection { listed_bytes, ..Selection::default() };
+            selection.list(&client, resource(kind::POD)).await.unwrap();
+            assert_eq!(selection.notes, [format!("Only the first {count} pods were read.")]);
         }
     }
 }

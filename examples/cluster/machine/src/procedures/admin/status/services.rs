@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{PersistentVolume, Service};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use kube::api::{DynamicObject, ListParams};
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::ingress::Config;
 use kube_cluster_compose::{Failure, objects};
 use kube_ctrl::cloud::foreign_address_manager;
+use serde_json::json;
 
 use super::{NodeCondition, kubelets};
 use crate::components::health::{Condition, Reason};
@@ -19,6 +20,7 @@ const BUILT_IN_CLASS: &str = "cluster";
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 /// The label that is `true` on the nodes whose ingress proxy has a listener.
 const INGRESS_LABEL: &str = "cluster.local/ingress";
+const PAGE_SIZE: u32 = 100;
 
 /// The objects that users expect a machine to serve.
 #[derive(Default)]
@@ -26,23 +28,20 @@ pub(super) struct ServedObjects {
     ingresses: Vec<DynamicObject>,
     classes: Vec<DynamicObject>,
     volumes: Vec<DynamicObject>,
-    load_balancers: Vec<DynamicObject>,
+    /// Describes each Service that another load balancer serves.
+    foreign_services: Vec<String>,
 }
 
 impl ServedObjects {
     pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
-        let list = async |api: kube::Api<DynamicObject>| match api.list(&ListParams::default()).await {
-            // --runtime-config can disable an API.
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-            listed => listed.map(|list| list.items),
-        };
-
-        let balanced = ListParams::default().fields("spec.type=LoadBalancer");
+        let all = ListParams::default;
+        let balanced = all().fields("spec.type=LoadBalancer");
         Ok(Self {
-            load_balancers: objects::all::<Service>(client).list(&balanced).await?.items,
-            ingresses: list(objects::all::<Ingress>(client)).await?,
-            classes: list(objects::all::<IngressClass>(client)).await?,
-            volumes: list(objects::all::<PersistentVolume>(client)).await?,
+            foreign_services: list(objects::all::<Service>(client), balanced, |it| other_load_balancer(&it))
+                .await?,
+            ingresses: list(objects::all::<Ingress>(client), all(), |it| Some(without_rules(&it))).await?,
+            classes: list(objects::all::<IngressClass>(client), all(), Some).await?,
+            volumes: list(objects::all::<PersistentVolume>(client), all(), Some).await?,
         })
     }
 
@@ -71,7 +70,7 @@ impl ServedObjects {
             Reason::IngressUnserved.because_of_any(unserved),
             Reason::VolumeWithoutNode.because_of_any(self.volumes_without_node(nodes)),
             Reason::OtherLoadBalancer
-                .because_of_any(self.load_balancers.iter().find_map(other_load_balancer))
+                .because_of_any(self.foreign_services.first().cloned())
                 .filter(|_| settings.has(BuiltinComponent::LoadBalancer)),
         ];
         faults.into_iter().flatten().collect()
@@ -81,9 +80,8 @@ impl ServedObjects {
     fn is_own(&self, ingress: &DynamicObject, settings: &ClusterSettings) -> bool {
         let controller = Config::default().controller;
         let mut foreign = self.classes.iter().filter(|class| class.data["spec"]["controller"] != controller);
-        let annotated = ingress.annotations().get(CLASS_ANNOTATION).map(String::as_str);
 
-        let is_own = match ingress.data["spec"]["ingressClassName"].as_str().or(annotated) {
+        let is_own = match ingress.data["spec"]["ingressClassName"].as_str() {
             None => foreign.next().is_none(),
             Some(name) => {
                 let is_built_in =
@@ -112,6 +110,41 @@ impl ServedObjects {
     }
 }
 
+/// Lists in pages and keeps what `keep` returns, since a namespace may have very many large objects.
+async fn list<T>(
+    api: kube::Api<DynamicObject>,
+    query: ListParams,
+    keep: fn(DynamicObject) -> Option<T>,
+) -> Result<Vec<T>, kube::Error> {
+    let mut query = query.limit(PAGE_SIZE);
+    let mut kept = Vec::new();
+    loop {
+        let page = match api.list(&query).await {
+            // --runtime-config can disable an API.
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(kept),
+            page => page?,
+        };
+        kept.extend(page.items.into_iter().filter_map(keep));
+
+        query.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if query.continue_token.is_none() {
+            return Ok(kept);
+        }
+    }
+}
+
+/// Reduces an Ingress to its name, its class, and whether it has TLS.
+fn without_rules(ingress: &DynamicObject) -> DynamicObject {
+    let spec = &ingress.data["spec"];
+    let annotated = ingress.annotations().get(CLASS_ANNOTATION).map(String::as_str);
+    let class = spec["ingressClassName"].as_str().or(annotated);
+    let tls = if spec["tls"][0].is_object() { json!([{}]) } else { json!([]) };
+
+    let mut reduced = DynamicObject::new(&ingress.name_any(), &ApiResource::erase::<Ingress>(&()));
+    reduced.metadata.namespace = ingress.namespace();
+    reduced.data(json!({"spec": {"ingressClassName": class, "tls": tls}}))
+}
+
 /// A Service with a class has asked for another load balancer.
 fn other_load_balancer(service: &DynamicObject) -> Option<String> {
     let has_class = service.data["spec"]["loadBalancerClass"].is_string();
@@ -130,7 +163,7 @@ fn has_listener(node: &DynamicObject, taken: Reason, known: &[NodeCondition]) ->
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::Value;
 
     use super::*;
 
@@ -159,8 +192,10 @@ mod tests {
             (json!({"ingressClassName": "cluster", "tls": [{}]}), Some(Reason::HttpsPortTaken), true),
             (json!({"ingressClassName": "nginx"}), Some(Reason::HttpPortTaken), false),
         ] {
-            let objects =
-                ServedObjects { ingresses: vec![object("web", json!({"spec": spec}))], ..Default::default() };
+            let objects = ServedObjects {
+                ingresses: vec![without_rules(&object("web", json!({"spec": spec})))],
+                ..Default::default()
+            };
             assert_eq!(reasons(&objects, taken) == ["IngressUnserved"], is_error, "{spec} {taken:?}");
         }
     }

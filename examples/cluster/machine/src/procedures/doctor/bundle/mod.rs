@@ -32,6 +32,8 @@ const MAX_LOG_BYTES: u64 = 1 << 20;
 /// The number of logs that are kept of a component: the current one and its predecessor.
 const LOGS_PER_COMPONENT: usize = 2;
 const SECRETS_PER_PAGE: u32 = 100;
+/// The memory for the values of Secrets that are redacted, in bytes.
+const MAX_SECRET_BYTES: usize = 256 << 20;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file's name in the archive, and its text.
@@ -167,6 +169,9 @@ async fn learn_cluster_secrets(dir: &Path, redactor: &mut Redactor) -> Result<()
         let page = secrets.list(&query).await?;
         for secret in &page.items {
             redactor.learn_secret_data(&secret.data["data"]);
+            if redactor.memory_size() > MAX_SECRET_BYTES {
+                return Err(format!("their values take more than {} MiB", MAX_SECRET_BYTES >> 20).into());
+            }
         }
 
         query.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
