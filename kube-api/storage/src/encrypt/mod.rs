@@ -27,7 +27,7 @@ mod validation;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -185,7 +185,7 @@ async fn reload_loop(shared: Weak<EncryptionState>, interval: Duration) {
     }
 }
 
-async fn read_config_file(path: &PathBuf) -> Result<(Vec<u8>, EncryptionConfigHash)> {
+async fn read_config_file(path: &Path) -> Result<(Vec<u8>, EncryptionConfigHash)> {
     let shown = path.display().to_string();
     let text = crate::reload::read_file(path).await.map_err(|error| {
         Error::bad_request(format!("error reading encryption provider configuration file {shown:?}: {error}"))

@@ -5,7 +5,7 @@
 
 mod metrics;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ impl WatchedConfigFile {
 }
 
 /// Reads a configuration file on a blocking thread.
-pub(crate) async fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
+pub(crate) async fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || kube_api_compat::text::read_bytes(path)).await?
 }
