@@ -213,7 +213,7 @@ mod tests {
             ("broken", "EOF"),
             ("asks", "SCMP_ACT_NOTIFY"),
             ("kernel", "not a kernel version"),
-            ("", "not a file"),
+            ("", "not a regular file"),
         ] {
             assert!(error_for(name).contains(reason), "{}", error_for(name));
         }

@@ -172,7 +172,7 @@ fn extract_rejects_oversized_zstd_window_and_headers() {
     unpack(&frame(27), tempfile::tempdir().unwrap().path(), &[]).unwrap();
     let refused =
         |bytes: &[u8]| unpack(bytes, tempfile::tempdir().unwrap().path(), &[]).unwrap_err().to_string();
-    assert!(refused(&frame(28)).contains("requires too much memory"), "{}", refused(&frame(28)));
+    assert!(refused(&frame(28)).contains("limit of 128 MiB"), "{}", refused(&frame(28)));
     let long = "x".repeat(5 << 20);
     let named = TarBuilder::new().entry(EntryType::GNULongName, "././@LongLink", "", &long).file("f", "");
     assert!(refused(&named.bytes()).contains("headers of an entry are too long"));
