@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use kube::Client;
 use serde_json::Value;
-use tokio::time::Instant;
 
 use super::report::{Entry, Scope};
 use super::selection::Selection;
@@ -18,8 +16,6 @@ use crate::error::Result;
 
 /// The number of objects that share related objects and a request budget.
 const BATCH: usize = 16;
-/// The time after which no further batch is started.
-const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 /// Explains why objects are not healthy. It only sends `GET` requests, with the client's permissions.
 #[non_exhaustive]
@@ -96,17 +92,7 @@ impl Diagnoser {
 
         let mut entries = Vec::new();
         let mut notes = BTreeSet::from_iter(selection.notes);
-        let started = Instant::now();
         for batch in selection.objects.chunks(BATCH) {
-            if started.elapsed() > TIME_LIMIT {
-                let all = selection.objects.len();
-                notes.insert(format!(
-                    "Only {} of {all} objects were checked in time. Name fewer.",
-                    entries.len()
-                ));
-                break;
-            }
-
             let compute = |observed: &Observed| {
                 let diagnosed = Vec::from_iter(batch.iter().map(|it| entry(it, options(it), observed)));
                 (diagnosed, observed.omissions())

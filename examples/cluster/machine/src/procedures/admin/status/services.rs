@@ -122,6 +122,14 @@ async fn list<T>(
         let page = match api.list(&query).await {
             // --runtime-config can disable an API.
             Err(kube::Error::Api(status)) if status.code == 404 => return Ok(kept),
+            // Large writes can compact the list's revision. The server's token goes on with the newest objects.
+            Err(kube::Error::Api(status))
+                if status.code == 410
+                    && let Some(token) = status.metadata.as_ref().and_then(|list| list.continue_.clone()) =>
+            {
+                query.continue_token = Some(token);
+                continue;
+            }
             page => page?,
         };
         kept.extend(page.items.into_iter().filter_map(keep));
