@@ -2,15 +2,15 @@
 
 use super::{Cached, Change, Key};
 use parking_lot::Mutex;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 /// The number of keys for one change beyond which further changes in its namespace are deferred.
 const MAX_FAN_OUT: usize = 1000;
-/// The pause after each deferred change.
+/// The pause after each deferred change with such a fan-out.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The time without a deferred change after which changes are handled at once again.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,13 +28,21 @@ pub(super) struct FanOutLimiter<K> {
 
 struct Deferred<K> {
     namespaces: HashSet<String>,
-    /// One change for each object, from the last version that was handled to the latest.
-    changes: BTreeMap<Key, Change<K>>,
+    changes: HashMap<Key, DeferredChange<K>>,
+    /// The keys of `changes`, oldest first.
+    order: VecDeque<Key>,
+}
+
+/// The change of one object from the last version that was handled to the latest.
+struct DeferredChange<K> {
+    change: Change<K>,
+    skips_versions: bool,
 }
 
 impl<K: Cached> FanOutLimiter<K> {
     pub(super) fn new(enqueue: EnqueueFn<K>) -> Self {
-        let deferred = Deferred { namespaces: HashSet::new(), changes: BTreeMap::new() };
+        let deferred =
+            Deferred { namespaces: HashSet::new(), changes: HashMap::new(), order: VecDeque::new() };
         Self { enqueue, deferred: Mutex::new(deferred), wake: Notify::new() }
     }
 
@@ -63,21 +71,30 @@ impl<K: Cached> FanOutLimiter<K> {
     pub(super) async fn run(&self) {
         loop {
             self.wake.notified().await;
-            while let Some(change) = self.next_deferred().await {
-                (self.enqueue)(&change);
-                sleep(PAUSE).await;
+            while let Some(DeferredChange { change, skips_versions }) = self.next_deferred().await {
+                let mut keys = (self.enqueue)(&change);
+                // A reconcile may have seen a skipped version, even if the first and the last look the same.
+                if skips_versions && change.old.is_some() && change.new.is_some() {
+                    keys += (self.enqueue)(&Change { old: None, new: change.new });
+                }
+
+                if keys > MAX_FAN_OUT {
+                    sleep(PAUSE).await;
+                } else {
+                    tokio::task::coop::consume_budget().await;
+                }
             }
         }
     }
 
     /// Waits for a deferred change, or stops deferring if none comes.
-    async fn next_deferred(&self) -> Option<Change<K>> {
+    async fn next_deferred(&self) -> Option<DeferredChange<K>> {
         let mut is_idle = false;
         loop {
             {
                 let mut deferred = self.deferred.lock();
-                if let Some((_, change)) = deferred.changes.pop_first() {
-                    return Some(change);
+                if let Some(key) = deferred.order.pop_front() {
+                    return deferred.changes.remove(&key);
                 }
                 if is_idle {
                     deferred.namespaces.clear();
@@ -93,10 +110,13 @@ impl<K> Deferred<K> {
     fn merge(&mut self, key: Key, change: &Change<K>) {
         match self.changes.entry(key) {
             Entry::Vacant(entry) => {
-                _ = entry.insert(Change { old: change.old.clone(), new: change.new.clone() })
+                self.order.push_back(entry.key().clone());
+                let change = Change { old: change.old.clone(), new: change.new.clone() };
+                entry.insert(DeferredChange { change, skips_versions: false });
             }
             Entry::Occupied(entry) => {
-                let pending = entry.into_mut();
+                let DeferredChange { change: pending, skips_versions } = entry.into_mut();
+                *skips_versions = true;
                 pending.new.clone_from(&change.new);
                 // A reconcile may have seen an object that came and went meanwhile.
                 if pending.latest().is_none() {
@@ -129,9 +149,10 @@ mod tests {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let log = seen.clone();
         let limiter = FanOutLimiter::new(Box::new(move |change: &Change<Secret>| {
-            let [old, new] = [&change.old, &change.new].map(|it| it.as_ref().unwrap().metadata.clone());
-            let namespace = new.namespace.unwrap();
-            let versions = [old.resource_version.unwrap(), new.resource_version.unwrap()];
+            let version =
+                |it: &Option<Arc<Secret>>| it.as_ref().and_then(|it| it.metadata.resource_version.clone());
+            let namespace = change.latest().unwrap().metadata.namespace.clone().unwrap();
+            let versions = [version(&change.old).unwrap_or_default(), version(&change.new).unwrap()];
             log.lock().push(format!("{namespace} {}", versions.join("-")));
             if namespace == "wide" { 5000 } else { 1 }
         }));
@@ -144,6 +165,6 @@ mod tests {
 
         timeout(Duration::from_secs(60), limiter.run()).await.unwrap_err();
         limiter.handle(&update("wide", 4));
-        assert_eq!(*seen.lock(), ["wide 1-3", "wide 3-4"]);
+        assert_eq!(*seen.lock(), ["wide 1-3", "wide -3", "wide 3-4"]);
     }
 }

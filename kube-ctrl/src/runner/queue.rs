@@ -118,11 +118,11 @@ impl Queue {
         self.add_after(key, delay);
     }
 
-    /// Adds a failed key after its backoff of at most `max_backoff`, or later if many keys of its namespace fail.
+    /// Adds a failed key after its backoff, or later if many keys of its namespace fail, but within `max_backoff`.
     pub(super) fn add_failed(&self, key: Key, max_backoff: Duration) {
         let delay = {
             let retries = &mut self.state.lock().retries;
-            retries.next_delay(&key).min(max_backoff).max(retries.pace(&key))
+            retries.next_delay(&key).max(retries.pace(&key)).min(max_backoff)
         };
         self.add_after(key, delay);
     }

@@ -3,6 +3,7 @@
 use super::backoff::backoff_end;
 use super::sync_context::{JobSyncContext, finish_time, index_total_failure_count};
 use crate::objects::pods::Pod;
+use crate::runner::burst_size;
 use crate::workloads::replicaset::sort_by_work_done;
 use jiff::Timestamp;
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ impl JobSyncContext<'_> {
         if missing > 0 {
             let missing = usize::try_from(missing).unwrap_or(0).min(MAX_POD_CHANGES_PER_SYNC);
             self.plan_creations(missing, &mut changes);
+            changes.create.truncate(burst_size(changes.create.len(), &self.spec.template));
         }
         changes
     }

@@ -4,7 +4,7 @@ use super::manage::JobPodChanges;
 use super::sync_context::JobSyncContext;
 use super::{JobReconcileInput, TRACKING_FINALIZER, is_tracked};
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Action, EventToRecord, Patch, Plan, Target, burst_size};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Target};
 use crate::workloads::replicaset::{delete_pod, pod_create_events};
 use jiff::Timestamp;
 use serde_json::json;
@@ -40,8 +40,7 @@ pub(super) fn plan(view: &JobReconcileInput, now: Timestamp) -> Plan {
         Action::Create(context.build_pod(*index).into(), Some(Box::new(pod_create_events(context.job))))
     };
     if !make.is_empty() {
-        let burst = burst_size(make.len(), &context.spec.template);
-        actions.push(Action::SlowStart(make.iter().take(burst).map(create).collect()));
+        actions.push(Action::SlowStart(make.iter().map(create).collect()));
     }
     Plan::of(actions).again_at(again, now).again_at(context.deadline(), now)
 }
