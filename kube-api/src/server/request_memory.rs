@@ -30,9 +30,10 @@ const STREAM_BYTES: usize = 256 << 10;
 /// The memory for requests in flight.
 #[derive(Debug)]
 pub(super) struct RequestMemory {
-    /// Uploads and streams are refused instead of queued. A stream may last for hours, and an unread body takes the
-    /// HTTP/2 window that the admitted ones need.
-    transfers: Arc<MemoryPool>,
+    /// Streams are refused instead of queued, since one may last for hours.
+    streams: Arc<MemoryPool>,
+    /// Uploads are refused too, since an unread body takes the HTTP/2 window that the admitted ones need.
+    uploads: Arc<MemoryPool>,
     processing: Arc<MemoryPool>,
 }
 
@@ -42,7 +43,8 @@ impl RequestMemory {
         // As long as a request waits for its seats.
         let max_wait = config.request_timeout / 4;
         Self {
-            transfers: MemoryPool::new("watches, streams and uploads", limit, max_wait),
+            streams: MemoryPool::new("watches and streams", limit, max_wait),
+            uploads: MemoryPool::new("uploads", limit, max_wait),
             processing: MemoryPool::new("large reads and writes", limit, max_wait),
         }
     }
@@ -56,7 +58,7 @@ impl RequestMemory {
 
         let is_multiplexed = call.info.verb == Verb::Watch && call.parts.version == Version::HTTP_2;
         let bytes = if is_multiplexed { MULTIPLEXED_WATCH_BYTES } else { STREAM_BYTES };
-        let reservation = self.transfers.for_tenant(tenant(call)).try_reserve(bytes)?;
+        let reservation = self.streams.for_tenant(tenant(call)).try_reserve(bytes)?;
         call.parts.extensions.insert(reservation.clone());
         Ok(Some(reservation))
     }
@@ -65,12 +67,12 @@ impl RequestMemory {
         if is_in_process(call) {
             return Ok(None);
         }
-        self.transfers.for_tenant(tenant(call)).try_reserve(bytes).map(Some)
+        self.uploads.for_tenant(writer(call)).try_reserve(bytes).map(Some)
     }
 
     /// Waits for the memory to write an object of this size. Controllers wait too, since they copy tenants' templates.
     pub(super) async fn reserve_write(&self, call: &ApiRequest, object_bytes: usize) -> Result<Reservation> {
-        self.processing.for_tenant(tenant(call)).reserve(object_bytes * WRITE_MEMORY_PER_BYTE).await
+        self.processing.for_tenant(writer(call)).reserve(object_bytes * WRITE_MEMORY_PER_BYTE).await
     }
 
     /// Returns the memory for a response, or `None` for an in-process caller, which needs no buffers.
@@ -99,11 +101,14 @@ fn is_in_process(call: &ApiRequest) -> bool {
     call.parts.extensions.get::<InProcessUser>().is_some()
 }
 
-/// Whether a request's streams are unlimited: those of administrators, and a component's own. All nodes may share one
-/// account, so the latter grow with the cluster.
+/// Whether a request's streams are unlimited: those of administrators, and a component's own, which grow with the
+/// cluster. A kubelet watches objects in every namespace of its pods, and limits these watches itself.
 fn has_unlimited_streams(call: &ApiRequest) -> bool {
     let is_for_cluster = matches!(call.info.namespace.as_str(), "" | SYSTEM_NAMESPACE);
-    is_in_process(call) || call.user.is_in("system:masters") || (is_for_cluster && is_component(call))
+    is_in_process(call)
+        || call.user.is_in("system:masters")
+        || call.user.is_in("system:nodes")
+        || (is_for_cluster && is_component(call))
 }
 
 fn is_component(call: &ApiRequest) -> bool {
@@ -131,4 +136,14 @@ fn tenant(call: &ApiRequest) -> String {
         Some(SYSTEM_NAMESPACE) | None => format!("user {user:?}"),
         Some(namespace) => format!("the service accounts in namespace {namespace:?}"),
     }
+}
+
+/// Describes the tenant of a write, which keeps its memory while it waits for a webhook. An administrator or a
+/// deployment tool writes to many namespaces, and the webhook of one must not delay its writes to the others.
+fn writer(call: &ApiRequest) -> String {
+    let namespace = call.info.namespace.as_str();
+    if namespace.is_empty() || is_component(call) || service_account_namespace(call) == Some(namespace) {
+        return tenant(call);
+    }
+    format!("{} for namespace {namespace:?}", tenant(call))
 }

@@ -17,8 +17,8 @@ use crate::{ApiServer, User};
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// The share of one tenant in each pool.
 const SHARE: usize = 1 << 20;
-const TENANT: &str = "system:serviceaccount:tenant:a";
-const SAME_TENANT: &str = "system:serviceaccount:tenant:b";
+const TENANT: &str = "system:serviceaccount:default:a";
+const SAME_TENANT: &str = "system:serviceaccount:default:b";
 const BYSTANDER: &str = "system:serviceaccount:bystander:a";
 
 /// Takes a token as the name of its user, who may do anything.
@@ -75,7 +75,7 @@ async fn watches_of_a_namespaces_service_accounts_are_limited_together() {
 
     assert_eq!(get(&server, SAME_TENANT, "?watch=true").await.status(), 429);
     assert_eq!(get(&server, BYSTANDER, "?watch=true").await.status(), 200);
-    assert_eq!(create(&server, TENANT, 10).await, 201);
+    assert_eq!(create(&server, TENANT, 20_000).await, 201);
 
     open.pop();
     assert_eq!(get(&server, SAME_TENANT, "?watch=true").await.status(), 200);

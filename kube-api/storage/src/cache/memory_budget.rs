@@ -88,13 +88,20 @@ impl WatchMemoryBudget {
     pub(super) fn enforce(&self) {
         while self.is_exceeded() {
             let accounts: Vec<_> = self.0.accounts.lock().iter().filter_map(Weak::upgrade).collect();
-            let Some(largest) = accounts.iter().max_by_key(|account| account.bytes()) else { return };
+            // Histories give way first, since even a prompt watcher has not yet read the batch that was just queued.
+            let queued: usize = accounts.iter().map(|account| account.queued.load(Relaxed)).sum();
+            let history: usize = accounts.iter().map(|account| account.history.load(Relaxed)).sum();
+            let are_watchers_slow = queued > history;
+            let share = |account: &&Arc<CacheMemoryAccount>| {
+                if are_watchers_slow { account.queued.load(Relaxed) } else { account.history.load(Relaxed) }
+            };
+            let Some(largest) = accounts.iter().max_by_key(share) else { return };
 
             let before = largest.bytes();
-            if largest.history.load(Relaxed) >= largest.queued.load(Relaxed) {
-                largest.halve_history();
-            } else {
+            if are_watchers_slow {
                 largest.expire_slowest_watchers();
+            } else {
+                largest.halve_history();
             }
 
             // The cache is growing on another thread, which enforces the budget next.
