@@ -83,7 +83,7 @@ pub(crate) const SIGNALS: [&str; 6] = [
 /// The default is upstream's
 /// `memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%`,
 /// and `pid.available<10%`. Memory and PIDs are those of the host, or of the pods' cgroup or one above it if
-/// that has less left.
+/// that is closer to a threshold.
 /// `nodefs` is the filesystem of [`Config::root_dir`](crate::Config::root_dir), and `imagefs` that of
 /// [`ImageService::filesystem`](crate::seam::ImageService::filesystem).
 #[derive(Debug, Clone, Copy, PartialEq)]

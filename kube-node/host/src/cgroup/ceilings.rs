@@ -33,17 +33,17 @@ impl CgroupHierarchies {
         visible.chain([hidden]).filter(|limit| (1..UNLIMITED).contains(limit)).min()
     }
 
-    /// Returns the least headroom in bytes among a cgroup and its ancestors, if any has a memory limit. As in the
+    /// Returns the headroom in bytes of a cgroup and of each ancestor, if it has a memory limit. As in the
     /// kernel's `MemAvailable`, caches count as free, and tmpfs pages do not.
-    pub fn memory_headroom(&self, group: &str) -> Option<Headroom> {
-        least_headroom(group, |group| {
+    pub fn memory_headrooms(&self, group: &str) -> Vec<Headroom> {
+        headrooms(group, |group| {
             Some(Headroom::new(self.memory_limit(group)?, self.unreclaimable_memory(group)?))
         })
     }
 
-    /// Returns the least headroom in PIDs among a cgroup and its ancestors, if any has a PID limit.
-    pub fn pid_headroom(&self, group: &str) -> Option<Headroom> {
-        least_headroom(group, |group| {
+    /// Returns the headroom in PIDs of a cgroup and of each ancestor, if it has a PID limit.
+    pub fn pid_headrooms(&self, group: &str) -> Vec<Headroom> {
+        headrooms(group, |group| {
             let limit = self.read_number("pids", group, "pids.max")?;
             Some(Headroom::new(limit, self.read_number("pids", group, "pids.current")?))
         })
@@ -76,7 +76,8 @@ impl CgroupHierarchies {
         limits.min().filter(|limit| *limit < UNLIMITED)
     }
 
-    fn unreclaimable_memory(&self, group: &str) -> Option<u64> {
+    /// Returns the bytes that a cgroup uses apart from caches. A lower limit would get its processes killed.
+    pub fn unreclaimable_memory(&self, group: &str) -> Option<u64> {
         let stat = self.read_file("memory", group, "memory.stat");
         if stat.is_empty() {
             return None;
@@ -96,8 +97,8 @@ impl CgroupHierarchies {
     }
 }
 
-fn least_headroom(group: &str, read: impl Fn(&str) -> Option<Headroom>) -> Option<Headroom> {
-    ancestors(group).filter_map(read).min_by_key(|headroom| headroom.available)
+fn headrooms(group: &str, read: impl Fn(&str) -> Option<Headroom>) -> Vec<Headroom> {
+    ancestors(group).filter_map(read).collect()
 }
 
 /// Returns a cgroup and its ancestors, up to the root.
@@ -128,8 +129,9 @@ mod tests {
         let mount = format!("1 0 0:1 / {} rw - {kind} {kind} rw,memory,pids", root.path().display());
         let hierarchies = CgroupHierarchies::parse(&mount);
         assert_eq!(hierarchies.memory_ceiling("/a"), Some(memory));
-        assert_eq!(hierarchies.memory_headroom("/a/pods").unwrap().available, headroom);
-        assert_eq!(hierarchies.pid_headroom("/a/pods"), Some(Headroom { available: 2, limit: 7 }));
+        let least = hierarchies.memory_headrooms("/a/pods").iter().map(|it| it.available).min();
+        assert_eq!(least, Some(headroom));
+        assert_eq!(hierarchies.pid_headrooms("/a/pods"), [Headroom::new(7, 5), Headroom::new(200, 90)]);
         assert_eq!(hierarchies.pids_ceiling("/a"), 200);
     }
 

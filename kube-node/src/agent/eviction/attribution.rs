@@ -73,7 +73,8 @@ impl DiskUsers<'_> {
         }
 
         let mut culprits = self.largest(&suspects);
-        let spares_images = total(&culprits, ClaimFit::Within) >= self.images;
+        // Data within claims is expected, so unused images must make room for it.
+        let spares_images = total(&culprits, ClaimFit::LargerThanDisk) > self.images;
         for suspect in &suspects {
             let name = &suspect.measured.volume.name;
             let is_listed = culprits.iter().any(|culprit| culprit.measured.volume.name == *name);

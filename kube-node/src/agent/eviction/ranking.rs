@@ -16,7 +16,8 @@ use crate::{
 
 /// Pods of one namespace that are younger than this are ranked by their combined usage.
 const RECENT_POD_AGE: SignedDuration = SignedDuration::from_mins(10);
-/// A pod that uses this many times less than another is not the cause of a shortage of disk space or PIDs.
+/// A pod that uses this many times less than another is not the cause of a shortage of disk space or PIDs, unless
+/// it holds enough to end that shortage.
 const NEGLIGIBLE_RATIO: i64 = 50;
 
 /// An active pod with its resource usage. A pod that has not started has no usage.
@@ -115,9 +116,11 @@ pub(super) fn select_victim<'a>(
         let excess = candidate.excess(starved);
         let burst = candidate.recent_namespace(now).and_then(|namespace| bursts.get(namespace)).copied();
         let combined_excess = if excess > 0 { burst.unwrap_or(excess) } else { excess };
+        let held = candidate.usage(starved).max(combined_excess);
         // A memory request is a guarantee, however small the pods that exceed theirs.
         let is_negligible = starved.resource != EvictionResource::Memory
-            && candidate.usage(starved).max(combined_excess) < largest / NEGLIGIBLE_RATIO;
+            && held < largest / NEGLIGIBLE_RATIO
+            && held.unsigned_abs() < starved.shortage();
         EvictionRank {
             has_no_stats: candidate.stats.is_none(),
             is_negligible,

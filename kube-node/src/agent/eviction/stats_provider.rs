@@ -32,6 +32,10 @@ use crate::{
     worker::PodWorkerContext,
 };
 
+/// Indexes into [`SignalObservations`].
+const MEMORY_SIGNAL: usize = 0;
+const PID_SIGNAL: usize = 5;
+
 /// A source of node and pod stats for the eviction manager.
 #[async_trait]
 pub(in crate::agent) trait EvictionStatsProvider: Send + Sync {
@@ -83,26 +87,44 @@ impl HostCgroups {
     }
 
     /// Reads memory and PIDs. Pods can reach the limit of their cgroup, or of one above it, while the host has plenty.
-    fn read_signals(&self, kubepods: &str) -> SignalObservations {
-        let mut memory = memory_availability();
-        let mut pids = pid_availability();
+    fn read_signals(&self, config: &Config) -> SignalObservations {
+        let mut memory = vec![memory_availability()];
+        let mut pids = vec![pid_availability()];
         if let Some(hierarchies) = self.hierarchies() {
-            let cgroup = find_cgroup(hierarchies, kubepods).unwrap_or_else(|| kubepods.to_owned());
-            memory = tighter(memory, hierarchies.memory_headroom(&cgroup));
-            pids = tighter(pids, hierarchies.pid_headroom(&cgroup));
+            let kubepods = config.cgroup_path(KUBEPODS);
+            let cgroup = find_cgroup(hierarchies, &kubepods).unwrap_or(kubepods);
+            memory.extend(hierarchies.memory_headrooms(&cgroup).into_iter().map(availability));
+            pids.extend(hierarchies.pid_headrooms(&cgroup).into_iter().map(availability));
         }
-        let unread = Availability::default();
-        [memory, unread, unread, unread, unread, pids]
+
+        let mut signals = SignalObservations::default();
+        signals[MEMORY_SIGNAL] = tightest(config, MEMORY_SIGNAL, &memory);
+        signals[PID_SIGNAL] = tightest(config, PID_SIGNAL, &pids);
+        signals
     }
 }
 
-fn tighter(host: Availability, cgroup: Option<Headroom>) -> Availability {
-    match cgroup {
-        Some(Headroom { available, limit }) if available < host.available => {
-            Availability { available, capacity: limit }
+fn availability(headroom: Headroom) -> Availability {
+    Availability { available: headroom.available, capacity: headroom.limit }
+}
+
+/// Returns the source of a signal that meets a hard threshold, or else a soft one. Thresholds can be amounts or
+/// percentages, so no single measure finds it. Among equals, the fewest bytes or the lowest share of PIDs decide.
+fn tightest(config: &Config, signal: usize, sources: &[Availability]) -> Availability {
+    let readable = sources.iter().copied().filter(|source| source.capacity > 0);
+    let tightest = readable.min_by_key(|source| {
+        let mut signals = SignalObservations::default();
+        signals[signal] = *source;
+        let is_above_hard = config.eviction_hard.thresholds_met(&signals).is_empty();
+        let is_above_soft = config.eviction_soft.thresholds_met(&signals).is_empty();
+
+        let mut left = source.available;
+        if signal == PID_SIGNAL {
+            left = left.saturating_mul(1_000_000) / source.capacity;
         }
-        _ => host,
-    }
+        (is_above_hard, is_above_soft, left)
+    });
+    tightest.unwrap_or_default()
 }
 
 impl HostStatsProvider {
@@ -152,8 +174,8 @@ impl EvictionStatsProvider for HostStatsProvider {
     async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
         if group == SignalGroup::Compute {
             let cgroups = Arc::clone(&self.cgroups);
-            let kubepods = self.config.cgroup_path(KUBEPODS);
-            return tokio::task::spawn_blocking(move || cgroups.read_signals(&kubepods))
+            let config = Arc::clone(&self.config);
+            return tokio::task::spawn_blocking(move || cgroups.read_signals(&config))
                 .await
                 .unwrap_or_default();
         }
@@ -196,5 +218,26 @@ impl EvictionStatsProvider for HostStatsProvider {
 
     async fn disk_usage(&self) -> DiskUsage {
         self.measure_disks().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_source_hides_the_threshold_that_another_meets() {
+        let host = Availability { available: 900, capacity: 10_000 };
+        let cgroup = Availability { available: 300, capacity: 500 };
+        for (thresholds, signal, expected) in [
+            ("memory.available<10%", MEMORY_SIGNAL, host),
+            ("memory.available<400", MEMORY_SIGNAL, cgroup),
+            ("memory.available<1", MEMORY_SIGNAL, cgroup),
+            ("pid.available<400", PID_SIGNAL, cgroup),
+            ("pid.available<1", PID_SIGNAL, host),
+        ] {
+            let config = Config { eviction_hard: thresholds.parse().unwrap(), ..Config::default() };
+            assert_eq!(tightest(&config, signal, &[host, cgroup]), expected, "{thresholds}");
+        }
     }
 }

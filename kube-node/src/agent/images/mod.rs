@@ -106,6 +106,10 @@ impl ImageGcManager {
 
     /// Removes unused images if disk usage has reached the high threshold, unless local volumes are the cause.
     async fn garbage_collect(&mut self, disk: Availability) -> Result<()> {
+        if let Err(error) = self.make_room_for_pulls().await {
+            tracing::warn!(%error, "failed to remove unused images after a pull ran out of space");
+        }
+
         let high = self.config.image_gc_high_percent;
         let low = self.config.image_gc_low_percent;
         let mut excess = bytes_to_free(disk, high, low);
@@ -122,6 +126,17 @@ impl ImageGcManager {
                 "Failed to garbage collect required amount of images. Attempted to free {excess} bytes, but only found {freed} bytes eligible to free."
             );
             self.emit_warning("FreeDiskSpaceFailed", text);
+        }
+        Ok(())
+    }
+
+    /// Removes unused images if a pull has not fitted, which can happen far below the high threshold. That image may
+    /// never fit, so this runs only once per check, and keeps the images that cannot be pulled again.
+    async fn make_room_for_pulls(&mut self) -> Result<()> {
+        let lacks_space = self.pulls.take_lacks_space().await;
+        let is_spared = self.volumes.shortage().is_some_and(|shortage| shortage.spares_images);
+        if lacks_space && !is_spared && self.config.image_gc_high_percent < 100 {
+            self.remove_unused_if(u64::MAX, |image| !image.repo_digests.is_empty()).await?;
         }
         Ok(())
     }
@@ -165,7 +180,12 @@ impl ImageGcManager {
 
     /// Removes unused images until `excess` bytes are freed, and returns the bytes freed.
     async fn remove_unused(&mut self, excess: u64) -> Result<u64> {
-        let (images, now) = self.detect_images().await?;
+        self.remove_unused_if(excess, |_| true).await
+    }
+
+    async fn remove_unused_if(&mut self, excess: u64, is_eligible: fn(&ImageStatus) -> bool) -> Result<u64> {
+        let (mut images, now) = self.detect_images().await?;
+        images.retain(is_eligible);
         let service = self.runtime.images();
         let min_age = SignedDuration::try_from(self.config.image_gc_min_age).unwrap_or(SignedDuration::MAX);
         let mut freed = 0;

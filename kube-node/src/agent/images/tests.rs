@@ -153,3 +153,23 @@ async fn image_gc_keeps_images_while_volumes_fill_the_disk() {
     node.run_gc(100).await;
     assert_eq!(node.remaining_images().await.len(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn image_gc_makes_room_once_after_a_pull_ran_out_of_space() {
+    let mut node = ImageGcFixture::new();
+    node.pull(&["used", "unused"]).await;
+    node.create_container("used").await;
+    node.run_gc(50).await;
+    node.collector.pulls.record_failed("not found").await;
+    node.run_gc(50).await;
+    assert_eq!(node.remaining_images().await.len(), 2);
+
+    node.collector.pulls.record_failed("write: No space left on device (os error 28)").await;
+    node.run_gc(50).await;
+    assert_eq!(node.remaining_images().await, ["used:latest"]);
+
+    node.pull(&["later"]).await;
+    node.run_gc(50).await;
+    node.run_gc(50).await;
+    assert_eq!(node.remaining_images().await.len(), 2);
+}

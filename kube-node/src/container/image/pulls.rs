@@ -40,6 +40,8 @@ struct ImagePullState {
     /// The repositories whose pull intent (the on-disk marker of an unfinished pull) had no pull in progress
     /// at the last prune.
     abandoned: BTreeSet<String>,
+    /// Whether a pull has failed for lack of disk space since the last image garbage collection.
+    lacks_space: bool,
 }
 
 /// A guard for an image pull in progress, which keeps the on-disk pull intent of its repository from being removed.
@@ -91,6 +93,18 @@ impl ImagePullManager {
         let mut state = self.lock().await;
         state.records.record_pulled(id, fingerprints);
         save_or_warn(state).await;
+    }
+
+    /// Records a failed pull. A CRI runtime reports a full disk only in the error's text.
+    pub(crate) async fn record_failed(&self, error: &str) {
+        if error.to_ascii_lowercase().contains("no space left on device") {
+            self.0.lock().await.lacks_space = true;
+        }
+    }
+
+    /// Returns whether a pull has failed for lack of disk space since the last call.
+    pub(crate) async fn take_lacks_space(&self) -> bool {
+        std::mem::take(&mut self.0.lock().await.lacks_space)
     }
 
     /// Finishes a pull, whether it succeeded or not, and clears its intent.

@@ -121,6 +121,7 @@ async fn pull(
             Ok(status)
         }
         Err(error) => {
+            snapshot.context.pulls.record_failed(&error).await;
             credential::warn_of_missing_secrets(snapshot, &credentials.missing_secrets);
             emit(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
             Err(ContainerStartError::image(StartFailureReason::ImagePull, error, image))

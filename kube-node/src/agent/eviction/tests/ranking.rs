@@ -59,3 +59,14 @@ async fn hung_disk_measurement_does_not_delay_pid_eviction() {
     let request = tokio::time::timeout(Duration::from_secs(11), node.requests.recv()).await;
     assert_eq!(request.unwrap().unwrap().0, "leaker");
 }
+
+#[tokio::test(start_paused = true)]
+async fn disk_pressure_evicts_small_pod_that_covers_the_shortage() {
+    let requests =
+        json!({"containers": [{"name": "c", "resources": {"requests": {"ephemeral-storage": "900Mi"}}}]});
+    let mut node = EvictionFixture::new();
+    node.add_pod("within-request", requests, 0, 800);
+    node.add_pod("runaway", json!({}), 0, 12);
+    node.set_free_disk(140);
+    assert_eq!(node.evicted().await, ["runaway"]);
+}

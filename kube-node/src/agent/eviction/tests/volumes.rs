@@ -152,3 +152,14 @@ async fn whatever_takes_the_room_left_by_a_volume_is_stopped_too() {
     assert_eq!(node.evicted().await, ["growing"]);
     assert_eq!(node.stopped_volumes().unwrap(), ["a/first", "b/second"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn volume_within_its_claim_does_not_spare_images() {
+    for (claimed, expected) in [(800, false), (650, false), (1, true), (1 << 20, true)] {
+        let mut node = EvictionFixture::new();
+        node.set_volume("tenant/data", 700, claimed).await;
+        node.set_free_disk(140);
+        node.synchronize().await;
+        assert_eq!(node.evictor.volumes.shortage().unwrap().spares_images, expected, "{claimed}");
+    }
+}
