@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{RETRY_DELAY, tracked_pod::TrackedPod};
 use crate::{
+    Error,
     pod::{
         mirror::is_static,
         phase::has_terminal_phase,
@@ -20,8 +21,8 @@ use crate::{
 /// see one update instead of two.
 const COALESCE_WINDOW: SignedDuration = SignedDuration::from_millis(500);
 
-/// The number of failed patches in a row after which a terminated pod is deleted without its final status.
-const MAX_FAILURES_BEFORE_DELETION: u32 = 3;
+/// The number of refused patches in a row after which a terminated pod is deleted without its final status.
+const MAX_REFUSALS_BEFORE_DELETION: u32 = 3;
 
 /// The next step for a pod's status.
 #[derive(Debug, PartialEq)]
@@ -49,7 +50,7 @@ struct SentPatch {
 pub(super) struct StatusReporter {
     in_flight: Option<SentPatch>,
     retry_at: Option<Timestamp>,
-    consecutive_failures: u32,
+    refusals: u32,
     /// When the pod was created or deleted, for as long as no status has been computed for that change.
     held_since: Option<Timestamp>,
     /// The API server's minor version at the last sync.
@@ -130,7 +131,7 @@ impl StatusReporter {
         dropped: &mut NewerStatusFields,
         now: Timestamp,
     ) {
-        self.consecutive_failures = 0;
+        self.refusals = 0;
         let sent = self.in_flight.take().unwrap_or_default();
         let stored = pod.reported().status.as_ref().map(NewerStatusFields::of).unwrap_or_default();
         dropped.add_missing(sent.newer_fields, stored);
@@ -140,16 +141,32 @@ impl StatusReporter {
         self.retry_at = is_unchanged.then(|| now + RETRY_DELAY);
     }
 
-    pub(super) fn record_failure(&mut self, now: Timestamp) {
+    pub(super) fn record_failure(&mut self, error: &Error, now: Timestamp) {
         self.in_flight = None;
-        self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+        if is_refusal(error) {
+            self.refusals = self.refusals.saturating_add(1);
+        }
         self.retry_at = Some(now + RETRY_DELAY);
     }
 
     /// Returns whether the API server keeps refusing the status, as for a pod that is too large or a full store. Only
     /// deleting the pod may end that.
     pub(super) fn is_refused(&self) -> bool {
-        self.in_flight.is_none() && self.consecutive_failures >= MAX_FAILURES_BEFORE_DELETION
+        self.in_flight.is_none() && self.refusals >= MAX_REFUSALS_BEFORE_DELETION
+    }
+}
+
+/// Returns whether the API server has refused a patch, rather than failed to handle it. For its own errors, only the
+/// message tells a full store or a large object from an outage.
+fn is_refusal(error: &Error) -> bool {
+    const STORE_LIMITS: [&str; 3] = ["store is full", "database space exceeded", "too large"];
+
+    let Error::Api(error) = error else { return false };
+    let kube::Error::Api(status) = &**error else { return false };
+    match status.code {
+        400 | 403 | 413 | 422 => true,
+        500 | 503 => STORE_LIMITS.iter().any(|text| status.message.contains(*text)),
+        _ => false,
     }
 }
 
@@ -178,7 +195,7 @@ mod tests {
         assert_eq!(reporter.next_step(&unreported(), NOW), send());
         assert_eq!(reporter.next_step(&unreported(), NOW), StatusStep::Wait);
 
-        reporter.record_failure(NOW);
+        reporter.record_failure(&Error::Deadline("patch".to_owned()), NOW);
         assert_eq!(reporter.next_step(&unreported(), NOW), StatusStep::Wait);
         assert_eq!(reporter.next_step(&unreported(), NOW + RETRY_DELAY), send());
     }
@@ -200,5 +217,30 @@ mod tests {
         let mut pod = unreported();
         pod.mark_deleted(NOW);
         assert_eq!(StatusReporter::default().next_step(&pod, NOW), StatusStep::Done);
+    }
+
+    #[test]
+    fn api_outage_does_not_count_as_refused_status() {
+        let api = |code, message: &str| {
+            let status = kube::core::Status::failure(message, "Some").with_code(code);
+            Error::from(kube::Error::Api(Box::new(status)))
+        };
+        for (error, expected) in [
+            (Error::from(kube::Error::Service("connection refused".into())), false),
+            (Error::Deadline("patch".to_owned()), false),
+            (api(503, "no leader"), false),
+            (api(504, "timeout"), false),
+            (api(429, "too many requests"), false),
+            (api(503, "the cluster's store is full"), true),
+            (api(500, "etcdserver: request is too large"), true),
+            (api(403, "denied"), true),
+            (api(422, "invalid"), true),
+        ] {
+            let mut reporter = StatusReporter::default();
+            for _ in 0..MAX_REFUSALS_BEFORE_DELETION {
+                reporter.record_failure(&error, NOW);
+            }
+            assert_eq!(reporter.is_refused(), expected, "{error}");
+        }
     }
 }

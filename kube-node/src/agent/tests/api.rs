@@ -45,7 +45,7 @@ pub(crate) struct FakeApi {
     pub(crate) watch_delay: Duration,
     /// Status fields that are dropped from patches, until [`Self::upgrade`].
     pub(crate) dropped_status_fields: &'static [&'static str],
-    /// Whether patches of pods fail, as on a full store.
+    /// Whether patches of pods fail, as for a pod that is too large.
     pub(crate) refuses_pod_patches: Arc<AtomicBool>,
     /// Holding this lock for writing simulates an outage: all requests block.
     pub(crate) outage: Arc<tokio::sync::RwLock<()>>,
@@ -271,7 +271,7 @@ impl FakeApi {
             (Method::PATCH, _)
                 if target.resource == "pods" && self.refuses_pod_patches.load(Ordering::Relaxed) =>
             {
-                failure(503, "ServiceUnavailable")
+                failure(413, "RequestEntityTooLarge")
             }
             (Method::PATCH, Some(mut object)) => {
                 merge(&mut object, sent);

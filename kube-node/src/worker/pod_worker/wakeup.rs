@@ -269,7 +269,7 @@ impl PodWorker {
         };
 
         let extra_seconds = self.pod.containers().len() / CONTAINERS_PER_RETRY_SECOND;
-        self.status.record_failure(now + SignedDuration::from_secs(extra_seconds as i64));
+        self.status.record_failure(&error, now + SignedDuration::from_secs(extra_seconds as i64));
         // NotFound is not logged, because the watch will report the deletion.
         if !error.is_not_found() && !kube_ctrl_informer::outage::is_unavailable(&error) {
             tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "failed to update the pod status");
