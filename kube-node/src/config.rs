@@ -103,7 +103,7 @@ pub struct Config {
     pub capacity: Option<Capacity>,
     /// Resources reserved for the system and unavailable to pods, in addition to the thresholds of
     /// [`Config::eviction_hard`]. Default: none. The `kubepods` cgroup then still leaves the system 176 MiB and a
-    /// 32nd of the memory, at most 512 MiB, which is not subtracted from the node's allocatable memory.
+    /// 32nd of the memory, at most 512 MiB. Where that is enforced, the node's allocatable memory excludes it too.
     pub reserved: Capacity,
     /// The number of PIDs reserved for the system and unavailable to pods. Default: 0, which stands for an eighth
     /// of the PIDs, from 160 to 4,096.
@@ -217,6 +217,15 @@ pub struct Capacity {
     pub memory_bytes: i64,
     /// Local disk space in bytes.
     pub disk_bytes: i64,
+}
+
+/// Whether anything limits the memory of all pods together.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum MemoryEnforcement {
+    #[default]
+    Absent,
+    /// Pods run in `kubepods`, which has the memory controller.
+    Cgroup,
 }
 
 impl Capacity {
@@ -373,10 +382,26 @@ impl Config {
         format!("{}{group}", self.cgroup_root.trim_end_matches('/'))
     }
 
+    /// Returns the resources that the `kubepods` cgroup leaves to pods. By default, some memory is kept for the system
+    /// and for the control plane that shares the kubelet's process. A low OOM score is not enough: the kernel first
+    /// evicts the process's code, and no kill frees the pages of a tmpfs.
+    pub(crate) fn unreserved(&self, capacity: Capacity) -> Capacity {
+        let mut reserved = self.reserved;
+        if self.enforce_allocatable && reserved.memory_bytes == 0 {
+            let all = capacity.memory_bytes;
+            reserved.memory_bytes = ((176 << 20) + all / 32).min(512 << 20).min(all / 2);
+        }
+        capacity.saturating_sub(reserved)
+    }
+
     /// Returns the node's allocatable resources: capacity minus reserved resources and hard eviction thresholds.
     /// The thresholds do not apply on a simulated node, whose pods use no host resources.
-    pub(crate) fn allocatable(&self, capacity: Capacity) -> Capacity {
-        let unreserved = capacity.saturating_sub(self.reserved);
+    pub(crate) fn allocatable(&self, capacity: Capacity, enforcement: MemoryEnforcement) -> Capacity {
+        let unreserved = if enforcement == MemoryEnforcement::Cgroup && self.capacity.is_none() {
+            self.unreserved(capacity)
+        } else {
+            capacity.saturating_sub(self.reserved)
+        };
         match self.files {
             PodFilesMode::Write => unreserved.saturating_sub(self.eviction_hard.reserved_capacity(capacity)),
             PodFilesMode::Skip => unreserved,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::{
-    config::Capacity,
+    config::{Capacity, MemoryEnforcement},
     host::{availability::disk_availability, files::read_trimmed, memory::read_meminfo},
 };
 
@@ -16,6 +16,7 @@ pub(crate) struct MachineInfo {
     pub(crate) kernel: String,
     pub(crate) os_image: String,
     pub(crate) capacity: Capacity,
+    pub(crate) memory_enforcement: MemoryEnforcement,
 }
 
 impl MachineInfo {
@@ -32,6 +33,7 @@ impl MachineInfo {
             boot_id: read_trimmed("/proc/sys/kernel/random/boot_id"),
             kernel: read_trimmed("/proc/sys/kernel/osrelease"),
             os_image: pretty.trim_matches('"').to_owned(),
+            memory_enforcement: MemoryEnforcement::Absent,
             capacity: Capacity {
                 cpu_millis: std::thread::available_parallelism().map_or(1, |n| n.get() as i64) * 1000,
                 memory_bytes: read_meminfo("MemTotal:"),

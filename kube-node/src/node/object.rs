@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::machine::MachineInfo;
 use crate::{
-    config::{Capacity, Config},
+    config::{Capacity, Config, MemoryEnforcement},
     pod::status::api_time,
     seam::{ImageStatus, RuntimeInfo},
 };
@@ -78,8 +78,12 @@ fn resource_list(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
 }
 
 /// Returns the node's allocatable resources as an API resource list.
-pub(crate) fn allocatable(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
-    resource_list(config, config.allocatable(c))
+pub(crate) fn allocatable(
+    config: &Config,
+    c: Capacity,
+    enforcement: MemoryEnforcement,
+) -> BTreeMap<String, Quantity> {
+    resource_list(config, config.allocatable(c, enforcement))
 }
 
 /// Builds a patch that makes the extended resources in `allocatable` match those in `capacity`, or returns
@@ -171,7 +175,7 @@ pub(crate) fn status(
     NodeStatus {
         addresses: Some(addresses(config)),
         capacity: Some(with_devices(resource_list(config, capacity), inputs, 0)),
-        allocatable: Some(with_devices(allocatable(config, capacity), inputs, 1)),
+        allocatable: Some(with_devices(allocatable(config, capacity, machine.memory_enforcement), inputs, 1)),
         conditions: Some(conditions(inputs, old, now)),
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: (config.kubelet_port != 0)

@@ -62,7 +62,9 @@ pub(crate) struct PodWorkerContext {
 impl PodWorkerContext {
     /// Returns the values that the downward API can refer to.
     pub(crate) fn fields(&self, pod_ips: Vec<IpAddr>) -> DownwardApiContext {
-        let mut allocatable = crate::node::allocatable(&self.config, self.container_manager.capacity);
+        let manager = &self.container_manager;
+        let mut allocatable =
+            crate::node::allocatable(&self.config, manager.capacity, manager.memory_enforcement);
         HostMemory::read(&self.config).apply_to_allocatable(&mut allocatable);
         DownwardApiContext {
             node_name: self.config.node_name.clone(),

@@ -32,7 +32,7 @@ use crate::{
     pod::{packed::CompressionDictionary, status::PodStatusContext},
     resources::{
         cgroups,
-        container_manager::{ContainerManager, run_cgroup_reconciler},
+        container_manager::{ContainerManager, memory_enforcement, run_cgroup_reconciler},
         devices::DeviceManager,
     },
     state::{
@@ -138,6 +138,7 @@ impl Kubelet {
             machine
         };
         let mut machine = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+        machine.memory_enforcement = memory_enforcement(&self.config, &*self.runtime).await;
         machine.capacity.cpu_millis =
             self.resource_manager.cpu_capacity().unwrap_or(machine.capacity.cpu_millis);
         machine
@@ -219,6 +220,7 @@ impl Kubelet {
             devices: Arc::clone(devices),
             resource_manager: Arc::clone(&self.resource_manager),
             capacity: self.config.capacity.unwrap_or(machine.capacity),
+            memory_enforcement: machine.memory_enforcement,
             pids_ceiling: Default::default(),
             cgroup_lock: Default::default(),
         }

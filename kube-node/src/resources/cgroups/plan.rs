@@ -14,13 +14,7 @@ pub(crate) const BEST_EFFORT: &str = "/kubepods/besteffort";
 /// Returns the resources of the `kubepods` cgroup for a host with this capacity and PID limit. Eviction
 /// thresholds are not subtracted, so that pods are evicted before they hit these limits.
 pub(crate) fn kubepods_resources(config: &Config, capacity: Capacity, pids: u64) -> Resources {
-    let mut available = capacity;
-    if config.enforce_allocatable {
-        available = capacity.saturating_sub(config.reserved);
-        if config.reserved.memory_bytes == 0 {
-            available.memory_bytes -= default_reserved_memory(capacity.memory_bytes);
-        }
-    }
+    let available = if config.enforce_allocatable { config.unreserved(capacity) } else { capacity };
     Resources {
         cpu_shares: Some(millicpu_to_shares(available.cpu_millis)),
         memory_limit: Some(available.memory_bytes).filter(|bytes| *bytes > 0),
@@ -29,10 +23,10 @@ pub(crate) fn kubepods_resources(config: &Config, capacity: Capacity, pids: u64)
     }
 }
 
-/// Returns the memory that pods leave to the system, and to the control plane that shares the kubelet's process. A
-/// low OOM score is not enough: the kernel first evicts the process's code, and no kill frees the pages of a tmpfs.
-fn default_reserved_memory(capacity: i64) -> i64 {
-    ((176 << 20) + capacity / 32).min(512 << 20).min(capacity / 2)
+/// Returns `limit`, or `None` to keep the cgroup's present limit because it uses too much for the new one. That
+/// happens to running pods after an upgrade, and the kernel would kill them or refuse their next thread.
+pub(crate) fn limit_above_usage(limit: Option<i64>, used: u64) -> Option<i64> {
+    limit.filter(|limit| limit.unsigned_abs() > used)
 }
 
 fn pids_of_all_pods(config: &Config, pids: u64) -> u64 {
@@ -68,6 +62,7 @@ pub(crate) fn qos_resources(cpu_millis: i64, foreign_shares: u64) -> Resources {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MemoryEnforcement;
 
     const MACHINE: Capacity = Capacity { cpu_millis: 4000, memory_bytes: 8 << 30, disk_bytes: 1000 };
 
@@ -82,7 +77,7 @@ mod tests {
         assert_eq!(limits(&config), (Some(3584), Some(7 << 30), Some(31_768)));
         let allocatable =
             Capacity { cpu_millis: 3500, memory_bytes: (7 << 30) - (100 << 20), disk_bytes: 900 };
-        assert_eq!(config.allocatable(MACHINE), allocatable);
+        assert_eq!(config.allocatable(MACHINE, MemoryEnforcement::Cgroup), allocatable);
         assert_eq!(
             limits(&Config { enforce_allocatable: false, ..config }),
             (Some(4096), Some(8 << 30), Some(32_768))
@@ -118,5 +113,25 @@ mod tests {
             cases.map(|(own, foreign)| qos_resources(own, foreign).cpu_shares),
             [2, 1536, 1636, 100, 262_144].map(Some)
         );
+    }
+
+    #[test]
+    fn allocatable_memory_excludes_the_default_reserve_where_it_is_enforced() {
+        let small = Capacity { memory_bytes: 512 << 20, ..MACHINE };
+        let mib = |config: Config, enforcement| config.allocatable(small, enforcement).memory_bytes >> 20;
+        assert_eq!(mib(Config::default(), MemoryEnforcement::Cgroup), 220);
+        assert_eq!(mib(Config::default(), MemoryEnforcement::Absent), 412);
+
+        let overridden = Config { capacity: Some(small), ..Config::default() };
+        assert_eq!(mib(overridden, MemoryEnforcement::Cgroup), 412);
+        let unenforced = Config { enforce_allocatable: false, ..Config::default() };
+        assert_eq!(mib(unenforced, MemoryEnforcement::Cgroup), 412);
+    }
+
+    #[test]
+    fn cgroup_limit_is_not_lowered_to_or_below_the_usage() {
+        for (used, expected) in [(0, Some(88)), (87, Some(88)), (88, None), (500, None)] {
+            assert_eq!(limit_above_usage(Some(88), used), expected);
+        }
     }
 }

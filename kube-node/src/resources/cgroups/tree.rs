@@ -58,6 +58,21 @@ impl CgroupTree {
             .await
     }
 
+    /// Returns whether the host can limit memory.
+    pub(crate) fn enforces_memory(&self) -> bool {
+        self.hierarchies.enforces("memory")
+    }
+
+    /// Returns the bytes that a cgroup uses apart from caches, or 0 if it does not exist.
+    pub(crate) async fn unreclaimable_memory(&self, group: &str) -> Result<u64> {
+        self.with_cgroup(group, |all, name| Ok(all.unreclaimable_memory(name).unwrap_or(0))).await
+    }
+
+    /// Returns the number of a cgroup's processes and threads.
+    pub(crate) async fn pids(&self, group: &str) -> Result<u64> {
+        self.with_cgroup(group, |all, name| Ok(all.usage(name).pids)).await
+    }
+
     /// Returns whether the cgroup exists.
     pub(crate) async fn exists(&self, group: &str) -> bool {
         self.with_cgroup(group, |all, name| Ok(all.exists(name))).await.unwrap_or_default()

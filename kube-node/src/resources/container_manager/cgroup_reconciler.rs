@@ -2,11 +2,12 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::ContainerManager;
 use crate::{
-    Capacity, PodFilesMode, Result,
+    Capacity, Config, PodFilesMode, Result,
+    config::MemoryEnforcement,
     pod::{
         resize::is_resize_settled,
         resources::{QosClass, cgroup_parent, pod_cgroup_path},
@@ -15,12 +16,14 @@ use crate::{
         CgroupTree, MemoryRequests,
         plan::{self, BEST_EFFORT, BURSTABLE, KUBEPODS},
     },
-    seam::Resources,
+    seam::{CgroupDriver, Resources, Runtime},
     state::{events::Level, metrics::KubeletMetric, pod_table::PodTable},
 };
 
 /// The minimum interval between CPU weight updates, because pods arrive in bursts.
 const WEIGHT_UPDATE_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the node's registration waits to learn whether the runtime uses cgroups.
+const RUNTIME_TIMEOUT: Duration = Duration::from_millis(250);
 
 struct CgroupReconciler<'a> {
     manager: &'a ContainerManager,
@@ -30,7 +33,7 @@ struct CgroupReconciler<'a> {
     capacity: Capacity,
 }
 
-/// Reconciles all cgroups every [`Config::relist`](crate::Config::relist), and CPU weights and protected
+/// Reconciles all cgroups every [`Config::relist`], and CPU weights and protected
 /// memory whenever pods change. Returns only if pods do not run in this host's cgroups.
 pub(crate) async fn run_cgroup_reconciler(manager: &ContainerManager, table: &PodTable, capacity: Capacity) {
     let Some(tree) = open_cgroup_tree(manager).await else { return };
@@ -44,6 +47,23 @@ pub(crate) async fn run_cgroup_reconciler(manager: &ContainerManager, table: &Po
         }
         reconciler.reconcile_pod_cgroups().await;
         reconciler.update_weights_until(Instant::now() + manager.config.relist).await;
+    }
+}
+
+/// Returns whether the reconciler will limit the pods' memory. A runtime that does not answer yet is taken to use
+/// cgroups, as real ones do.
+pub(crate) async fn memory_enforcement(config: &Config, runtime: &dyn Runtime) -> MemoryEnforcement {
+    if config.files == PodFilesMode::Skip {
+        return MemoryEnforcement::Absent;
+    }
+
+    let detect = || CgroupTree::open(CgroupDriver::Cgroupfs).is_some_and(|tree| tree.enforces_memory());
+    if !tokio::task::spawn_blocking(detect).await.unwrap_or(false) {
+        return MemoryEnforcement::Absent;
+    }
+    match timeout(RUNTIME_TIMEOUT, runtime.isolation("")).await {
+        Ok(Ok(isolation)) if isolation.cgroups.is_none() => MemoryEnforcement::Absent,
+        _ => MemoryEnforcement::Cgroup,
     }
 }
 
@@ -114,9 +134,13 @@ impl CgroupReconciler<'_> {
             self.manager.pids_ceiling.store(pids, Ordering::Relaxed);
         }
 
-        let limits = plan::kubepods_resources(config, self.capacity, pids);
+        let group = config.cgroup_path(KUBEPODS);
+        let mut limits = plan::kubepods_resources(config, self.capacity, pids);
+        let used = self.tree.unreclaimable_memory(&group).await?;
+        limits.memory_limit = plan::limit_above_usage(limits.memory_limit, used);
+
         let unified = requests.kubepods_settings(&config.resource_policies);
-        self.ensure(&config.cgroup_path(KUBEPODS), &Resources { unified, ..limits }).await
+        self.ensure(&group, &Resources { unified, ..limits }).await
     }
 
     fn protected_memory(&self) -> MemoryRequests {
@@ -174,6 +198,14 @@ impl CgroupReconciler<'_> {
         }
     }
 
+    async fn update_pod(&self, group: &str, mut resources: Resources) -> Result<()> {
+        if self.manager.config.pod_pids_limit.is_none() {
+            let used = self.tree.pids(group).await?;
+            resources.pids_limit = plan::limit_above_usage(resources.pids_limit, used);
+        }
+        self.ensure(group, &resources).await
+    }
+
     async fn reconcile_pod_cgroups(&self) {
         for stored in self.table.matching(|pod| !pod.is_terminal) {
             // Skip the pod instead of waiting while a resize is in progress, because its worker manages the
@@ -186,7 +218,7 @@ impl CgroupReconciler<'_> {
             };
             let group = self.manager.config.cgroup_path(&cgroup_parent(&pod));
             if self.tree.exists(&group).await
-                && let Err(error) = self.ensure(&group, &self.manager.pod_resources(&pod)).await
+                && let Err(error) = self.update_pod(&group, self.manager.pod_resources(&pod)).await
             {
                 tracing::warn!(pod = %stored.summary().pod_ref, %error, "failed to reconcile the pod's cgroup");
             }

@@ -49,7 +49,7 @@ impl ContainerManager {
     pub(crate) fn allocatable(&self) -> Capacity {
         let memory_bytes = HostMemory::read(&self.config).huge_page_bytes();
         self.config
-            .allocatable(self.capacity)
+            .allocatable(self.capacity, self.memory_enforcement)
             .saturating_sub(Capacity { memory_bytes, ..Capacity::default() })
     }
 

@@ -9,14 +9,14 @@ use std::sync::{Arc, atomic::AtomicU64};
 
 use super::{devices::DeviceManager, resource_managers::ResourceManager};
 use crate::{
-    config::{Capacity, Config},
+    config::{Capacity, Config, MemoryEnforcement},
     seam::Runtime,
     state::{
         events::KubeletEventRecorder, metrics::KubeletMetrics, termination_stages::PodTerminationTracker,
     },
 };
 
-pub(crate) use cgroup_reconciler::run_cgroup_reconciler;
+pub(crate) use cgroup_reconciler::{memory_enforcement, run_cgroup_reconciler};
 pub(crate) use limits::check_runtime_support;
 
 /// Assigns CPUs, memory and devices to pods, computes their cgroup settings, and keeps those applied.
@@ -30,6 +30,7 @@ pub(crate) struct ContainerManager {
     pub(crate) resource_manager: Arc<ResourceManager>,
     /// The capacity that the node reports.
     pub(crate) capacity: Capacity,
+    pub(crate) memory_enforcement: MemoryEnforcement,
     /// The PIDs that the host has for `kubepods`. The cgroup reconciler sets this, unless PIDs cannot be limited.
     pub(crate) pids_ceiling: AtomicU64,
     /// Pod workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it

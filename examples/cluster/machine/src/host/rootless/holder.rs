@@ -75,7 +75,8 @@ impl StartingHolder {
     /// Starts this executable in a role that takes the same steps as the holder.
     pub(crate) fn start_as(role: &str, dir: &Path) -> Result<(Holder, Self), Failure> {
         let program = entry::program()?;
-        let scope = cgroup::in_scope(&program, &["--property=Delegate=yes"]);
+        // By default, systemd would limit all pods together to 15 % of the PIDs.
+        let scope = cgroup::in_scope(&program, &["--property=Delegate=yes", "--property=TasksMax=infinity"]);
         let scoped = scope.and_then(|command| Self::spawn(command, role, dir).ok());
         let has_scope = scoped.is_some();
         let mut starting = scoped.map_or_else(|| Self::spawn(Command::new(&program), role, dir), Ok)?;
