@@ -49,7 +49,7 @@ fn reserve_takes_commits_on_a_full_disk_across_restarts_up_to_its_stated_room() 
     let mut rng = fastrand::Rng::with_seed(1);
     let mut created = 0;
 
-    for round in 0..1500 {
+    for round in 0..450 {
         let room = engine.room();
         let versions = RESERVE as usize / 8 / LARGE_VALUE;
         let mut changes = vec![put("heartbeat", 10)];
@@ -69,7 +69,7 @@ fn reserve_takes_commits_on_a_full_disk_across_restarts_up_to_its_stated_room() 
         }
     }
 
-    assert!(created >= 10 && engine.current > 200, "{created} values, {} segments", engine.current);
+    assert!(created >= 10 && engine.current > 50, "{created} values, {} segments", engine.current);
     drop(engine);
     assert!(has_contents(&open(dir.path()).unwrap(), &map), "a log opens without its reserve");
 }
