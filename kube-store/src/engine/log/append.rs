@@ -110,7 +110,7 @@ impl LogEngine {
 
         match self.allocate_segment(segment, space) {
             Err(error) if is_disk_full(&error) => {
-                self.reserve.set_short(true);
+                self.reserve.set_free(0);
                 self.reserve.merge(&self.disk, size)?;
                 self.reuse_spare(segment, size)?.ok_or(error)
             }

@@ -63,7 +63,14 @@ impl LogEngine {
     /// Whether less than half of the log is live, ignoring garbage of up to two segments, or the reserve is running out.
     fn needs_cleaning(&self) -> bool {
         let capacity = self.extents.get(&self.current).map_or(0, |extent| extent.capacity);
-        self.reserve.is_running_out() || self.used_bytes() > 2 * self.index.bytes() + 2 * u64::from(capacity)
+        self.reserve.needs_cleaning(|| self.garbage_bytes())
+            || self.used_bytes() > 2 * self.index.bytes() + 2 * u64::from(capacity)
+    }
+
+    /// Returns the size of everything in the log's frames but the live entries.
+    fn garbage_bytes(&self) -> u64 {
+        let written: u64 = self.extents.values().map(|extent| u64::from(extent.end)).sum();
+        written.saturating_sub(self.index.bytes())
     }
 }
 

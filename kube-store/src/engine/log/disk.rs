@@ -156,6 +156,8 @@ impl SegmentDir {
             Some(old) => {
                 self.fail_point()?;
                 std::fs::rename(self.path(old), temp_path)?;
+                // The file must not get its old name back in a crash, once it has the new header.
+                self.sync_dir()?;
                 open(temp_path, SYNC_WRITE_FLAGS)?
             }
             None => {

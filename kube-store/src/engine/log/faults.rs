@@ -17,8 +17,8 @@ struct FaultInjectorState {
     /// The fraction of the failing write that reaches the disk, in tenths.
     tenths: usize,
     shortage: Option<Errno>,
-    /// Whether another writer takes all space that is or becomes free.
-    has_no_free_space: bool,
+    /// The space that another writer leaves, however much is freed.
+    free_space: Option<u64>,
     has_no_free_thread: bool,
 }
 
@@ -37,7 +37,15 @@ impl FaultInjector {
     }
 
     pub(super) fn take_all_free_space(&self) {
-        self.0.lock().has_no_free_space = true;
+        self.set_free_space(0);
+    }
+
+    pub(super) fn set_free_space(&self, bytes: u64) {
+        self.0.lock().free_space = Some(bytes);
+    }
+
+    pub(super) fn free_space(&self) -> Option<u64> {
+        self.0.lock().free_space
     }
 
     pub(super) fn take_all_threads(&self) {
@@ -45,7 +53,7 @@ impl FaultInjector {
     }
 
     pub(super) fn allocate(&self) -> io::Result<()> {
-        if self.0.lock().has_no_free_space { Err(Errno::NOSPC.into()) } else { Ok(()) }
+        if self.free_space() == Some(0) { Err(Errno::NOSPC.into()) } else { Ok(()) }
     }
 
     pub(super) fn start_thread(&self) -> io::Result<()> {

@@ -29,6 +29,9 @@ pub(super) struct DiskReserve {
     /// The sizes of the spare files, by number.
     spares: BTreeMap<u32, u32>,
     is_short: bool,
+    /// The free space at the last check, less one file's worth, which is left to others. A kubelet releases that much on a
+    /// full disk, so that containers can restart.
+    usable_free: u64,
     commits_until_check: u64,
 }
 
@@ -57,10 +60,16 @@ impl DiskReserve {
         self.is_short
     }
 
-    /// Whether the disk is short and a quarter of the reserve is in use, so that any garbage is worth collecting. The rest
-    /// must hold the live entries of the largest segment.
-    pub(super) fn is_running_out(&self) -> bool {
-        self.is_short && self.bytes() < self.target / 4 * 3
+    /// Whether the disk is short and a quarter of the reserve is in use. The rest must hold the live entries of the
+    /// largest segment.
+    fn is_running_out(&self) -> bool {
+        self.is_short && self.bytes() + self.usable_free < self.target / 4 * 3
+    }
+
+    /// Whether the reserve is running out and the log has garbage to refill it from. A reserve that was never complete
+    /// stays low however much is copied.
+    pub(super) fn needs_cleaning(&self, garbage_bytes: impl FnOnce() -> u64) -> bool {
+        self.is_running_out() && garbage_bytes() > u64::from(self.spare_size) / 4
     }
 
     /// Returns the bytes to scan for each byte committed, so that garbage collection passes the whole log before the reserve
@@ -87,9 +96,13 @@ impl DiskReserve {
         }
 
         // Three files are partly used or about to be freed. A third of the rest is garbage and the unused ends of segments.
-        let usable = (log_bytes() + self.bytes()).saturating_sub(3 * u64::from(self.spare_size)) / 3 * 2;
-        let history_bytes = self.target / 8;
-        DiskRoom { live_bytes: usable.saturating_sub(history_bytes), history_bytes }
+        let log_and_free = log_bytes() + self.usable_free;
+        let usable = (log_and_free + self.bytes()).saturating_sub(3 * u64::from(self.spare_size)) / 3 * 2;
+        // A small log that grows into free space has smaller files than that.
+        let usable = usable.max(log_and_free / 3);
+
+        let history_bytes = (self.target / 8).min(usable / 2);
+        DiskRoom { live_bytes: usable - history_bytes, history_bytes }
     }
 
     /// Checks the free space now and then after a commit of `written` bytes, and adds or removes one spare file.
@@ -111,9 +124,10 @@ impl DiskReserve {
 
     fn adjust(&mut self, disk: &SegmentDir) -> io::Result<()> {
         let spare_size = u64::from(self.spare_size);
-        let free_spares = disk.space()?.free / spare_size;
-        self.set_short(free_spares < MIN_FREE_SPARES);
-        if free_spares <= MIN_FREE_SPARES {
+        let space = disk.space()?;
+        self.set_free(space.free);
+        // Spare files never take the last space that others can use.
+        if space.unprivileged / spare_size <= MIN_FREE_SPARES {
             return Ok(());
         }
 
@@ -130,7 +144,12 @@ impl DiskReserve {
         Ok(())
     }
 
-    pub(super) fn set_short(&mut self, is_short: bool) {
+    /// Notes the disk's free space, which decides whether it is short.
+    pub(super) fn set_free(&mut self, free: u64) {
+        let spare_size = u64::from(self.spare_size);
+        self.usable_free = free.saturating_sub(spare_size);
+
+        let is_short = free < MIN_FREE_SPARES * spare_size;
         if self.target == 0 || self.is_short == is_short {
             return;
         }
@@ -164,8 +183,7 @@ impl DiskReserve {
         segment: u32,
         size: u32,
     ) -> io::Result<Option<(File, u32)>> {
-        // Somebody may have deleted the files to free space.
-        self.spares.retain(|spare, _| disk.has_spare(*spare));
+        self.forget_deleted(disk);
         let fitting = self.spares.iter().filter(|(_, found)| **found >= size);
         let Some((&spare, &size)) = fitting.min_by_key(|(_, size)| **size) else { return Ok(None) };
 
@@ -200,6 +218,10 @@ impl DiskReserve {
 
     /// Leaves no old entry in a spare file.
     pub(super) fn wipe(&mut self, disk: &SegmentDir) -> io::Result<()> {
+        self.forget_deleted(disk);
+        // A file must not get a segment's name back in a crash, once it has lost its header.
+        disk.sync_dir()?;
+
         for (spare, size) in self.spares.clone() {
             if self.is_short {
                 disk.wipe_spare(spare, size)?;
@@ -209,6 +231,11 @@ impl DiskReserve {
         }
         self.commits_until_check = 0;
         Ok(())
+    }
+
+    /// Forgets the files that somebody has deleted to free space.
+    fn forget_deleted(&mut self, disk: &SegmentDir) {
+        self.spares.retain(|spare, _| disk.has_spare(*spare));
     }
 
     fn remove(&mut self, disk: &SegmentDir, spare: u32) -> io::Result<()> {

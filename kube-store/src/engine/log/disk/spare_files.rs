@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use rustix::fs::{FallocateFlags, OFlags};
 
@@ -12,11 +13,21 @@ use super::{MAGIC, SYNC_WRITE_FLAGS, SegmentDir, open, write_header};
 
 const PREFIX: &str = "kube-store.spare.";
 
+/// Whether this process may use the blocks that a file system keeps for root. The root of a user namespace may not.
+static IS_HOST_ROOT: LazyLock<bool> = LazyLock::new(|| {
+    let is_identity = |map: String| map.split_whitespace().eq(["0", "0", "4294967295"]);
+    rustix::process::geteuid().is_root()
+        && std::fs::read_to_string("/proc/self/uid_map").is_ok_and(is_identity)
+});
+
 /// The size of a file system and its available space, in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine::log) struct DiskSpace {
     pub(in crate::engine::log) total: u64,
+    /// The space that this process can use.
     pub(in crate::engine::log) free: u64,
+    /// The part of `free` that any user can use.
+    pub(in crate::engine::log) unprivileged: u64,
 }
 
 impl SegmentDir {
@@ -24,10 +35,13 @@ impl SegmentDir {
         let disk = rustix::fs::statvfs(&self.dir)?;
         let total = disk.f_blocks.saturating_mul(disk.f_frsize);
         #[cfg(test)]
-        if self.faults.allocate().is_err() {
-            return Ok(DiskSpace { total, free: 0 });
+        if let Some(free) = self.faults.free_space() {
+            return Ok(DiskSpace { total, free, unprivileged: free });
         }
-        Ok(DiskSpace { total, free: disk.f_bavail.saturating_mul(disk.f_frsize) })
+
+        let unprivileged = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let free = if *IS_HOST_ROOT { disk.f_bfree.saturating_mul(disk.f_frsize) } else { unprivileged };
+        Ok(DiskSpace { total, free, unprivileged })
     }
 
     /// Returns the sizes of the spare files, by number.

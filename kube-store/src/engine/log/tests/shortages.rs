@@ -122,3 +122,67 @@ fn merged_spare_files_hold_a_batch_that_is_larger_than_each() {
     assert_eq!(engine.reserve.take(&engine.disk, 9, SPARE + 1).unwrap().unwrap().1, 2 * SPARE);
     assert_eq!(engine.disk.spares().unwrap().len(), 4);
 }
+
+#[test]
+fn segment_keeps_its_header_until_its_rename_is_synced() {
+    let dir = tempfile::tempdir().unwrap();
+    let (disk, _lock) = SegmentDir::lock(dir.path()).unwrap();
+    let mut reserve = DiskReserve::open(&disk, RESERVE, SPARE).unwrap();
+    reserve.set_free(0);
+    disk.create(1, SPARE, None).unwrap();
+
+    // The crash comes in the step after the rename, and undoes the rename.
+    assert!(reserve.keep(&disk, 1, SPARE));
+    disk.faults.crash_after(0, 10);
+    reserve.wipe(&disk).unwrap_err();
+    fs::rename(dir.path().join("kube-store.spare.0"), segment_path(dir.path(), 1)).unwrap();
+    assert_eq!(disk.open(1).unwrap().1, SPARE);
+
+    disk.faults.crash_after(1, 10);
+    disk.create(2, SPARE, Some(1)).unwrap_err();
+    fs::rename(dir.path().join("next"), segment_path(dir.path(), 1)).unwrap();
+    assert_eq!(disk.open(1).unwrap().1, SPARE);
+}
+
+#[test]
+fn defragmentation_on_a_full_disk_survives_a_deleted_spare_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = open_on_full_disk(dir.path(), &faults::FaultInjector::default());
+    engine.reserve.set_free(0);
+    fs::remove_file(dir.path().join("kube-store.spare.3")).unwrap();
+
+    while engine.shrink().unwrap() {}
+    engine.commit(&batch(&[put("after", 10)])).unwrap();
+}
+
+#[test]
+fn disk_that_is_short_from_the_start_has_room_and_copies_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let faults = faults::FaultInjector::default();
+    faults.set_free_space(3 * u64::from(SPARE));
+    let mut engine = open_with_reserve(dir.path(), &faults);
+
+    engine.commit(&batch(&[])).unwrap();
+    assert_eq!(engine.room().live_bytes, (2 * u64::from(SPARE) + u64::from(SMALL_SEGMENTS.min)) / 6);
+
+    for number in 0..40 {
+        engine.commit(&batch(&[put(format!("live/{number}"), 1000)])).unwrap();
+        assert_eq!(engine.moved.len(), 0);
+    }
+    assert!(engine.current > 2);
+}
+
+#[test]
+fn reserve_leaves_the_space_that_a_kubelet_releases() {
+    let dir = tempfile::tempdir().unwrap();
+    let faults = faults::FaultInjector::default();
+    let mut engine = open_on_full_disk(dir.path(), &faults);
+    engine.reserve.take(&engine.disk, 9, SPARE).unwrap().unwrap();
+    engine.reserve.maintain(&engine.disk, SPARE as usize);
+    let room = engine.room().live_bytes;
+
+    faults.set_free_space(SPARE.into());
+    engine.reserve.maintain(&engine.disk, SPARE as usize);
+    assert_eq!(engine.disk.spares().unwrap().len(), 5);
+    assert_eq!(engine.room().live_bytes, room);
+}
