@@ -31,6 +31,7 @@ impl EtcdServer {
         let view = self.group.raft_view(status.revision);
         let member_id = self.group.header_fields().member;
         let has_leader = status.failure.is_none() && view.leader != 0;
+        let quota = self.quota(&status);
         let auth = self.auth.revision().await.unwrap_or(0);
         for (kind, name, value) in [
             (Gauge, "etcd_server_has_leader", u64::from(has_leader)),
@@ -39,9 +40,9 @@ impl EtcdServer {
             (Gauge, "etcd_server_proposals_committed_total", view.committed),
             (Gauge, "etcd_server_proposals_applied_total", view.applied),
             (Counter, "etcd_server_heartbeat_send_failures_total", view.late_heartbeats),
-            (Gauge, "etcd_server_quota_backend_bytes", self.quota(&status).limit),
+            (Gauge, "etcd_server_quota_backend_bytes", quota.limit),
             (Gauge, "etcd_mvcc_db_total_size_in_bytes", self.db_size(&status)),
-            (Gauge, "etcd_mvcc_db_total_size_in_use_in_bytes", status.bytes),
+            (Gauge, "etcd_mvcc_db_total_size_in_use_in_bytes", quota.used),
             (Gauge, "etcd_debugging_mvcc_keys_total", status.keys),
             (Gauge, "etcd_debugging_mvcc_current_revision", status.revision.cast_unsigned()),
             (Gauge, "etcd_debugging_mvcc_compact_revision", status.compacted.cast_unsigned()),
