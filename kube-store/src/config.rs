@@ -35,9 +35,10 @@ pub struct Config {
     /// Key prefixes under which any put may use the extra `quota_reserve_bytes`, such as the keys without
     /// which the store's clients cannot run. Default none.
     pub quota_reserve_prefixes: Vec<String>,
-    /// Text in a value that marks it for deletion. A full store accepts a put that adds it, even if the key's owner has
-    /// used up its part of the reserve. Default none.
-    pub deletion_marker: Option<&'static str>,
+    /// Tells whether a value is marked for deletion. A full store accepts a put that adds the mark even if the reserve is
+    /// used up, up to 256 bytes for each key in the store. Whoever can fake or remove a mark can use up that allowance too.
+    /// Default: no value is marked.
+    pub is_marked_for_deletion: fn(&[u8]) -> bool,
     /// The maximum size of overwritten and deleted versions, in bytes. A write that exceeds it compacts the oldest
     /// history, unless `auto_compaction` is off. Default: a 16th of the machine's memory, at most 4 GiB.
     pub max_history_bytes: u64,
@@ -89,7 +90,7 @@ impl Default for Config {
             quota_bytes: 0,
             quota_reserve_bytes: 0,
             quota_reserve_prefixes: Vec::new(),
-            deletion_marker: None,
+            is_marked_for_deletion: |_| false,
             max_history_bytes: (memory_limit() / 16).min(MAX_DEFAULT_QUOTA_BYTES / 2),
             memory_bytes: memory_limit(),
             disk_reserve_bytes: 0,

@@ -19,9 +19,12 @@ pub(super) struct Limits {
     /// Whether the quota leaves out the history.
     is_live: bool,
     /// This member's own quota.
-    own_quota: u64,
+    own_quota: AtomicU64,
     /// The name of the metadata record that holds `own_quota`.
     record: Bytes,
+    /// A recorded quota below this is ignored: the data outgrew it before this start, as under a release without such
+    /// records. Later growth does not raise it, or a burst of writes could lift the group's quota.
+    min_enforced_quota: AtomicU64,
     /// The lowest quota in the Raft group.
     group_quota: AtomicU64,
     /// The current keys and values that the disk has room for.
@@ -31,25 +34,62 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) fn new(state: &MvccState, config: &Config, member: u64) -> Self {
-        let mut limits = Self {
+        let limits = Self {
             is_live: config.history_limit() < config.quota(),
-            own_quota: config.quota(),
+            own_quota: AtomicU64::new(config.quota()),
             record: record_name(member),
+            min_enforced_quota: AtomicU64::new(0),
             group_quota: AtomicU64::new(config.quota()),
             disk_quota: AtomicU64::new(u64::MAX),
             history: AtomicU64::new(config.history_limit()),
         };
-
-        // Existing data gets room to grow, but never more than it had, or each restart of a full store would add some.
-        // Without a record, it was written by a release with a fixed quota, or restored.
-        if config.quota_bytes == 0 {
-            let recorded = recorded_quota(state, member).or_else(|| recorded_quota(state, STANDALONE));
-            let used = limits.usage(state, config).used;
-            let needed = used.saturating_add(used / 2).min(recorded.unwrap_or(MAX_DEFAULT_QUOTA_BYTES));
-            limits.own_quota = limits.own_quota.max(needed);
-            limits.group_quota = AtomicU64::new(limits.own_quota);
-        }
+        limits.fit_quota_to_data(state, config, std::iter::once(STANDALONE));
         limits
+    }
+
+    /// Gives existing data room to grow, but never more than it had, or each restart of a full store would add some. The
+    /// records of `others` count if this member has none. Data without any was written by a release with a fixed quota,
+    /// or restored.
+    fn fit_quota_to_data(&self, state: &MvccState, config: &Config, others: impl Iterator<Item = u64>) {
+        if config.quota_bytes != 0 {
+            return;
+        }
+        self.min_enforced_quota.store(self.min_quota_for(state, config), Ordering::Relaxed);
+
+        let recorded = self.enforced_quota(state, &self.record).or_else(|| self.lowest_quota(state, others));
+        let used = self.used(state);
+        let needed = used.saturating_add(used / 2).min(recorded.unwrap_or(MAX_DEFAULT_QUOTA_BYTES));
+        let quota = config.quota().max(needed);
+        self.own_quota.store(quota, Ordering::Relaxed);
+        self.group_quota.store(quota, Ordering::Relaxed);
+    }
+
+    /// Returns the lowest quota under which the data could have been written.
+    fn min_quota_for(&self, state: &MvccState, config: &Config) -> u64 {
+        let reserve = if self.is_live { config.live_reserve() } else { config.quota_reserve_bytes };
+        self.used(state).saturating_sub(reserve.saturating_mul(2))
+    }
+
+    /// Returns the default quota that the data fills.
+    fn used(&self, state: &MvccState) -> u64 {
+        if !self.is_live {
+            return state.bytes();
+        }
+        (state.bytes() - state.history_bytes()).max(state.keys() * BYTES_PER_KEY)
+    }
+
+    /// Returns the quota in a record, unless the data has outgrown it.
+    fn enforced_quota(&self, state: &MvccState, record: &Bytes) -> Option<u64> {
+        let quota = u64::from_be_bytes(*state.records().get(record)?.first_chunk()?);
+        (quota >= self.min_enforced_quota.load(Ordering::Relaxed)).then_some(quota)
+    }
+
+    fn lowest_quota(&self, state: &MvccState, members: impl Iterator<Item = u64>) -> Option<u64> {
+        members.filter_map(|member| self.enforced_quota(state, &record_name(member))).min()
+    }
+
+    fn own_quota(&self) -> u64 {
+        self.own_quota.load(Ordering::Relaxed)
     }
 
     pub(super) fn history(&self) -> u64 {
@@ -77,11 +117,6 @@ fn record_name(member: u64) -> Bytes {
     format!("quota:{member:x}").into()
 }
 
-fn recorded_quota(state: &MvccState, member: u64) -> Option<u64> {
-    let value = state.records().get(&record_name(member))?;
-    Some(u64::from_be_bytes(*value.first_chunk()?))
-}
-
 impl MvccDriverState {
     /// Rejects puts that would exceed the quota.
     pub(super) fn check_space(&self, state: &MvccState, request: &TxnRequest) -> Result<()> {
@@ -94,7 +129,7 @@ impl MvccDriverState {
 
     /// Returns the quota for metadata records. A quota on the current keys and values does not cover them.
     pub(super) fn records_quota(&self) -> u64 {
-        if self.limits.is_live { u64::MAX } else { self.limits.own_quota }
+        if self.limits.is_live { u64::MAX } else { self.limits.own_quota() }
     }
 
     /// Returns the quota and its use, unless it is a configured number that covers the history, as etcd's is.
@@ -138,7 +173,8 @@ impl MvccDriverState {
     /// Returns the name and value of the record of this member's quota, if that is outdated. Below half of the quota,
     /// neither the next start nor another member needs one.
     pub(super) fn due_quota_record(&self, state: &MvccState) -> Option<(Bytes, Bytes)> {
-        let Limits { own_quota, record, .. } = &self.limits;
+        let own_quota = self.limits.own_quota();
+        let record = &self.limits.record;
         let value = own_quota.to_be_bytes();
         let is_due = match state.records().get(record) {
             Some(recorded) => recorded.as_ref() != value,
@@ -154,10 +190,21 @@ impl MvccDriverState {
     /// Adopts the lowest quota that `members` have recorded, unless this member's is configured.
     #[cfg(feature = "raft")]
     pub(super) fn adopt_group_quota(&self, state: &MvccState, members: impl Iterator<Item = u64>) {
-        if self.config.quota_bytes == 0 {
-            let recorded = members.filter_map(|member| recorded_quota(state, member));
-            self.limits.group_quota.store(recorded.fold(self.limits.own_quota, u64::min), Ordering::Relaxed);
+        if self.config.quota_bytes != 0 {
+            return;
         }
+        let limits = &self.limits;
+        limits.min_enforced_quota.fetch_min(limits.min_quota_for(state, &self.config), Ordering::Relaxed);
+
+        let lowest = limits.lowest_quota(state, members).unwrap_or(u64::MAX);
+        limits.group_quota.store(lowest.min(limits.own_quota()), Ordering::Relaxed);
+    }
+
+    /// Chooses this member's quota again, now that it has the data of the group of `members`.
+    #[cfg(feature = "raft")]
+    pub(super) fn fit_quota_to_group(&self, state: &MvccState, members: impl Iterator<Item = u64> + Clone) {
+        self.limits.fit_quota_to_data(state, &self.config, members.clone().chain([STANDALONE]));
+        self.adopt_group_quota(state, members);
     }
 }
 

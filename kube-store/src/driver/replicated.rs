@@ -98,6 +98,11 @@ impl MvccDriver {
         self.shared.due_quota_record(&state)
     }
 
+    /// Chooses this member's quota for the data that it has received since its start.
+    pub(crate) fn fit_quota_to_group(&self, members: impl Iterator<Item = u64> + Clone) {
+        self.shared.fit_quota_to_group(&self.shared.state.read(), members);
+    }
+
     pub(crate) fn failure(&self) -> Option<Error> {
         self.shared.state.read().failure().cloned()
     }

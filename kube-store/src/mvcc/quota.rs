@@ -15,6 +15,8 @@ pub(crate) const LARGE_WRITE_BYTES: u64 = 32 << 10;
 const SMALL_GROWTH: u64 = 1 << 10;
 /// The growth of a value that may use the reserve of a [`LiveQuota`]: enough for the first status of a pod.
 const MAX_RESERVE_GROWTH: u64 = 16 << 10;
+/// The allowance beyond the reserve for marks for deletion, for each key. An API server's mark takes about 80 bytes.
+const MARK_BYTES_PER_KEY: u64 = 256;
 
 /// A quota on the current keys and values.
 #[derive(Debug, Clone, Copy)]
@@ -96,19 +98,20 @@ impl MvccState {
     /// it, and each can still delete what it has.
     fn fits_in_reserve(&self, put: &PutRequest, growth: u64, config: &Config) -> bool {
         let reserve = config.live_reserve();
-        let is_marked = |value: &[u8]| config.deletion_marker.is_some_and(|marker| contains(value, marker));
+        let is_marked = config.is_marked_for_deletion;
+        let (total, owned) =
+            self.reserve_usage.as_ref().map_or((0, 0), |used| (used.total, used.of_owner(&put.key)));
 
         let share = match self.at(&put.key, self.head) {
             _ if has_reserve_prefix(put, config) => reserve / 2,
             None => return false,
             Some(_) if growth > MAX_RESERVE_GROWTH => return false,
             Some(_) if !is_marked(&put.value) => reserve / 4,
-            Some(old) if growth <= SMALL_GROWTH && !is_marked(&old.value()) => return true,
+            Some(old) if growth <= SMALL_GROWTH && !is_marked(&old.value()) => {
+                return growth.saturating_add_signed(total) <= reserve + self.keys * MARK_BYTES_PER_KEY;
+            }
             Some(_) => reserve / 2,
         };
-
-        let (total, owned) =
-            self.reserve_usage.as_ref().map_or((0, 0), |used| (used.total, used.of_owner(&put.key)));
         growth.saturating_add_signed(total) <= reserve && growth.saturating_add_signed(owned) <= share
     }
 
@@ -153,9 +156,4 @@ fn all_puts(request: &TxnRequest, holds: &mut dyn FnMut(&PutRequest) -> bool) ->
 
 fn has_reserve_prefix(put: &PutRequest, config: &Config) -> bool {
     config.quota_reserve_prefixes.iter().any(|prefix| put.key.starts_with(prefix.as_bytes()))
-}
-
-fn contains(value: &[u8], text: &str) -> bool {
-    let text = text.as_bytes();
-    value.windows(text.len().max(1)).any(|window| window.first() == text.first() && window == text)
 }

@@ -103,6 +103,10 @@ pub(super) struct RaftTask {
     disk_thread: BlockingThread,
     compaction: OwnProposal,
     quota_record: OwnProposal,
+    /// Whether a linearizable read has completed since the start, which shows that the member has the group's data.
+    has_caught_up: bool,
+    /// The earliest time for another read by which the member finds that out itself.
+    next_own_read: Instant,
 }
 
 impl RaftTask {
@@ -131,6 +135,8 @@ impl RaftTask {
             disk_thread: BlockingThread::start()?,
             compaction: OwnProposal::default(),
             quota_record: OwnProposal::default(),
+            has_caught_up: false,
+            next_own_read: Instant::now(),
         })
     }
 
@@ -191,11 +197,23 @@ impl RaftTask {
         });
         let core = &mut self.core;
         self.store.with_state(|state| core.tick(state, now));
+        self.share_quota(now);
+    }
 
-        if let Some((name, value)) = self.store.share_quota(self.core.members().all.keys().copied())
-            && !self.quota_record.is_pending()
-        {
-            self.quota_record = self.propose_own(RaftCommand::Records(vec![(name, Some(value))]));
+    /// Adopts the group's quota, and records this member's. That waits until it has caught up, because a quota chosen for
+    /// a part of the data may be below the whole, and all members would adopt it.
+    fn share_quota(&mut self, now: Instant) {
+        let members = self.core.members().all.keys().copied();
+        let Some((name, value)) = self.store.share_quota(members) else { return };
+
+        if self.has_caught_up {
+            if !self.quota_record.is_pending() {
+                self.quota_record = self.propose_own(RaftCommand::Records(vec![(name, Some(value))]));
+            }
+        } else if now >= self.next_own_read {
+            self.next_own_read = now + self.core.config.timeout;
+            self.pending.next += 1;
+            self.core.read(self.pending.next);
         }
     }
 
@@ -280,6 +298,10 @@ impl RaftTask {
                 let _ = caller.send(answer);
             }
         }
+        if !self.has_caught_up && !work.reads.is_empty() {
+            self.has_caught_up = true;
+            self.store.fit_quota_to_group(self.core.members().all.keys().copied());
+        }
         for token in work.reads {
             if let Some(caller) = self.pending.reads.remove(&token) {
                 let _ = caller.send(Ok(()));
@@ -310,6 +332,8 @@ impl RaftTask {
             if !std::mem::replace(&mut is_stalled, true) {
                 tracing::error!(%error, "commit failed, rejecting requests until it succeeds");
                 self.store.fail(error.clone());
+                // Watches that require a leader end, so that their clients move to a member that still gets events.
+                self.status.send_modify(|status| status.leader = None);
             }
             self.stop.run_until_cancelled(tokio::time::sleep(self.core.config.tick)).await.ok_or(error)?;
         }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use kube_store::{Config, Store};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::TaskSupervisor;
 
@@ -31,7 +33,7 @@ pub fn config(quota: Option<u64>) -> Config {
     Config {
         quota_reserve_bytes: RESERVE_BYTES,
         quota_reserve_prefixes: RESERVE_PREFIXES.map(String::from).into(),
-        deletion_marker: Some(r#""deletionTimestamp":""#),
+        is_marked_for_deletion: has_deletion_timestamp,
         // A history that is smaller than the quota does not count against it, so rewrites cannot fill the store.
         max_history_bytes: defaults.max_history_bytes.min(defaults.quota() / 8 * 5),
         disk_reserve_bytes: defaults.quota().clamp(MIN_DISK_RESERVE_BYTES, MAX_DISK_RESERVE_BYTES),
@@ -48,6 +50,23 @@ pub fn supervise(store: Arc<dyn Store>, supervisor: &TaskSupervisor) {
             None => Ok(()),
         }
     });
+}
+
+/// Whether a stored object is being deleted. A search for the field's name would also find data and annotations, which
+/// the object's author can add and remove at will.
+fn has_deletion_timestamp(value: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Object {
+        metadata: Metadata,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Metadata {
+        deletion_timestamp: Option<IgnoredAny>,
+    }
+
+    serde_json::from_slice::<Object>(value).is_ok_and(|object| object.metadata.deletion_timestamp.is_some())
 }
 
 #[cfg(test)]
@@ -80,6 +99,18 @@ mod tests {
             store.put("/registry/core/configmaps/tenant/state", vec![0; 900_000]).await.unwrap();
         }
         assert!(store.status().await.unwrap().bytes < 4 << 20);
+    }
+
+    #[test]
+    fn store_takes_only_the_metadata_field_for_a_deletion_mark() {
+        for (object, expected) in [
+            (r#"{"data":{},"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}"#, true),
+            (r#"{"metadata":{"deletionTimestamp":null}}"#, false),
+            (r#"{"metadata":{"annotations":{"deletionTimestamp":"x"}}}"#, false),
+            (r#"{"data":{"deletionTimestamp":"x"},"metadata":{}}"#, false),
+        ] {
+            assert_eq!(has_deletion_timestamp(object.as_bytes()), expected, "{object}");
+        }
     }
 
     #[tokio::test]

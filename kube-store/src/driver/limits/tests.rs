@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use futures::StreamExt;
 
+use super::{Limits, STANDALONE, record_name};
 use crate::engine::{Batch, Engine, Fault, MemoryEngine, ScanCallback};
-use crate::raft::{LocalNetwork, MemberChange, RaftConfig, RaftStore};
-use crate::{AutoCompaction, Config, EmbeddedStore, Error, MemoryStore, Store, StoreExt, WatchRequest};
+use crate::mvcc::MvccState;
+use crate::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore};
+use crate::{
+    AutoCompaction, Config, EmbeddedStore, Error, MemoryStore, PutRequest, Store, StoreExt, TxnRequest,
+    WatchRequest,
+};
 
 const MEMORY: u64 = 10 << 20;
 const QUOTA: u64 = MEMORY / 10;
@@ -18,7 +23,7 @@ fn machine(memory_bytes: u64) -> Config {
         memory_bytes,
         max_history_bytes: memory_bytes / 16,
         watch_batch_bytes: 2 * LARGE,
-        deletion_marker: Some("deleted"),
+        is_marked_for_deletion: |value| value.ends_with(b"deleted"),
         pack: true,
         ..Config::default()
     }
@@ -65,6 +70,18 @@ async fn group() -> Vec<RaftStore> {
     members[0].members().await.unwrap();
     members[0].transfer_leader(1).await.unwrap();
     members
+}
+
+/// Writes twice `QUOTA`, and returns the quota that lets the store's data grow by half.
+async fn outgrow_quota(store: &dyn Store) -> u64 {
+    for number in 0..40 {
+        store.put(format!("/old/{number}"), vec![b'x'; LARGE]).await.unwrap();
+    }
+    let mut bytes = 0;
+    for kv in store.list("/").await.unwrap().kvs {
+        bytes += (kv.key.len() + kv.value.len() + 320) as u64;
+    }
+    bytes * 3 / 2
 }
 
 /// Creates keys until the store is full, and returns their number.
@@ -202,6 +219,69 @@ async fn default_quota_lets_older_data_grow_but_does_not_rise_with_restarts() {
     }
 }
 
+#[tokio::test]
+async fn deletion_marks_are_bounded_and_fit_for_every_small_object() {
+    let store = MemoryStore::with_config(Config { quota_bytes: QUOTA, ..machine(MEMORY) }).unwrap();
+    let count = fill(&store, "/claims/tenant/", 100).await;
+    for number in 0..count {
+        store.put(format!("/claims/tenant/{number}"), "x".repeat(200) + "deleted").await.unwrap();
+    }
+
+    // A client that can remove the mark adds it again and again.
+    store.put("/claims/tenant/0", "x".repeat(200)).await.unwrap();
+    for size in (1000..2 * QUOTA as usize).step_by(1000) {
+        if store.put("/claims/tenant/0", "x".repeat(size) + "deleted").await.is_err() {
+            break;
+        }
+        store.put("/claims/tenant/0", "x".repeat(size + 7)).await.unwrap();
+    }
+    let used = store.status().await.unwrap().quota.unwrap().used;
+    assert!(used.abs_diff(QUOTA + 256 * count) < 1100, "{used} bytes in {count} keys");
+}
+
+#[test]
+fn default_quota_ignores_a_record_that_the_data_outgrew_during_a_rollback() {
+    let mut state = MvccState::new(false);
+    let record = (record_name(STANDALONE), Some(QUOTA.to_be_bytes().to_vec().into()));
+    state.write_records(vec![record], u64::MAX).unwrap();
+
+    // The quota and twice the reserve hold 33 values.
+    for count in 1..=40 {
+        let put = PutRequest::new(format!("/{count:02}"), vec![b'x'; LARGE]);
+        state.apply(TxnRequest::of([put.into()])).unwrap();
+
+        let expected = if count <= 33 { QUOTA } else { (state.bytes() - state.history_bytes()) * 3 / 2 };
+        assert_eq!(Limits::new(&state, &machine(MEMORY), STANDALONE).own_quota(), expected, "{count} values");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn joining_raft_member_fits_its_quota_to_the_data_of_the_group() {
+    let network = LocalNetwork::default();
+    let config = RaftConfig { store: machine(100 * MEMORY), ..RaftConfig::single() };
+    let first = member(&network, MemoryEngine::default(), config).await;
+    let expected = outgrow_quota(&first).await;
+
+    // The first joiner finds no record, and the second finds one that caps its quota.
+    let record = |id, quota: u64| (record_name(id), Some(quota.to_be_bytes().to_vec().into()));
+    let mut joined = Vec::new();
+    for (id, records, expected) in [(2, vec![], expected), (3, vec![record(2, 2 * QUOTA)], 2 * QUOTA)] {
+        if let Some(previous) = joined.pop() {
+            RaftStore::close(previous).await;
+        }
+        first.records(records).await.unwrap();
+        let learner = MemberInfo { learner: true, ..MemberInfo::new(id) };
+        first.change_members(vec![MemberChange::Add(learner)]).await.unwrap();
+        let config = RaftConfig { store: machine(MEMORY), ..RaftConfig::joining(id) };
+        joined.push(member(&network, MemoryEngine::default(), config).await);
+
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(quota(&first).await, expected);
+        let records = first.records(Vec::new()).await.unwrap();
+        assert_eq!(records[&record_name(id)], expected.to_be_bytes().as_slice());
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn raft_members_share_the_smallest_quota_while_that_member_stays() {
     let members = group().await;
@@ -226,10 +306,12 @@ async fn raft_member_resumes_after_a_shortage() {
     engine.break_with(Fault::Before);
     store.put("a", "2").await.unwrap_err();
     assert!(futures::poll!(store.failed()).is_pending());
+    assert_eq!(store.leader(), None);
 
     engine.repair();
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.put("a", "3").await.unwrap();
+    assert_eq!(store.leader(), Some(1));
 }
 
 #[tokio::test]
