@@ -132,7 +132,9 @@ pub trait Dataplane: Debug + Send + Sync {
         usize::MAX
     }
 
-    /// The dataplane's own bound on [`namespace_rules`](crate::policy::EnforcerConfig::namespace_rules). Default: none.
+    /// The bound on [`namespace_rules`](crate::policy::EnforcerConfig::namespace_rules) with which the enforcer retries
+    /// when [`apply_policies`](Self::apply_policies) fails with `EMSGSIZE`. It is halved on each further such failure.
+    /// Default: none.
     fn max_namespace_rules(&self) -> usize {
         usize::MAX
     }

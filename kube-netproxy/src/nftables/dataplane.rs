@@ -81,7 +81,8 @@ struct CachedServiceTables {
     tables: [ServiceTable; 2],
 }
 
-/// The approximate sizes of an element and of a policy's rule in a transaction, of which one namespace may fill half.
+/// The approximate sizes of an element and of a policy's rule in a transaction. The Services of one namespace may fill
+/// half of it.
 const ELEMENT_BYTES: usize = 48;
 const RULE_BYTES: usize = 512;
 
@@ -205,7 +206,7 @@ impl Dataplane for Nftables {
     }
 
     fn max_namespace_rules(&self) -> usize {
-        self.max_transaction_bytes / (2 * RULE_BYTES)
+        self.max_transaction_bytes / RULE_BYTES
     }
 
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {

@@ -1,15 +1,16 @@
 //! Compiles NetworkPolicies into the rules for one node.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::budget::{RuleBudget, default_namespace_rules};
 use super::builtin::{BuiltinComponent, NAMESPACE};
+use super::namespace_rules::NamespaceRules;
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
 use super::rule::{ParsedPolicy, ParsedRule, PodPeer, RulePeer, RulePort};
-use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange, Protocol};
+use crate::ruleset::{Peers, PolicyRules, PortRange, Protocol};
 
 type NamedPeerIpSet = (Arc<str>, BTreeSet<IpAddr>);
 
@@ -48,72 +49,34 @@ impl Policies {
             return (rules, BTreeSet::new());
         }
 
-        let mut budget = RuleBudget::default();
-        let mut namespace = None;
-        let mut compiled = HashMap::new();
+        let mut namespaces = BTreeMap::<_, NamespaceRules<'_>>::new();
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
-            // Pods are sorted by `namespace/name`.
-            if namespace.replace(&pod.namespace) != Some(&pod.namespace) {
-                budget.remaining = limit;
-            }
+            namespaces.entry(&pod.namespace).or_default().add_pod(self, name, pod);
+        }
 
-            for (direction, pods) in
-                [(PolicyDirection::Ingress, &mut rules.ingress), (PolicyDirection::Egress, &mut rules.egress)]
-            {
-                let mut selecting = self.selecting_policies(pod, direction);
-                if selecting.is_empty() {
-                    continue;
-                }
-                let allowances = compiled
-                    .entry(RulesKey::new(pod, direction, &selecting))
-                    .or_insert_with(|| self.allowances(pod, direction, &mut selecting, &mut budget));
-                pods.extend(self.addresses_of(name, pod).map(|ip| (ip, allowances.clone())));
-            }
+        let mut budget = RuleBudget::default();
+        let mut oversized = BTreeSet::new();
+        for mut namespace in namespaces.into_values() {
+            budget.remaining = limit;
+            oversized.extend(namespace.admit_policies(self, &mut budget));
+            namespace.add_to(&mut rules);
         }
 
         rules.egress_to_node = self.egress_to_node;
-        rules.ingress_proxy = self.ingress_proxy_rules(node, &budget.oversized);
+        rules.ingress_proxy = self.ingress_proxy_rules(node, &oversized);
         rules.groups = budget.groups;
-        (rules, budget.oversized)
-    }
-
-    /// Returns a pod's allow rules for one direction. The largest policies are the first to be left out.
-    fn allowances(
-        &self,
-        pod: &PodInfo,
-        direction: PolicyDirection,
-        selecting: &mut Selection<'_>,
-        budget: &mut RuleBudget,
-    ) -> Arc<[AllowRule]> {
-        selecting.sort_by_cached_key(|(_, rules)| size_of_rules(rules));
-
-        let mut allowances = BTreeSet::new();
-        for (policy, rules) in selecting.iter() {
-            let Some(expanded) = self.expand_rules(rules, pod, direction, budget) else {
-                budget.oversized.insert(policy.name.clone());
-                continue;
-            };
-            for (peers, ports) in expanded {
-                allowances.insert(AllowRule { policy: policy.name.clone(), peers, ports });
-            }
-        }
-        allowances.into_iter().collect()
+        (rules, oversized)
     }
 
     /// Expands the rules of one policy into every pair of peers and ports that they allow. Returns `None` if those
     /// exceed the budget.
-    fn expand_rules(
+    pub(super) fn expand_rules(
         &self,
         rules: &[ParsedRule],
         pod: &PodInfo,
         direction: PolicyDirection,
         budget: &mut RuleBudget,
     ) -> Option<Vec<(Peers, Option<PortRange>)>> {
-        // Refusing a policy before it is expanded leaves the budget to the others.
-        if size_of_rules(rules) > budget.remaining {
-            return None;
-        }
-
         let mut pairs = Vec::new();
         for rule in rules {
             let peers: Vec<Option<&RulePeer>> = match &rule.peers {
@@ -266,10 +229,6 @@ impl Policies {
         }
         groups
     }
-}
-
-fn size_of_rules(rules: &[ParsedRule]) -> usize {
-    rules.iter().map(ParsedRule::size).fold(0, usize::saturating_add)
 }
 
 fn single_port(protocol: Protocol, number: u16) -> PortRange {

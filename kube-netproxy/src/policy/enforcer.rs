@@ -23,6 +23,7 @@ use super::budget::default_namespace_rules;
 use super::builtin::{MANAGED_BY, NAMESPACE};
 use super::gate::{PodStartGate, PolicyEnforcementRequest};
 use super::policies::Policies;
+use super::sync::{PolicySync, sync_policies};
 use crate::compile::key;
 use crate::limits::LimitReporter;
 use crate::{Dataplane, Error, Result};
@@ -251,14 +252,16 @@ impl Enforcer {
     /// whether the sync succeeded.
     async fn apply(&self, state: &mut EnforcerState, reporter: &mut LimitReporter) -> Result<bool> {
         let node = &self.config.node_name;
-        let limit = self.config.namespace_rules.min(self.dataplane.max_namespace_rules());
-        let (rules, oversized) = state.policies.borrow().rules_within(node, limit);
+        let policies = &state.policies;
+        let compile = |limit| policies.borrow().rules_within(node, limit);
+        let PolicySync { result, limit, oversized } =
+            sync_policies(&*self.dataplane, self.config.namespace_rules, compile).await;
         for name in oversized {
             reporter.report(&name, || {
                 Some(state.policies.borrow().policies.get(&name)?.describe_oversized(node, limit))
             });
         }
-        match self.dataplane.apply_policies(&rules).await {
+        match result {
             Ok(_) => {
                 state.outage.recovered();
                 self.ready.send_replace(true);

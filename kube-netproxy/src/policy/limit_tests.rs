@@ -1,6 +1,10 @@
+use rustix::io::Errno;
 use serde_json::{Value, json};
 
+use super::sync::{RuleLimit, sync_policies};
 use super::{Flow, Policies};
+use crate::ruleset::PolicyRules;
+use crate::{Dataplane, Error, Result, Ruleset, SyncStats};
 
 /// Adds the pod 10.0.0.`host`, with a label of its own like the pods of a StatefulSet.
 fn add_pod(policies: &mut Policies, namespace: &str, host: u8) {
@@ -57,5 +61,96 @@ fn peer_pods_and_exceptions_count_toward_the_policy_limit() {
         }
         add_policy(&mut policies, "a", "p", &json!({"from": peers}));
         assert_eq!([size, size - 1].map(|limit| policies.rules_within("here", limit).1.len()), [0, 1]);
+    }
+}
+
+/// Adds a policy of the namespace `a` that selects only the pod `host`.
+fn add_pod_policy(policies: &mut Policies, name: &str, host: u8, rule: &Value) {
+    let selector = json!({"matchLabels": {"id": host.to_string()}});
+    let policy = json!({"metadata": {"namespace": "a", "name": name}, "spec": {"podSelector": selector, "ingress": [rule]}});
+    policies.set_policy(&serde_json::from_value(policy).unwrap());
+}
+
+#[test]
+fn largest_policy_of_a_namespace_is_refused_whichever_pod_comes_first() {
+    let mut policies = Policies::default();
+    for host in 1..=3 {
+        add_pod(&mut policies, "a", host);
+    }
+    add_policy(&mut policies, "a", "shared", &ports(80..82));
+    add_pod_policy(&mut policies, "large", 1, &ports(1000..1098));
+    add_pod_policy(&mut policies, "second", 2, &ports(90..95));
+    add_pod_policy(&mut policies, "third", 3, &ports(90..95));
+
+    let (rules, oversized) = policies.rules_within("here", 100);
+    assert_eq!(oversized, ["a/large".into()].into());
+    for chains in [&rules.ingress, &rules.ingress_proxy.allowed] {
+        assert_eq!([1, 2, 3].map(|host: u8| chains[&[10, 0, 0, host].into()].len()), [2, 7, 7]);
+    }
+}
+
+#[test]
+fn refused_policy_gives_back_its_rules_and_groups() {
+    let mut policies = Policies::default();
+    for host in 1..=160 {
+        add_pod(&mut policies, "a", host);
+    }
+    // Each peer costs one rule, and ten more for its pods.
+    let peer = |key| json!({"podSelector": {"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}});
+    add_policy(&mut policies, "a", "groups", &json!({"from": [peer("x"), peer("y")]}));
+    add_policy(&mut policies, "a", "ports", &ports(80..95));
+
+    let (rules, oversized) = policies.rules_within("here", 20);
+    assert_eq!(oversized, ["a/groups".into()].into());
+    assert_eq!(rules.groups.len(), 0);
+}
+
+/// Refuses more than 1,000 rules as the kernel refuses a large transaction.
+#[derive(Debug)]
+struct SmallBufferDataplane;
+
+#[async_trait::async_trait]
+impl Dataplane for SmallBufferDataplane {
+    async fn apply(&self, _: &Ruleset) -> Result<SyncStats> {
+        Ok(SyncStats::default())
+    }
+
+    async fn cleanup(&self) -> Result<()> {
+        Ok(())
+    }
+
+    fn max_namespace_rules(&self) -> usize {
+        800
+    }
+
+    async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
+        if rules.ingress.values().map(|chain| chain.len()).sum::<usize>() > 1000 {
+            return Err(Error::io("send a netlink message")(Errno::MSGSIZE.into()));
+        }
+        Ok(SyncStats::default())
+    }
+}
+
+#[tokio::test]
+async fn policy_limit_drops_only_when_the_send_buffer_is_exceeded() {
+    for (sizes, limit, refused) in [
+        ([990, 10], RuleLimit::Configured(4096), None),
+        ([995, 10], RuleLimit::SendBuffer(800), Some("a/p")),
+        ([700, 400], RuleLimit::SendBuffer(400), Some("a/p")),
+    ] {
+        let mut policies = Policies::default();
+        for ((namespace, host), size) in [("a", 1), ("b", 2)].into_iter().zip(sizes) {
+            add_pod(&mut policies, namespace, host);
+            add_policy(&mut policies, namespace, "p", &ports(1..1 + size));
+        }
+
+        let sync =
+            sync_policies(&SmallBufferDataplane, 4096, |limit| policies.rules_within("here", limit)).await;
+        sync.result.unwrap();
+        assert_eq!(sync.limit, limit);
+        assert_eq!(sync.oversized, refused.into_iter().map(Into::into).collect());
+
+        let message = policies.policies["a/p"].describe_oversized("here", limit).message;
+        assert_eq!(message.contains("net.core.wmem_max"), refused.is_some());
     }
 }

@@ -53,9 +53,11 @@ mod gate;
 mod ingress_proxy;
 #[cfg(test)]
 mod limit_tests;
+mod namespace_rules;
 mod pod_info;
 mod policies;
 mod rule;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod verdict;

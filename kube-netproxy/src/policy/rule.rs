@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::{Selector, SelectorExt};
 
 use super::pod_info::PodInfo;
+use super::sync::RuleLimit;
 use crate::Protocol;
 use crate::limits::Oversized;
 
@@ -95,7 +96,7 @@ impl ParsedPolicy {
         }
     }
 
-    pub(super) fn describe_oversized(&self, node: &str, limit: usize) -> Oversized {
+    pub(super) fn describe_oversized(&self, node: &str, limit: RuleLimit) -> Oversized {
         let object = ObjectReference {
             api_version: Some("networking.k8s.io/v1".into()),
             kind: Some("NetworkPolicy".into()),
@@ -104,9 +105,14 @@ impl ParsedPolicy {
             uid: self.uid.clone(),
             ..ObjectReference::default()
         };
+        let remedy = match limit {
+            RuleLimit::Configured(_) => "",
+            RuleLimit::SendBuffer(_) => "; raise net.core.wmem_max on the node to allow more",
+        };
         let message = format!(
             "isolates pods on node {node} but allows them nothing: the peers, exceptions and ports of this namespace's \
-             policies multiply to more than {limit} rules"
+             policies multiply to more than {} rules{remedy}",
+            limit.rules()
         );
         Oversized { object, message }
     }
