@@ -50,6 +50,33 @@ pub(crate) fn regex_literal_prefix(path: &str) -> Option<&str> {
     literal.get(..literal.floor_char_boundary(length))
 }
 
+/// Returns a prefix that all matches of a path regex have, apart from case. Unlike [`regex_literal_prefix`], which
+/// guesses what a literal path was meant to match, it errs on the short side.
+pub(crate) fn common_match_prefix(pattern: &str) -> &str {
+    if has_top_level_alternative(pattern) {
+        return "";
+    }
+    regex_literal_prefix(pattern).or_else(|| pattern.split('.').next()).unwrap_or_default()
+}
+
+fn has_top_level_alternative(pattern: &str) -> bool {
+    let mut groups = 0_usize;
+    let mut classes = 0_usize;
+    let mut bytes = pattern.bytes();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'[' => classes += 1,
+            b']' => classes = classes.saturating_sub(1),
+            b'(' if classes == 0 => groups += 1,
+            b')' if classes == 0 => groups = groups.saturating_sub(1),
+            b'|' if classes == 0 && groups == 0 => return true,
+            _ => {}
+        }
+    }
+    false
+}
+
 fn cached(
     cache: &mut HashMap<String, PathRegex>,
     source: &str,

@@ -10,6 +10,9 @@ use tokio::time::Instant;
 /// Interval for reporting persistent problems again, since Events expire after an hour.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
 
+/// The reason for an object that exceeds the share of its namespace on this node.
+pub(crate) const TOO_LARGE: &str = "TooLarge";
+
 /// The most problems of one object, and of one namespace, that have an Event at a time.
 const MAX_PER_OBJECT: usize = 25;
 const MAX_PER_NAMESPACE: usize = 500;
@@ -58,6 +61,15 @@ impl WarningEventReporter {
             let key = (object.uid.clone(), problem.clone());
             if !previous.contains(&key) {
                 let WarningEvent { reason, message } = problem;
+                // The log is the only trace if this node may not write Events.
+                if reason == TOO_LARGE {
+                    tracing::warn!(
+                        kind = object.kind,
+                        namespace = object.namespace,
+                        name = object.name,
+                        "{message}"
+                    );
+                }
                 self.recorder.record(EventRecord::new("ingress", object, Severity::Warning, reason, message));
             }
             self.reported.insert(key);

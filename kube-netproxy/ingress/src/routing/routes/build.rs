@@ -17,7 +17,7 @@ use crate::annotations::canary::is_canary;
 use crate::annotations::client_auth::ClientAuth;
 use crate::annotations::limits::parse_limits;
 use crate::annotations::options::NginxOptions;
-use crate::annotations::pattern::{PathRegexCache, regex_literal_prefix};
+use crate::annotations::pattern::{PathRegexCache, common_match_prefix, regex_literal_prefix};
 use crate::backends::lookups::ServiceLookups;
 use crate::forwarding::client_limiter::ClientLimiterCache;
 use crate::protocol::host::host_key;
@@ -105,7 +105,8 @@ impl Routes {
 /// The parts in which a rule equals one that it shadows.
 #[derive(PartialEq, Eq, Hash)]
 struct AddedRule<'i> {
-    host: &'i str,
+    /// The host's key in the routing table.
+    host: String,
     path: &'i str,
     exact: bool,
 }
@@ -163,7 +164,12 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
         // A rewrite could turn the token into a protected path of the backend.
         target.is_challenge_rule = acme::is_challenge_rule(path)
             && !target.options.as_ref().is_some_and(|options| options.rewrites());
-        if !exact && self.options.as_ref().is_some_and(|options| options.uses_regex()) {
+        let is_regex = !exact && self.options.as_ref().is_some_and(|options| options.uses_regex());
+        if is_regex && http_path.backend == IngressBackend::default() {
+            // Only the stand-in for an oversized Ingress has empty backends. It has no room for a compiled regex, so
+            // it closes all that the regex might match, up to rules of equal length with a trailing slash.
+            self.add_prefix_guard(host, common_match_prefix(path), path.trim_end_matches('/').len() + 1);
+        } else if is_regex {
             let compiled = self.patterns.get(path);
             target.pattern = compiled
                 .map_err(|message| self.problems.push(WarningEvent::new("InvalidPath", message)))
@@ -184,8 +190,11 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
         {
             self.add_prefix_guard(host, path, path.len() - 1);
         }
-        let is_new =
-            self.added_rules.insert(AddedRule { host: name, path: path.trim_end_matches('/'), exact });
+        let is_new = self.added_rules.insert(AddedRule {
+            host: host_key(name),
+            path: path.trim_end_matches('/'),
+            exact,
+        });
         if self.guard.is_some() && !is_new {
             let message = format!(
                 "{name}{path} is shadowed by an earlier rule, so this Ingress's annotations do not apply to it"

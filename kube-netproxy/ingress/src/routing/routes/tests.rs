@@ -131,3 +131,14 @@ fn host_wide_annotation_closes_other_ingresses_of_its_namespace_and_guests() {
         assert_eq!((is_denied, is_reported), (is_closed, is_closed), "{annotated} {other}");
     }
 }
+
+#[test]
+fn rule_conflict_is_reported_for_another_spelling_of_the_host() {
+    let allowlist = [("allowlist-source-range", "192.0.2.0/24")];
+    let objects = [ingress("a/first", "a.test/x", &allowlist), ingress("a/second", "A.test/x", &allowlist)];
+    let ingresses = objects.map(|object| Arc::new(serde_json::from_value(object).unwrap()));
+
+    let (_, problems) = Routes::build(&ingresses, &find_service, &|_, _| None);
+    let conflicts = problems.iter().map(|all| all.iter().filter(|it| it.reason == "RuleConflict").count());
+    assert_eq!(Vec::from_iter(conflicts), [0, 1]);
+}

@@ -1,6 +1,7 @@
 //! Bounds the routes that the Ingresses of one namespace compile to.
 
 mod size;
+mod stand_in;
 #[cfg(test)]
 mod tests;
 
@@ -8,18 +9,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::api::networking::v1::Ingress;
 use kube::Resource;
 
-use crate::annotations::access::may_restrict_host;
 use crate::annotations::canary::is_canary;
 use crate::annotations::classify::find_access_annotation;
-use crate::annotations::reader::NGINX_PREFIX;
-use crate::resources::events::WarningEvent;
+use crate::resources::events::{TOO_LARGE, WarningEvent};
 use crate::resources::service::ServiceWithSlices;
 pub(crate) use size::regex_bytes;
-use size::{SizeEstimator, rule_bytes};
+use size::{SizeEstimator, pay_for_certificates, stand_in_bytes};
+use stand_in::closed_stand_in;
 
 /// The Ingresses to build routes from.
 #[derive(Default)]
@@ -35,7 +34,10 @@ pub(crate) struct AdmittedIngresses {
 enum Admission {
     Served,
     /// Its hosts stay with its namespace, and its paths answer 503.
-    Closed,
+    Closed {
+        /// The number of leading `spec.tls` entries that keep their Secret.
+        certificates: usize,
+    },
     /// There is no room even for its hosts and paths.
     Omitted,
 }
@@ -73,9 +75,9 @@ pub(crate) fn admit_ingresses(
             admitted.ingresses.push(ingress.clone());
             continue;
         }
-        if admission == Admission::Closed {
+        if let Admission::Closed { certificates } = admission {
             admitted.closed.push(admitted.ingresses.len());
-            admitted.ingresses.push(Arc::new(closed_stand_in(ingress)));
+            admitted.ingresses.push(Arc::new(closed_stand_in(ingress, certificates)));
         }
         admitted.problems.push((ingress.object_ref(&()), too_large(bytes, limit)));
     }
@@ -95,49 +97,30 @@ fn decide(candidates: &mut [&mut Candidate<'_>], limit: usize) {
             free = rest;
         } else if is_canary(ingress) {
             candidate.admission = Admission::Omitted;
-        } else if let Some(rest) = free_for_closed.checked_sub(rule_bytes(ingress)) {
+        } else if let Some(rest) = free_for_closed.checked_sub(stand_in_bytes(ingress)) {
             free_for_closed = rest;
-            candidate.admission = Admission::Closed;
+            candidate.admission = Admission::Closed { certificates: 0 };
         } else {
             candidate.admission = Admission::Omitted;
             omits_restriction = omits_restriction || find_access_annotation(&ingress.metadata).is_some();
         }
     }
 
+    // Certificates come last, so that they take no room from the paths of another stand-in.
+    for candidate in candidates.iter_mut() {
+        if let Admission::Closed { certificates } = &mut candidate.admission {
+            *certificates = pay_for_certificates(candidate.ingress, &mut free_for_closed);
+        }
+    }
+
     // The requests for an omitted path would reach a broader rule, without their checks.
     if omits_restriction {
+        // These Ingresses have paid for their certificates already.
+        let closed = Admission::Closed { certificates: usize::MAX };
         for candidate in candidates.iter_mut().filter(|candidate| candidate.admission == Admission::Served) {
-            candidate.admission =
-                if is_canary(candidate.ingress) { Admission::Omitted } else { Admission::Closed };
+            candidate.admission = if is_canary(candidate.ingress) { Admission::Omitted } else { closed };
         }
     }
-}
-
-/// Returns an Ingress with the same hosts and paths, no backends, and an access annotation that cannot be enforced. The
-/// routes treat that as they must: they fail its requests, and let none through to a broader rule.
-fn closed_stand_in(ingress: &Ingress) -> Ingress {
-    let annotation = if may_restrict_host(ingress) { "server-snippet" } else { "configuration-snippet" };
-    let ObjectMeta { name, namespace, uid, creation_timestamp, .. } = &ingress.metadata;
-    let metadata = ObjectMeta {
-        name: name.clone(),
-        namespace: namespace.clone(),
-        uid: uid.clone(),
-        creation_timestamp: creation_timestamp.clone(),
-        annotations: Some([(format!("{NGINX_PREFIX}{annotation}"), "deny all;".to_owned())].into()),
-        ..ObjectMeta::default()
-    };
-
-    let mut spec = IngressSpec::default();
-    if let Some(original) = &ingress.spec {
-        spec.default_backend = original.default_backend.as_ref().map(|_| IngressBackend::default());
-        spec.rules.clone_from(&original.rules);
-    }
-    for http in spec.rules.iter_mut().flatten().filter_map(|rule| rule.http.as_mut()) {
-        for path in &mut http.paths {
-            path.backend = IngressBackend::default();
-        }
-    }
-    Ingress { metadata, spec: Some(spec), status: ingress.status.clone() }
 }
 
 fn too_large(bytes: usize, limit: usize) -> WarningEvent {
@@ -148,5 +131,5 @@ fn too_large(bytes: usize, limit: usize) -> WarningEvent {
          KiB for its hosts, paths, endpoints, regular expressions and annotations",
         limit / 1024
     );
-    WarningEvent::new("TooLarge", message)
+    WarningEvent::new(TOO_LARGE, message)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressRule};
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressRule, IngressTLS};
 use kube::ResourceExt;
 use kube_ctrl_informer::Field;
 
@@ -68,8 +68,32 @@ impl<'i> SizeEstimator<'i> {
     }
 }
 
+/// Returns the size of an Ingress's stand-in without its certificates.
+pub(super) fn stand_in_bytes(ingress: &Ingress) -> usize {
+    let listed = tls_entries(ingress).iter().map(|tls| tls.hosts.as_ref().map_or(0, Vec::len));
+    let mut names: usize = listed.clone().sum();
+    // The entries without hosts become one list of all hosts.
+    if listed.into_iter().any(|count| count == 0) {
+        names += rules(ingress).len();
+    }
+    rule_bytes(ingress).saturating_add(claim_bytes(ingress, names))
+}
+
+/// Takes the size of a stand-in's certificates from `free`. Returns the number of leading `spec.tls` entries that fit.
+pub(super) fn pay_for_certificates(ingress: &Ingress, free: &mut usize) -> usize {
+    let bytes_per_name = RULE_BYTES + guest_bytes(ingress);
+    let mut secrets = HashSet::new();
+    for (index, tls) in tls_entries(ingress).iter().enumerate() {
+        let secret = if secrets.insert(&tls.secret_name) { SECRET_BYTES } else { 0 };
+        let bytes = count_names(ingress, tls).saturating_mul(bytes_per_name).saturating_add(secret);
+        let Some(rest) = free.checked_sub(bytes) else { return index };
+        *free = rest;
+    }
+    tls_entries(ingress).len()
+}
+
 /// Returns the size of the hosts and paths alone.
-pub(super) fn rule_bytes(ingress: &Ingress) -> usize {
+fn rule_bytes(ingress: &Ingress) -> usize {
     let paths: usize =
         paths(ingress).map(|path| RULE_BYTES + path.path.as_ref().map_or(0, String::len)).sum();
     RULE_BYTES * (1 + rules(ingress).len()) + paths
@@ -77,26 +101,32 @@ pub(super) fn rule_bytes(ingress: &Ingress) -> usize {
 
 /// Returns the size of the certificates and aliases, and of the namespaces that each host is shared with.
 fn name_bytes(ingress: &Ingress) -> usize {
-    let hosts = rules(ingress).len();
-    let mut names = 0_usize;
-    let mut secrets = HashSet::new();
-    for tls in ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten()) {
-        // An entry without hosts applies to all.
-        names += tls.hosts.as_ref().filter(|own| !own.is_empty()).map_or(hosts.max(1), Vec::len);
-        secrets.insert(&tls.secret_name);
-    }
+    let names = tls_entries(ingress).iter().map(|tls| count_names(ingress, tls)).sum();
+    let secrets: HashSet<_> = tls_entries(ingress).iter().map(|tls| &tls.secret_name).collect();
+    claim_bytes(ingress, names).saturating_add(secrets.len() * SECRET_BYTES)
+}
 
-    let aliases =
-        nginx_annotation(ingress, "server-alias").map_or(0, |list| list.split([',', ' ', '\n']).count());
-    let guests = ingress.annotations().get(SHARE_HOSTS_ANNOTATION);
-    let guests = guests.map_or(0, |list| list.len() + ITEM_BYTES * list.split(',').count());
+/// Returns the size of the aliases, of `tls_names` hosts in `spec.tls`, and of the guests of all hosts.
+fn claim_bytes(ingress: &Ingress, tls_names: usize) -> usize {
+    let hosts = rules(ingress).len();
+    let aliases = nginx_annotation(ingress, "server-alias").unwrap_or_default();
     let parts = [
-        secrets.len() * SECRET_BYTES,
-        names.saturating_mul(RULE_BYTES),
-        aliases.saturating_mul(RULE_BYTES + hosts),
-        guests.saturating_mul(hosts + names),
+        tls_names.saturating_mul(RULE_BYTES),
+        aliases.len(),
+        aliases.split_terminator([',', ' ', '\n']).count().saturating_mul(RULE_BYTES + hosts),
+        guest_bytes(ingress).saturating_mul(hosts + tls_names),
     ];
     parts.into_iter().fold(0, usize::saturating_add)
+}
+
+fn guest_bytes(ingress: &Ingress) -> usize {
+    let guests = ingress.annotations().get(SHARE_HOSTS_ANNOTATION);
+    guests.map_or(0, |list| list.len() + ITEM_BYTES * list.split(',').count())
+}
+
+/// Counts the hosts of a `spec.tls` entry. One without hosts applies to all.
+fn count_names(ingress: &Ingress, tls: &IngressTLS) -> usize {
+    tls.hosts.as_ref().filter(|own| !own.is_empty()).map_or(rules(ingress).len().max(1), Vec::len)
 }
 
 /// Returns the size of the annotations, with the Secrets and regular expressions that they bring in.
@@ -108,8 +138,7 @@ fn annotation_bytes(ingress: &Ingress) -> usize {
 
     let mut patterns: HashSet<_> =
         ["canary-by-header-pattern", "auth-tls-match-cn"].into_iter().filter_map(annotation).collect();
-    let uses_regex = annotation("use-regex").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    if uses_regex || annotation("rewrite-target").is_some() {
+    if uses_regex(ingress) {
         let inexact = paths(ingress).filter(|path| path.path_type != "Exact");
         patterns.extend(inexact.filter_map(|path| path.path.as_deref()));
     }
@@ -131,6 +160,15 @@ pub(crate) fn regex_bytes(pattern: &str) -> usize {
         };
     }
     states.saturating_mul(REGEX_STATE_BYTES).saturating_add(MIN_REGEX_BYTES).min(MAX_REGEX_BYTES)
+}
+
+pub(super) fn uses_regex(ingress: &Ingress) -> bool {
+    nginx_annotation(ingress, "use-regex").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        || nginx_annotation(ingress, "rewrite-target").is_some_and(|target| !target.is_empty())
+}
+
+fn tls_entries(ingress: &Ingress) -> &[IngressTLS] {
+    ingress.spec.as_ref().and_then(|spec| spec.tls.as_deref()).unwrap_or_default()
 }
 
 fn rules(ingress: &Ingress) -> &[IngressRule] {

@@ -1,6 +1,8 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::annotations::reader::NGINX_PREFIX;
+use crate::routing::ownership::SHARE_HOSTS_ANNOTATION;
 use crate::routing::routes::Routes;
 use crate::tests::find_service;
 
@@ -66,6 +68,70 @@ fn omitted_ingress_closes_its_namespace_only_if_it_restricts_access() {
 
     let allowlist = Some(("allowlist-source-range", "192.0.2.0/24"));
     check(ingress("a", "large", &paths(200), allowlist), ["", "", "b/root"], &["large", "root"]);
+}
+
+/// Returns an Ingress for one path of `a.test` that exceeds the limit by an annotation.
+fn oversized(path: &str, annotation: (&str, &str)) -> Value {
+    let mut large = ingress("a", "large", &[path.into()], Some(annotation));
+    large["metadata"]["annotations"]["note"] = json!("x".repeat(LIMIT));
+    large
+}
+
+fn admit(objects: [Value; 2]) -> (AdmittedIngresses, Routes) {
+    let all = objects.map(|object| Arc::new(serde_json::from_value(object).unwrap()));
+    let admitted = admit_ingresses(&all, LIMIT, &find_service);
+    assert_eq!(admitted.closed, [0]);
+
+    let (routes, _) = Routes::build(&admitted.ingresses, &find_service, &|_, _| None);
+    (admitted, routes)
+}
+
+#[test]
+fn oversized_ingress_still_protects_the_guests_of_its_host() {
+    let mut owner = oversized("/owner", ("auth-tls-secret", "ca"));
+    owner["metadata"]["annotations"][SHARE_HOSTS_ANNOTATION] = json!("b");
+    let mut guest = ingress("b", "guest", &["/guest".into()], None);
+    guest["spec"]["rules"][0]["host"] = json!("a.test");
+
+    let (_, routes) = admit([owner, guest]);
+    assert_eq!(routes.find("a.test", "/guest").unwrap().name, "");
+}
+
+#[test]
+fn oversized_ingress_keeps_its_aliases_tls_hosts_and_the_certificates_that_fit() {
+    let mut large = oversized("/large", ("server-alias", "alias.test"));
+    let entry = |index| json!({"hosts": [format!("{index}.test")], "secretName": format!("s{index}")});
+    large["spec"]["tls"] = (0..5).map(entry).chain([json!({"secretName": "all"})]).collect();
+
+    let (admitted, routes) = admit([large, ingress("a", "root", &["/".into()], None)]);
+    assert_eq!(routes.find("alias.test", "/").unwrap().name, "a/root:80");
+    assert_eq!(
+        ["0.test", "4.test", "a.test", "b.test"].map(|host| routes.has_tls(host)),
+        [true, true, true, false]
+    );
+
+    let entries = admitted.ingresses[0].spec.iter().flat_map(|spec| spec.tls.iter().flatten());
+    assert_eq!(Vec::from_iter(entries.filter_map(|tls| tls.secret_name.as_deref())), ["s0", "s1", "s2"]);
+}
+
+#[test]
+fn oversized_regex_ingress_closes_all_that_it_would_match() {
+    for annotation in [("use-regex", "true"), ("rewrite-target", "/")] {
+        for (path, request, expected) in [
+            ("/admin", "/Admin", ""),
+            ("/admin", "/administrator", ""),
+            ("/admin", "/shop", "a/root:80"),
+            ("/admin/", "/ADMIN/users", ""),
+            ("/v1.0", "/v1x0", ""),
+            ("/api(/|$)(.*)", "/API/users", ""),
+            ("/api(/|$)(.*)", "/shop", "a/root:80"),
+            ("/a(b)|/c", "/c", ""),
+            ("/a[(]|/c", "/c", ""),
+        ] {
+            let (_, routes) = admit([oversized(path, annotation), ingress("a", "root", &["/".into()], None)]);
+            assert_eq!(routes.find("a.test", request).unwrap().name, expected, "{path} {request}");
+        }
+    }
 }
 
 #[test]
