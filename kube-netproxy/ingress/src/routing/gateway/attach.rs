@@ -45,6 +45,9 @@ pub(super) fn attach_route(
         };
         if let Some(gateway) = key.filter(|_| attachment.is_true) {
             policies.add_ancestor(&gateway, &compiled.services);
+            if let Some(refusal) = &compiled.refusal {
+                plan.refusals.push((route.reference(), refusal.clone()));
+            }
             plan.route_backends.push(RouteBackends {
                 route: route.reference(),
                 transport: route.transport(),
@@ -108,7 +111,7 @@ fn attach_to_gateway(
         if compiled.accepted.is_none() {
             listener.attached.insert((route.kind, route.name()));
         }
-        if !listener.is_servable || compiled.is_oversized {
+        if !listener.is_servable {
             continue;
         }
         for (listener_key, host) in listener
@@ -144,9 +147,12 @@ fn add_rules(
 ) {
     let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
     for rule in &compiled.rules {
-        match route.is_http() {
-            true => table.add(listener, host, rule.precedence(created, route.name()), rule.clone()),
-            false => table.stream_listener(listener).add(host, &rule.action),
+        if !route.is_http() {
+            table.stream_listener(listener).add(host, &rule.action);
+        } else if compiled.closes_hosts {
+            table.close_host(listener, host, rule.clone());
+        } else {
+            table.add(listener, host, rule.precedence(created, route.name()), rule.clone());
         }
     }
 }

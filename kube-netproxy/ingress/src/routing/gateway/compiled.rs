@@ -9,6 +9,7 @@ use kube_ctrl_informer::Key;
 
 use super::action::RuleAction;
 use super::backend_tls::BackendTlsPolicies;
+use super::filter::RuleError;
 use super::input::GatewayReconcileInput;
 use super::route::GatewayRoute;
 use super::rule::RouteRule;
@@ -16,7 +17,8 @@ use super::service::GatewayService;
 use super::status::Condition;
 use crate::annotations::classify::{find_access_annotation, find_service_access_annotation};
 use crate::backends::backend::Backend;
-use crate::resources::gateway_api::{BackendRef, HttpMatch};
+use crate::resources::events::{TOO_LARGE, WarningEvent};
+use crate::resources::gateway_api::{BackendRef, HttpMatch, HttpRule};
 use crate::resources::grants::{ReferenceSource, is_reference_permitted};
 use crate::resources::service::find_port_for;
 
@@ -30,8 +32,10 @@ pub(super) struct CompiledRoute {
     /// The Services that the route may send traffic to.
     pub(super) services: BTreeSet<Key>,
     pub(super) backends: Vec<Arc<Backend>>,
-    /// Whether the route exceeds the share of its namespace, and so attaches to nothing.
-    pub(super) is_oversized: bool,
+    /// The Event for a route that exceeds the share of its namespace.
+    pub(super) refusal: Option<WarningEvent>,
+    /// Whether the only rule is a catch-all that precedes all other rules of the route's hostnames.
+    pub(super) closes_hosts: bool,
 }
 
 impl CompiledRoute {
@@ -63,12 +67,7 @@ impl CompiledRoute {
             // Keep an invalid rule as one that fails all requests. If it were dropped, its requests would
             // match a broader rule and bypass the filter meant to check them.
             let action = Arc::new(action.unwrap_or_else(|_| RuleAction::fail_closed(route.is_grpc())));
-            let everything = [HttpMatch::default()];
-            let matches = if rule_spec.matches.is_empty() { &everything[..] } else { &rule_spec.matches };
-            let compiled = matches.iter().map(|rule_match| {
-                RouteRule::new(route.namespace(), rule_match, &action, input.pattern).map(Arc::new)
-            });
-            match compiled.collect::<Result<Vec<_>, _>>() {
+            match compile_matches(route, rule_spec, &action, input) {
                 Ok(compiled) => rules.extend(compiled),
                 Err(message) => _ = reason.get_or_insert(message),
             }
@@ -91,25 +90,57 @@ impl CompiledRoute {
             partially_invalid: partial,
             services,
             backends,
-            is_oversized: false,
+            refusal: None,
+            closes_hosts: false,
         }
     }
 
-    pub(super) fn oversized(limit: usize) -> Self {
+    /// Compiles an oversized route into rules that fail its requests, which would otherwise match a broader rule.
+    pub(super) fn with_closed_matches(route: &GatewayRoute, input: &GatewayReconcileInput<'_>) -> Self {
+        let action = Arc::new(RuleAction::fail_closed(route.is_grpc()));
+        let compiled =
+            route.rules.iter().filter_map(|rule| compile_matches(route, rule, &action, input).ok());
+        Self::oversized(compiled.flatten().collect(), "its requests fail", input.namespace_bytes)
+    }
+
+    /// Compiles an oversized route that has no room even for its matches.
+    pub(super) fn with_closed_hosts(route: &GatewayRoute, input: &GatewayReconcileInput<'_>) -> Self {
+        let mut rule = RouteRule::catch_all(RuleAction::fail_closed(route.is_grpc()));
+        route.namespace().clone_into(&mut rule.namespace);
+
+        let effect = "all requests for its hostnames fail";
+        Self { closes_hosts: true, ..Self::oversized(vec![Arc::new(rule)], effect, input.namespace_bytes) }
+    }
+
+    fn oversized(rules: Vec<Arc<RouteRule>>, effect: &str, limit: usize) -> Self {
         let message = format!(
-            "the listeners, hostnames, matches and regular expressions of this namespace's routes need more than {} KiB",
+            "{effect}: the listeners, hostnames, matches and regular expressions of this namespace's routes need more \
+             than {} KiB",
             limit / 1024
         );
         Self {
-            rules: Vec::new(),
-            accepted: Some(Condition::new_false("Accepted", "TooLarge", message.clone())),
-            resolved: Condition::new_false("ResolvedRefs", "TooLarge", message),
+            rules,
+            accepted: Some(Condition::new_false("Accepted", TOO_LARGE, message.clone())),
+            resolved: Condition::new_false("ResolvedRefs", TOO_LARGE, message.clone()),
             partially_invalid: None,
             services: BTreeSet::new(),
             backends: Vec::new(),
-            is_oversized: true,
+            refusal: Some(WarningEvent::new(TOO_LARGE, message)),
+            closes_hosts: false,
         }
     }
+}
+
+fn compile_matches(
+    route: &GatewayRoute,
+    rule: &HttpRule,
+    action: &Arc<RuleAction>,
+    input: &GatewayReconcileInput<'_>,
+) -> Result<Vec<Arc<RouteRule>>, RuleError> {
+    let everything = [HttpMatch::default()];
+    let matches = if rule.matches.is_empty() { &everything[..] } else { &rule.matches };
+    let compile = |spec| RouteRule::new(route.namespace(), spec, action, input.pattern).map(Arc::new);
+    matches.iter().map(compile).collect()
 }
 
 /// Resolves a route's `backendRef` to its Service and endpoints, or returns a false `ResolvedRefs` condition.

@@ -9,6 +9,7 @@ use super::service::GatewayService;
 use super::status::StatusUpdate;
 use super::table::GatewayRoutingTables;
 use crate::backends::backend::Backend;
+use crate::resources::events::WarningEvent;
 use crate::routing::ownership::{HostClaim, HostClaimCertificate};
 
 /// The state computed from the Gateway API objects: routing tables, claims on host names, certificates,
@@ -24,6 +25,8 @@ pub(crate) struct GatewayDesiredState {
     pub(crate) services: Vec<GatewayService>,
     pub(crate) pending: Vec<PendingListener>,
     pub(crate) route_backends: Vec<RouteBackends>,
+    /// The Events for the routes that exceed the share of their namespace.
+    pub(crate) refusals: Vec<(ObjectReference, WarningEvent)>,
 }
 
 /// The backends and mirrors of a route that a Gateway has accepted.

@@ -13,7 +13,7 @@ use super::listener_set;
 use super::managed::ManagedGateway;
 use super::ports::grant_ports;
 use super::service::GatewayService;
-use super::size::route_bytes;
+use super::size::{RouteAdmission, RouteBudget};
 use crate::resources::gateway_api::{GatewayApiObject, GatewayClassSpec, GatewaySpec};
 
 /// Computes the routing tables, status updates and Services of all Gateways from scratch.
@@ -42,15 +42,14 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
     let mut policies = BackendTlsPolicies::new(input);
     let services = managed.iter().filter_map(|managed| managed.service.as_ref());
     let own_sockets: HashSet<_> = services.flat_map(GatewayService::socket_addresses).collect();
-    let mut free_bytes = HashMap::new();
+    let mut budgets = HashMap::new();
     for route in routes {
-        let free = free_bytes.entry(route.namespace()).or_insert(input.namespace_bytes);
-        let compiled = match free.checked_sub(route_bytes(route, &managed)) {
-            Some(rest) => {
-                *free = rest;
-                CompiledRoute::new(route, &policies, &own_sockets, input)
-            }
-            None => CompiledRoute::oversized(input.namespace_bytes),
+        let budget =
+            budgets.entry(route.namespace()).or_insert_with(|| RouteBudget::new(input.namespace_bytes));
+        let compiled = match budget.admit(route, &managed) {
+            RouteAdmission::Served => CompiledRoute::new(route, &policies, &own_sockets, input),
+            RouteAdmission::ClosedMatches => CompiledRoute::with_closed_matches(route, input),
+            RouteAdmission::ClosedHosts => CompiledRoute::with_closed_hosts(route, input),
         };
         let status = attach_route(route, &compiled, &mut managed, &mut policies, input, &mut plan);
         plan.statuses.extend(status);

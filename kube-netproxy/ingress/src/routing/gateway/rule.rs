@@ -59,6 +59,10 @@ pub(crate) struct RequestAttributes<'a> {
 /// The sort key for precedence among the rules of one host. The rule with the highest precedence sorts first.
 pub(super) type RulePrecedence = (Reverse<(u8, usize, bool, usize, usize)>, Option<Timestamp>, String);
 
+/// A precedence above that of every match.
+pub(super) const HIGHEST_PRECEDENCE: RulePrecedence =
+    (Reverse((u8::MAX, 0, false, 0, 0)), None, String::new());
+
 impl RouteRule {
     /// Picks the backend for the next request.
     #[cfg(test)]
@@ -108,7 +112,7 @@ impl RouteRule {
         Self::catch_all(RuleAction::misdirected())
     }
 
-    fn catch_all(action: RuleAction) -> Self {
+    pub(super) fn catch_all(action: RuleAction) -> Self {
         Self {
             namespace: String::new(),
             path: PathMatch::Prefix(String::new()),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::rule::{RequestAttributes, RouteRule, RulePrecedence};
+use super::rule::{HIGHEST_PRECEDENCE, RequestAttributes, RouteRule, RulePrecedence};
 use super::stream_table::{StreamListener, StreamRoute};
 use crate::protocol::host::matching_host_keys;
 use crate::protocol::listener_key::ListenerKey;
@@ -62,6 +62,15 @@ impl RulesByListenerHostname {
         // Rules with equal precedence keep their order within the route.
         let index = rules.partition_point(|(other, _)| *other <= precedence);
         rules.insert(index, (precedence, rule));
+    }
+
+    /// Puts a catch-all before all rules of a hostname, unless it has one. With its own precedence, it would lose to the
+    /// very rules that it must keep requests from.
+    pub(super) fn close_host(&mut self, listener: &str, host: &str, rule: Arc<RouteRule>) {
+        let first = self.listeners.get(listener).and_then(|hosts| hosts.get(host)?.first());
+        if first.is_none_or(|(precedence, _)| *precedence != HIGHEST_PRECEDENCE) {
+            self.add(listener, host, HIGHEST_PRECEDENCE, rule);
+        }
     }
 
     pub(super) fn stream_listener(&mut self, listener: &str) -> &mut StreamListener {
