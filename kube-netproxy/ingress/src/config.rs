@@ -72,6 +72,8 @@ pub struct Config {
     /// The estimated memory for the routes of one namespace's Ingresses, and again for its Gateway API routes, in bytes.
     /// Beyond it, the largest Ingresses and the newest routes are not served. Default: 1/32 of the memory, at most 256 MiB.
     pub namespace_bytes: usize,
+    /// The node that the Events about [`Config::namespace_bytes`] name. Default: empty, they name none.
+    pub node_name: String,
     /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,
     /// Timeout for the TLS handshake, and for a request head, counted from the end of the previous request. A client
@@ -111,6 +113,7 @@ impl Default for Config {
             trusted_proxies: Vec::new(),
             connections: machine::default_connections(),
             namespace_bytes: machine::default_namespace_bytes(),
+            node_name: String::new(),
             head_bytes: 64 * 1024,
             idle_timeout: Duration::from_secs(60),
             relay_idle_timeout: Duration::from_secs(3600),

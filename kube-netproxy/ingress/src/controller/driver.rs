@@ -2,6 +2,7 @@
 //! traffic.
 
 mod rebuild;
+mod replica_events;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -129,7 +130,7 @@ impl IngressProxy {
     }
 
     /// Runs this proxy as one of several replicas, one per node. Only the leader writes to the API server,
-    /// and it publishes the addresses of all replicas instead of [`Config::addresses`].
+    /// apart from Events about [`Config::namespace_bytes`], and it publishes the addresses of all replicas instead of [`Config::addresses`].
     #[must_use]
     pub fn with_peers(mut self, peers: watch::Receiver<Peers>) -> Self {
         self.peers = Some(peers);

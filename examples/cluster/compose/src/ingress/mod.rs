@@ -184,7 +184,8 @@ impl ComponentAssembler {
             self.supervisor.spawn_until_shutdown("ingress", label_node(self.admin(), node.to_owned(), false));
             return Ok(None);
         }
-        let config = Config { secrets_by_name: is_worker, ..ingress.config.clone() };
+        let config =
+            Config { secrets_by_name: is_worker, node_name: node.to_owned(), ..ingress.config.clone() };
         let mut proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
             .map_err(Error::for_component("ingress"))?;
         let has_gateway_sockets = ingress.config.gateways && ingress.config.gateway_endpoint.is_some();

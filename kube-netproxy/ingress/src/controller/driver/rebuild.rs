@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::IngressProxy;
+use super::replica_events::select_events;
 use crate::annotations::access::{IngressReferenceLookups, auth_secret};
 use crate::annotations::canary::is_canary;
 use crate::annotations::client_auth::ca_secret;
@@ -88,7 +89,7 @@ impl IngressProxy {
             let started = self.ready.borrow().then(Instant::now);
             let peers = peers_rx.as_mut().map(|peers| peers.borrow_and_update().clone());
             let admitted = this.admitted_ingresses();
-            let (plan, problems) = this.install_routes(&admitted, peers.as_ref(), changed).await;
+            let (mut plan, problems) = this.install_routes(&admitted, peers.as_ref(), changed).await;
             let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
             let next_rebuild = Instant::now() + pause;
             if this.awaits_secrets {
@@ -97,12 +98,16 @@ impl IngressProxy {
                 server.forwarder.loaded.send_replace(true);
                 self.ready.send_replace(true);
             }
-            let succeeded = if peers.as_ref().is_none_or(|peers| peers.leads) {
-                if this.awaits_secrets {
-                    // Events and statuses would call a Secret missing that has not been requested yet.
-                    continue;
-                }
-                reporter.report(admitted.problems.into_iter().chain(problems));
+            let leads = peers.as_ref().is_none_or(|peers| peers.leads);
+            if leads && this.awaits_secrets {
+                // Events and statuses would call a Secret missing that has not been requested yet.
+                continue;
+            }
+            let refusals = admitted.problems.into_iter().chain(take(&mut plan.refusals));
+            reporter.report(
+                select_events(&self.config.node_name, peers.as_ref(), refusals, problems).into_iter(),
+            );
+            let succeeded = if leads {
                 this.write(&admitted.ingresses, &plan, peers.as_ref()).await
             } else {
                 OptionFuture::from(
