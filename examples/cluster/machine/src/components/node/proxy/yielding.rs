@@ -48,6 +48,10 @@ impl Dataplane for YieldingDataplane {
         self.current().honours_sources()
     }
 
+    fn max_namespace_entries(&self) -> usize {
+        self.current().max_namespace_entries()
+    }
+
     async fn disturbed(&self) {
         self.current().disturbed().await;
 
