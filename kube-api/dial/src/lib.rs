@@ -32,6 +32,7 @@
 //!
 //! | layer | what belongs there |
 //! |---|---|
+//! | `open_files` | the limit on the sockets of this process |
 //! | `happy_eyeballs`, `host_network` | TCP connections, also from another network namespace |
 //! | `leaf`, `ecdsa`, `trust_store`, `verifier`, `client_verifier` | certificate verification |
 //! | `record_tracker`, `tls`, `stream`, `authority` | established connections, and the rewriting of HTTP/2's `:authority` |
@@ -50,6 +51,7 @@ mod happy_eyeballs;
 pub mod host_network;
 mod leaf;
 mod no_proxy;
+mod open_files;
 mod proxies;
 mod proxy;
 mod record_tracker;
@@ -67,6 +69,8 @@ pub use happy_eyeballs::{connect, connect_with};
 #[doc(hidden)]
 pub use kube_store_jwt::accept_tls;
 pub use kube_store_jwt::crypto_provider;
+#[doc(hidden)]
+pub use open_files::open_file_limit;
 pub use proxies::Proxies;
 pub use proxy::Proxy;
 #[doc(hidden)]

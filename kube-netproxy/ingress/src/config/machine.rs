@@ -1,5 +1,6 @@
 //! The default limits, which follow from the machine's memory and its limit on open files.
 
+use kube_api_dial::open_file_limit;
 use kube_store_memory_limit::memory_limit;
 
 /// The memory that is left to the API server, the store and the other components of a small machine.
@@ -16,19 +17,9 @@ pub(super) fn default_namespace_bytes() -> usize {
 }
 
 /// A client needs up to two file descriptors, and a third of them is left for the rest of the process.
-fn connections_for(memory: u64, open_files: u64) -> usize {
+fn connections_for(memory: u64, open_files: usize) -> usize {
     let by_memory = (memory.saturating_sub(RESERVED_BYTES) / BYTES_PER_CONNECTION).clamp(512, 65_536);
-    usize::try_from(by_memory.min(open_files / 3)).unwrap_or(usize::MAX)
-}
-
-#[cfg(target_os = "linux")]
-fn open_file_limit() -> u64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn open_file_limit() -> u64 {
-    u64::MAX
+    usize::try_from(by_memory).unwrap_or(usize::MAX).min(open_files / 3)
 }
 
 #[cfg(test)]
