@@ -7,6 +7,7 @@
 mod tests;
 
 use std::collections::HashMap;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ use tokio::sync::Notify;
 /// A tenant may take half of a pool while there is room, and a sixteenth always.
 const MAX_SHARE_DIVISOR: usize = 2;
 const MIN_SHARE_DIVISOR: usize = 16;
+/// A waiting request keeps its priority-and-fairness seats, up to ten, so few of one tenant may wait.
+const MAX_WAITING_REQUESTS: usize = 16;
 /// Smaller responses and watch events need no reservation. The limits on requests and streams bound them.
 pub(crate) const MIN_RESERVED_READ_BYTES: usize = 128 << 10;
 
@@ -36,6 +39,7 @@ pub(crate) struct MemoryPool {
 struct PoolUsage {
     total: usize,
     by_tenant: HashMap<Arc<str>, usize>,
+    waiting_requests: HashMap<Arc<str>, usize>,
 }
 
 /// One tenant's access to a pool.
@@ -79,8 +83,32 @@ impl TenantMemory {
         self.reserve_if_free(bytes).ok_or_else(|| self.exhausted())
     }
 
-    /// Reserves memory, and fails with 429 if none becomes free in time.
+    /// Reserves memory for a request. Fails with 429 if none becomes free in time, or if many requests wait already.
     pub(crate) async fn reserve(&self, bytes: usize) -> Result<Reservation> {
+        if let Some(reservation) = self.reserve_if_free(bytes) {
+            return Ok(reservation);
+        }
+
+        let waiting = self.add_waiting_requests(1);
+        let _leave = DropGuard::new(self, |memory| _ = memory.add_waiting_requests(-1));
+        if waiting > MAX_WAITING_REQUESTS {
+            return Err(self.exhausted());
+        }
+        self.reserve_for_event(bytes).await
+    }
+
+    /// Returns the tenant's new number of waiting requests.
+    fn add_waiting_requests(&self, change: isize) -> usize {
+        let waiting = &mut self.pool.usage.lock().waiting_requests;
+        let count = waiting.remove(&self.tenant).unwrap_or(0).saturating_add_signed(change);
+        if count > 0 {
+            waiting.insert(Arc::clone(&self.tenant), count);
+        }
+        count
+    }
+
+    /// Reserves memory for an open watch, which holds no seats. Fails if none becomes free in time.
+    pub(crate) async fn reserve_for_event(&self, bytes: usize) -> Result<Reservation> {
         let wait = async {
             loop {
                 let released = self.pool.released.notified();

@@ -159,7 +159,8 @@ impl WatchSession {
                     if let Some(memory) = &self.memory
                         && delivery.size() >= MIN_RESERVED_READ_BYTES
                     {
-                        self.reservation = Some(Box::pin(memory.reserve(delivery.size())).await.ok()?);
+                        self.reservation =
+                            Some(Box::pin(memory.reserve_for_event(delivery.size())).await.ok()?);
                     }
                     delivery
                 }

@@ -26,3 +26,18 @@ async fn tenant_waits_until_its_bytes_are_sent_or_gets_429() {
     drop(unsent);
     waiting.await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_few_requests_of_a_tenant_wait_with_their_seats() {
+    let memory = MemoryPool::new("requests", 100, Duration::from_secs(1)).for_tenant("user a".into());
+    let _full = memory.try_reserve(1000).unwrap();
+    let mut waiting = Vec::from_fn(MAX_WAITING_REQUESTS, |_| Box::pin(memory.reserve(1)));
+    for request in &mut waiting {
+        assert!(futures::poll!(request).is_pending());
+    }
+
+    assert!(futures::poll!(Box::pin(memory.reserve(1))).is_ready());
+    assert!(futures::poll!(Box::pin(memory.reserve_for_event(1))).is_pending());
+    drop(waiting);
+    assert!(memory.pool.usage.lock().waiting_requests.is_empty());
+}
