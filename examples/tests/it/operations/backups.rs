@@ -108,6 +108,7 @@ async fn backup_to_another_disk_succeeds_while_data_disk_is_full() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     machine.stop().await;
+    machine.shell("rm -f data/store/kube-store.spare.*").unwrap();
     let script = format!(
         "mkdir full && mount -t tmpfs -o size=16m,mode=700 tmpfs full && cp -a data/. full && ! cat /dev/zero > full/filler \
          && {} backup ./saved --data-dir full",

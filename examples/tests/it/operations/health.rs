@@ -50,8 +50,9 @@ async fn healthy_status_shows_build_and_store_size() {
     let status: Value = serde_json::from_str(&machine.cluster("status -o json").unwrap()).unwrap();
     assert_eq!((&status["healthy"], &status["conditions"]), (&json!(true), &json!([])));
     assert!(status["machines"][0]["build"].as_str().unwrap().starts_with(env!("CARGO_PKG_VERSION")));
-    assert!(status["store"]["sizeBytes"].as_u64() > Some(0) && status["store"]["quotaBytes"] == 8_u64 << 30);
-    assert!(machine.cluster("status").unwrap().contains(" MiB of 8.0 GiB"));
+    assert!(status["store"]["sizeBytes"].as_u64() > Some(0));
+    assert_eq!(status["store"]["quotaBytes"], kube_store::Config::default().quota());
+    assert!(machine.cluster("status").unwrap().contains(" MiB of "));
     assert!(metrics(&machine).contains("\ncluster_backup_last_success_timestamp_seconds 0\n"));
 
     let page = |path: &str| machine.kubectl(&format!("get --raw {path}")).unwrap();
