@@ -78,7 +78,8 @@ async fn decode_memory_limit_rejects_million_containers_in_every_format() {
     use kube_api::decode::{DecodeError, MediaType, decode};
     assert_eq!(decode(&cbor, MediaType::Cbor), Err(DecodeError::TooLarge));
     let aliases = format!("a: &a {}\nb: {}", "x".repeat(1 << 20), repeated_array("*a", 50));
-    assert_eq!(decode(aliases.as_bytes(), MediaType::Yaml), Err(DecodeError::TooLarge));
+    let error = decode(aliases.as_bytes(), MediaType::Yaml).unwrap_err().to_string();
+    assert!(error.contains("aliases may add 8 MiB"), "{error}");
 }
 
 #[tokio::test]
