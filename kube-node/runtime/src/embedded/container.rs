@@ -73,7 +73,7 @@ impl EmbeddedRuntime {
         };
         let empty = ContainerRecord::new(&id, &found.record, self.inner.config.clock.now());
         let record = ContainerRecord { config: config.clone(), image, volume_images, log_path, ..empty };
-        self.inner.register(&record.without_command_line())?;
+        self.inner.register(&record.without_large_command_line())?;
         if let Err(error) = self.inner.write_bundle(&record, &found, cdi_edits.unwrap_or_default()) {
             self.delete_container(&id).await?;
             return Err(error);

@@ -142,12 +142,19 @@ impl ContainerRecord {
         }
     }
 
-    /// Returns a copy without the environment, command and arguments, which may take megabytes. The bundle has them.
-    pub(super) fn without_command_line(&self) -> Self {
+    /// Returns a copy for `crictl inspect`, without an environment and command that take much memory. The bundle has them.
+    pub(super) fn without_large_command_line(&self) -> Self {
+        const MAX_BYTES: usize = 8 << 10;
+
+        let config = &self.config;
+        let variables = config.envs.iter().flat_map(|(name, value)| [name, value]);
+        let strings = variables.chain(&config.command).chain(&config.args);
         let mut record = self.clone();
-        record.config.envs = Vec::new();
-        record.config.command = Vec::new();
-        record.config.args = Vec::new();
+        if strings.map(|text| text.len() + size_of::<String>()).sum::<usize>() > MAX_BYTES {
+            record.config.envs = Vec::new();
+            record.config.command = Vec::new();
+            record.config.args = Vec::new();
+        }
         record
     }
 
