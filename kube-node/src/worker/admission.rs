@@ -80,7 +80,7 @@ pub(crate) fn check_fit(
 ) -> Option<PodRejection> {
     // Pressure from volumes lasts, so a controller whose pods tolerate the taint would replace rejected ones forever.
     let [memory, disk, pids] = *context.pressures.borrow();
-    let disk = disk && context.local_volumes.shortage().is_none();
+    let disk = disk && !context.local_volumes.may_cause_pressure();
     if let Some(message) = pressure::rejection_message(pod, [memory, disk, pids]) {
         return Some(PodRejection { reason: TerminationReason::Evicted, message });
     }

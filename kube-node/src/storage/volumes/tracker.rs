@@ -186,6 +186,16 @@ impl LocalVolumeTracker {
         }
     }
 
+    /// Whether volumes cause the disk pressure, or may turn out to, since the first check after a start still runs.
+    pub(crate) fn may_cause_pressure(&self) -> bool {
+        let has_volumes = !self.is_empty();
+        match &*self.pressure.borrow() {
+            VolumePressure::Present(_) => true,
+            VolumePressure::Unknown => has_volumes,
+            VolumePressure::Absent => false,
+        }
+    }
+
     /// Returns whether images should be kept although the disk is full. The eviction manager may not have noticed
     /// that yet, and gets `timeout` to do so.
     pub(crate) async fn spares_images(&self, timeout: Duration) -> bool {
