@@ -140,6 +140,8 @@ class Node:
             "clusterDomain": "cluster.local",
             "resolvConf": str(self.home / "resolv.conf"),
             "evictionHard": {"memory.available": "100Mi"},
+            # Without a reservation, only ours keeps memory for the system, and every default size would differ.
+            "systemReserved": {"memory": "256Mi"},
             "imageGCHighThresholdPercent": 100,
             "failSwapOn": False,
             "oomScoreAdj": 0,
