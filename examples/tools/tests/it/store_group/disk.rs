@@ -36,16 +36,18 @@ impl StoreCluster {
         std::fs::remove_file(self.data_dir(member).join(BALLAST)).unwrap();
     }
 
-    /// Writes large values through the other members until `member` exits, because its preallocated disk
-    /// space must be used up first.
-    async fn write_until_exit(&mut self, member: usize) {
+    /// Writes large values through the other members until `member` rejects a write for lack of space, because
+    /// its preallocated disk space must be used up first.
+    async fn write_until_rejected(&mut self, member: usize) {
         let others: Vec<String> = self.endpoints();
         let others: Vec<&String> =
             others.iter().enumerate().filter(|(index, _)| *index != member).map(|(_, url)| url).collect();
         let deadline = Deadline::start();
         for n in 0.. {
             deadline.check();
-            if self.has_exited(member) {
+            assert!(!self.has_exited(member));
+            let response = self.etcdctl(member, &["--command-timeout=1s", "put", "/small", "x"]).await;
+            if response.to_lowercase().contains("space") {
                 return;
             }
             let put = async {
@@ -57,11 +59,11 @@ impl StoreCluster {
     }
 }
 
-/// A member with a full disk exits while the others keep serving, and exits again if restarted without space.
-/// Once space is freed it rejoins with its data, and no acknowledged write is lost.
+/// A member with a full disk rejects writes while the others keep serving. Once space is freed it goes on without a
+/// restart, and no acknowledged write is lost.
 #[test]
-fn member_exits_on_full_disk_and_recovers() {
-    run_in_namespaces("disk::member_exits_on_full_disk_and_recovers", async {
+fn member_waits_on_full_disk_and_recovers() {
+    run_in_namespaces("disk::member_waits_on_full_disk_and_recovers", async {
         let mut cluster = StoreCluster::start().await;
         let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         for is_leader in [true, false] {
@@ -74,14 +76,9 @@ fn member_exits_on_full_disk_and_recovers() {
                 cluster.transfer_leadership(member).await;
             }
             cluster.fill_disk(member);
-            cluster.write_until_exit(member).await;
-            assert!(!cluster.wait_for_exit(member).await.success(), "it says that something was wrong");
+            cluster.write_until_rejected(member).await;
             load.wait_for_writes(WRITES_PER_FAULT).await;
-            cluster.spawn(member);
-            cluster.write_until_exit(member).await;
-            assert!(!cluster.wait_for_exit(member).await.success(), "there is no space yet");
             cluster.free_disk(member);
-            cluster.spawn(member);
             cluster.wait_in_sync().await;
             load.wait_for_writes(WRITES_PER_FAULT).await;
         }
