@@ -47,7 +47,7 @@ impl StoreCluster {
             deadline.check();
             assert!(!self.has_exited(member));
             let response = self.etcdctl(member, &["--command-timeout=1s", "put", "/small", "x"]).await;
-            if response.to_lowercase().contains("space") {
+            if response.contains("etcdserver: server stopped") {
                 return;
             }
             let put = async {
