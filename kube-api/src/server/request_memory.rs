@@ -125,7 +125,7 @@ fn service_account_namespace(call: &ApiRequest) -> Option<&str> {
     Some(namespace)
 }
 
-/// Describes the tenant of a request. Whoever may edit a namespace can create any number of service accounts there, so
+/// Describes the tenant of a request. A user with `edit` can create any number of service accounts in a namespace, so
 /// they are one tenant. A component of the cluster works for all tenants, so it is a separate one in each namespace.
 fn tenant(call: &ApiRequest) -> String {
     let user = &call.user.name;

@@ -96,7 +96,7 @@ impl Policies {
         Some(pairs)
     }
 
-    /// Pairs one peer of a rule of `pod` with each of the rule's ports. A `peer` of `None` is anybody.
+    /// Pairs one peer of a rule of `pod` with each of the rule's ports. A `peer` of `None` matches all addresses.
     pub(super) fn expand_peer(
         &self,
         rule: &ParsedRule,

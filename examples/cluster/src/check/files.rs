@@ -41,7 +41,7 @@ fn manifest_files(dir: &Path) -> Result<BTreeSet<PathBuf>> {
         if entry.file_type()?.is_dir() {
             files.extend(manifest_files(&path)?);
         } else if has_manifest_extension(&path) {
-            // Nobody would write to a pipe that merely lies in the directory.
+            // A pipe that is found in a directory has no writer, so reading it would hang.
             bounded::ensure_regular(&path)
                 .map_err(|error| Error::new(error.kind(), format!("{}: {error}", path.display())))?;
             files.insert(path);

@@ -70,7 +70,7 @@ impl DecodedSizes {
 
 /// Estimates the bytes of an object's structs and maps, without the text in them, which the store's quota bounds.
 ///
-/// Only built-in kinds, which are those with a strategic merge patch, are decoded whole. Nobody caches Events.
+/// Only built-in kinds, which are those with a strategic merge patch, are decoded whole. No informer caches Events.
 pub fn decoded_size(kind: &Kind, json: &[u8]) -> u32 {
     let lifecycle = kind.strategy.lifecycle();
     if !kind.is_namespaced() || !lifecycle.strategic_merge || lifecycle.expires {

@@ -233,7 +233,7 @@ impl DiskReserve {
         Ok(())
     }
 
-    /// Forgets the files that somebody has deleted to free space.
+    /// Forgets the spare files that were deleted to free space.
     fn forget_deleted(&mut self, disk: &SegmentDir) {
         self.spares.retain(|spare, _| disk.has_spare(*spare));
     }
