@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +13,9 @@ use tokio_util::sync::CancellationToken;
 /// How many connections are told to end at a time, and how long to wait for one of them before telling more.
 const EVICTION_BATCH: usize = 32;
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
-/// A connection is spared this long, so that it can send its first request.
-const MIN_AGE: Duration = Duration::from_secs(1);
-/// During a flood of idle connections, that would keep the clients in the listen backlog waiting for a minute.
-const MIN_AGE_IN_FLOOD: Duration = Duration::from_millis(200);
-/// The limit counts as flooded once it has been reached for `MIN_AGE`, without a pause of this length.
-const FLOOD_PAUSE: Duration = Duration::from_millis(500);
+/// A connection is spared this long, so that it can send its first request. During a flood of idle connections, each
+/// client waits about as long in the listen backlog.
+const MIN_AGE: Duration = Duration::from_millis(500);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One in this many of the permitted connections gets large buffers.
@@ -55,8 +51,6 @@ struct OpenConnections {
     evictable: BTreeMap<u64, (Instant, CancellationToken)>,
     last_number: u64,
     last_warning: Option<Instant>,
-    /// From the first to the latest of the evictions that followed each other without a pause.
-    evictions: Option<Range<Instant>>,
 }
 
 /// A connection's share of the limit, which is released on drop.
@@ -111,18 +105,9 @@ impl ConnectionLimiter {
                 "the ingress is at its connection limit, closing idle connections"
             );
         }
-
-        let now = Instant::now();
-        let start = match &open.evictions {
-            Some(earlier) if now - earlier.end < FLOOD_PAUSE => earlier.start,
-            _ => now,
-        };
-        open.evictions = Some(start..now);
-        let min_age = if now - start > MIN_AGE { MIN_AGE_IN_FLOOD } else { MIN_AGE };
-
         for _ in 0..EVICTION_BATCH {
             match open.evictable.first_entry() {
-                Some(oldest) if oldest.get().0.elapsed() >= min_age => oldest.remove().1.cancel(),
+                Some(oldest) if oldest.get().0.elapsed() >= MIN_AGE => oldest.remove().1.cancel(),
                 _ => break,
             }
         }
@@ -132,32 +117,5 @@ impl ConnectionLimiter {
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.limiter.open.lock().evictable.remove(&self.number);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn flood_of_idle_connections_is_evicted_sooner_than_a_single_one() {
-        let limiter = ConnectionLimiter::new(1);
-        let open_idle = async || {
-            let started = Instant::now();
-            let shutdown = CancellationToken::new();
-            let slot = limiter.acquire(shutdown.clone()).await;
-            tokio::spawn(async move {
-                shutdown.cancelled().await;
-                drop(slot);
-            });
-            started.elapsed()
-        };
-
-        assert_eq!(open_idle().await, Duration::ZERO);
-        assert_eq!(open_idle().await, MIN_AGE);
-        assert_eq!(open_idle().await, MIN_AGE_IN_FLOOD);
-
-        tokio::time::sleep(FLOOD_PAUSE).await;
-        assert_eq!(open_idle().await, MIN_AGE - FLOOD_PAUSE);
     }
 }

@@ -163,6 +163,12 @@ impl ClientConnection {
             done = connection.as_mut() => return done,
             _ = closing.next() => {}
         }
+
+        // A graceful shutdown would wait for the rest of a first request that has begun, or for an HTTP/2 client's
+        // acknowledgement, so a stalled client would keep its slot.
+        if !self.client_info.activity.has_sent_request.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         connection.as_mut().graceful_shutdown();
         connection.await
     }

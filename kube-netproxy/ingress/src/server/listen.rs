@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -78,6 +79,12 @@ impl ProxyServer {
         }
         if let Err(error) = limit_unsent_data(&(&listener).into()) {
             tracing::debug!(%error, "failed to limit the unsent data of the ingress's clients");
+        }
+
+        // The default of 128 drops the handshakes of a burst, which clients repeat only after a second or more.
+        let backlog = i32::try_from(self.forwarder.config.connections).unwrap_or(i32::MAX);
+        if let Err(error) = SockRef::from(&listener).listen(backlog.max(128)) {
+            tracing::warn!(%error, "failed to raise the ingress's listen backlog");
         }
 
         let may_relay = listener_key.gateway.is_some() && listener_key.protocol != SocketProtocol::Http;
@@ -170,20 +177,38 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn stalled_tls_handshake_makes_room_at_connection_limit() {
+    /// Checks that a client that has sent `bytes` and stalls loses its connection to the next client.
+    async fn check_eviction(protocol: SocketProtocol, bytes: &[u8]) {
         let config = Config { connections: 1, idle_timeout: Duration::from_secs(3600), ..Config::default() };
         let server = Arc::new(ProxyServer::new(&config, Metrics::default(), &[]));
         server.forwarder.loaded.send_replace(true);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let key = ListenerKey { gateway: None, port: 443, protocol: SocketProtocol::Tls };
+        let key = ListenerKey { gateway: None, port: address.port(), protocol };
         server.spawn_listener(listener, key, &Arc::default(), CancellationToken::new());
 
         let mut stalled = TcpStream::connect(address).await.unwrap();
-        stalled.write_all(&[0x16, 3, 1]).await.unwrap();
+        stalled.write_all(bytes).await.unwrap();
         let _next = TcpStream::connect(address).await.unwrap();
-        let read = timeout(Duration::from_secs(60), stalled.read(&mut [0])).await.unwrap();
-        assert_eq!(read.unwrap(), 0);
+        let closed = timeout(Duration::from_secs(30), stalled.read_to_end(&mut Vec::new())).await;
+        assert!(matches!(closed, Ok(Ok(_))), "{closed:?} after {}", bytes.escape_ascii());
+    }
+
+    #[tokio::test]
+    async fn stalled_tls_handshake_makes_room_at_connection_limit() {
+        check_eviction(SocketProtocol::Tls, &[0x16, 3, 1]).await;
+    }
+
+    #[tokio::test]
+    async fn unfinished_request_makes_room_at_connection_limit() {
+        let check = |text: &'static str| check_eviction(SocketProtocol::Http, text.as_bytes());
+        tokio::join!(
+            check(""),
+            check("GET / HTTP/1.1\r\n"),
+            check("GET / HTTP/1.1\r\nHost: a.test\r\n\r\nGET / HTTP/1.1\r\n"),
+            check("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 9\r\n\r\npart"),
+            check("PRI * HTTP/2.0\r\n"),
+            check("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
+        );
     }
 }
