@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::Resource;
 
+use crate::annotations::access::may_restrict_host;
 use crate::annotations::canary::is_canary;
 use crate::annotations::classify::find_access_annotation;
 use crate::resources::events::{TOO_LARGE, WarningEvent};
@@ -86,7 +87,9 @@ pub(crate) fn admit_ingresses(
 
 /// Decides on the Ingresses of one namespace. Among equal ones, the older come first.
 fn decide(candidates: &mut [&mut Candidate<'_>], limit: usize) {
-    candidates.sort_by_key(|candidate| candidate.bytes);
+    // An Ingress that restricts a whole host comes first. If it were omitted, the host's guests would be served
+    // without that restriction.
+    candidates.sort_by_cached_key(|candidate| (!may_restrict_host(candidate.ingress), candidate.bytes));
 
     let mut free = limit;
     let mut free_for_closed = limit;

@@ -98,6 +98,26 @@ fn oversized_ingress_still_protects_the_guests_of_its_host() {
 }
 
 #[test]
+fn ingress_that_protects_guests_is_not_crowded_out_by_smaller_ones() {
+    let mut owner = oversized("/owner", ("auth-tls-secret", "ca"));
+    owner["metadata"]["annotations"][SHARE_HOSTS_ANNOTATION] = json!("b");
+    let mut guest = ingress("b", "guest", &["/guest".into()], None);
+    guest["spec"]["rules"][0]["host"] = json!("a.test");
+
+    let mut all = vec![owner, guest];
+    for index in 0..500 {
+        let mut small = ingress("a", &format!("small-{index}"), &paths(1), None);
+        small["spec"]["rules"][0]["host"] = json!("other.test");
+        all.push(small);
+    }
+    let all = Vec::from_iter(all.into_iter().map(|object| Arc::new(serde_json::from_value(object).unwrap())));
+
+    let admitted = admit_ingresses(&all, LIMIT, &find_service);
+    let (routes, _) = Routes::build(&admitted.ingresses, &find_service, &|_, _| None);
+    assert_eq!(routes.find("a.test", "/guest").unwrap().name, "");
+}
+
+#[test]
 fn oversized_ingress_keeps_its_aliases_tls_hosts_and_the_certificates_that_fit() {
     let mut large = oversized("/large", ("server-alias", "alias.test"));
     let entry = |index| json!({"hosts": [format!("{index}.test")], "secretName": format!("s{index}")});
