@@ -67,9 +67,7 @@ impl Cluster {
 
     /// Returns the printed join command without the program's name.
     pub(crate) fn join_arguments(&self, flags: &str) -> String {
-        let output = self.cli("one", &format!("token create --print-join-command {flags}")).unwrap();
-        let line = output.lines().find(|line| line.contains(" --token ")).unwrap();
-        format!("join {}", line.split_once(" join ").unwrap().1)
+        join_arguments(&self.cli("one", &format!("token create --print-join-command {flags}")).unwrap())
     }
 
     pub(crate) fn join(&self, name: &str, flags: &str) {
@@ -250,4 +248,10 @@ impl Cluster {
         let program = if name == "worker" { BINARY } else { &self.backend.program };
         format!("{program} {arguments} --data-dir $PWD/data")
     }
+}
+
+/// Returns the join command in the output of `token create`, without the program's name.
+pub(crate) fn join_arguments(output: &str) -> String {
+    let line = output.lines().find(|line| line.contains(" --token ")).unwrap();
+    format!("join {}", line.split_once(" join ").unwrap().1)
 }

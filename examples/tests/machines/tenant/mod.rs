@@ -7,13 +7,15 @@
 //! | `action` | the requests and connections that mistakes consist of |
 //! | `client` | API clients on the LAN |
 //! | `bystander` | the workload and the writes that must go on |
-//! | `site` | the small machine, and the checks of one round |
+//! | `small_machine` | the machine with its limits |
+//! | `site` | the cluster, and the checks of one round |
 
 mod action;
 mod bystander;
 mod client;
 mod mistakes;
 mod site;
+mod small_machine;
 
-pub(crate) use mistakes::{all_mistakes, generate};
-pub(crate) use site::Site;
+pub(crate) use mistakes::{all_mistakes, generate, named_mistakes};
+pub(crate) use site::{Interruption, Site};

@@ -1,4 +1,4 @@
-//! A small machine with a tenant and a bystander, and the checks of one round of mistakes.
+//! A cluster with a tenant and a bystander, and the checks of one round of mistakes.
 
 use std::fs;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use super::action::{Responses, SILENT_PORT, perform, serve_silently};
 use super::bystander::{self, ANSWER, Bystander};
 use super::client::{Client, Credentials, LanThread};
 use super::mistakes::{Evidence, IMAGE, Mistake};
-use crate::cluster::BINARY;
-use crate::image;
+use super::small_machine::{DATA_DIR, load_image, peak_memory, small_machine, spawn_node};
+use crate::cluster::{BINARY, join_arguments};
 use crate::machine::Machine;
 use crate::network::{Network, address};
 use crate::shell::{Output, ensure, eventually, progress, sleep};
@@ -23,52 +23,42 @@ use crate::shell::{Output, ensure, eventually, progress, sleep};
 /// The least time for which a round's mistakes go on.
 const ROUND: Duration = Duration::from_secs(15);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
-const DATA_DIR: &str = "--data-dir $PWD/disk/data";
 /// A node keeps its taint for five minutes by default, which the test would only wait for.
-const FLAGS: &str = "--no-demo --kubelet-arg eviction-pressure-transition-period=5s";
-
-/// Gives the machine 600 MiB of disk, 512 MiB of memory and 1,000 PIDs, for the cluster and its pods together.
-const SHRINK: &str = "
-truncate -s 600M disk.img; mkfs.ext4 -q -m 0 disk.img; mkdir disk; mount -o loop disk.img disk
-cd /sys/fs/cgroup
-if [ -e memory.max ]; then
-    echo 512M >memory.max; echo 1000 >pids.max
-else
-    echo 512M >memory/memory.limit_in_bytes; echo 1000 >pids/pids.max
-fi";
-
-const INSTALL_BUSYBOX: &str = r#"
-install -D "$(command -v busybox)" layer/bin/busybox
-mkdir layer/tmp
-for applet in $(busybox --list); do [ "$applet" = busybox ] || ln -s busybox "layer/bin/$applet"; done"#;
+const KUBELET_FLAGS: &str = "--kubelet-arg eviction-pressure-transition-period=5s";
 
 pub(crate) struct Site {
     machine: Machine,
+    /// A second small machine, which then runs all pods.
+    worker: Option<Machine>,
     network: Arc<Network>,
+}
+
+/// Stops the cluster in the middle of a tenant's mistakes.
+#[derive(Clone, Copy)]
+pub(crate) enum Interruption {
+    Kill,
+    /// Takes a backup, and restores it after the kill.
+    Restore,
 }
 
 impl Site {
     pub(crate) fn new() -> Self {
-        // The tenant opens thousands of connections.
-        let mut descriptors = getrlimit(Resource::Nofile);
-        descriptors.current = descriptors.maximum;
-        setrlimit(Resource::Nofile, descriptors).unwrap();
+        let site = Self::empty();
+        site.deploy_bystander();
+        site
+    }
 
-        let network = Arc::new(Network::new());
-        let machine = Machine::power_on(&network, "one");
-        let site = Self { machine, network };
-        site.start_cluster();
-        site.install_webhook();
+    pub(crate) fn with_worker() -> Self {
+        let mut site = Self::empty();
+        site.join_worker();
         site.deploy_bystander();
         site
     }
 
     /// Plays the mistakes at the same time in a new namespace, and then deletes it.
     pub(crate) fn play(&self, mistakes: &[Mistake], seed: u64) {
-        progress(&Vec::from_iter(mistakes.iter().map(|mistake| mistake.name)).join(" "));
-        self.kubectl("create namespace tenant").unwrap();
+        let credentials = self.create_tenant(mistakes);
         self.kubectl("-n bystander create configmap obsolete").unwrap();
-        let credentials = self.grant_edit("tenant");
         let pods = self.bystanders_pods();
 
         let bystander = Bystander::start(&self.network, self.credentials("bystander"));
@@ -82,7 +72,7 @@ impl Site {
         }
         self.assert_running();
         bystander.assert_undisturbed();
-        self.await_heartbeat();
+        self.await_heartbeats();
         self.await_room_or_blame();
         self.kubectl("-n bystander delete configmap obsolete").unwrap();
 
@@ -96,21 +86,88 @@ impl Site {
             let counts = responses.by_status().into_iter().map(|(status, tally)| (status, tally.count));
             progress(&format!("  {}: {:?}", mistake.name, Vec::from_iter(counts)));
         }
-        let memory =
-            self.machine.run("grep -E 'VmHWM|RssAnon' /proc/$(<cluster.pid)/status | xargs").unwrap();
-        progress(&format!("  {}; {}", bystander.summary(), memory.trim()));
+        progress(&format!("  {}; {}", bystander.summary(), peak_memory(&self.machine)));
+    }
+
+    /// Plays the mistakes across a start of the cluster, which must come up with all that they have left behind.
+    pub(crate) fn play_across(&self, interruption: Interruption, mistakes: &[Mistake]) {
+        let credentials = self.create_tenant(mistakes);
+        let pods = self.bystanders_pods();
+
+        let responses = Arc::new(Vec::from_iter(mistakes.iter().map(|_| Responses::default())));
+        let tenant = self.start_tenant(credentials, mistakes, 0, responses.clone());
+        sleep(ROUND);
+        self.await_evidence(&mistakes[0], &responses[0]);
+
+        let kill = || {
+            self.machine.run("kill -KILL $(<cluster.pid)").unwrap();
+            self.machine.wait("cluster");
+        };
+        match interruption {
+            Interruption::Kill => kill(),
+            Interruption::Restore => {
+                self.machine.run(&format!("{BINARY} backup backup.tar.gz {DATA_DIR}")).unwrap();
+                kill();
+                self.machine.run(&format!("{BINARY} restore backup.tar.gz {DATA_DIR}")).unwrap();
+            }
+        }
+        self.start_cluster();
+        self.await_bystanders_site();
+
+        let bystander = Bystander::start(&self.network, self.credentials("bystander"));
+        self.await_heartbeats();
+        self.await_room_or_blame();
+        self.kubectl("delete namespace tenant --wait=false").unwrap();
+        drop(tenant);
+        self.await_healed();
+        bystander.assert_undisturbed();
+        assert_eq!(self.bystanders_pods(), pods, "the bystander's pods were replaced or restarted");
+        progress(&format!("  {}; {}", bystander.summary(), peak_memory(&self.machine)));
+    }
+
+    /// Starts a cluster without workloads.
+    fn empty() -> Self {
+        // The tenant opens thousands of connections.
+        let mut descriptors = getrlimit(Resource::Nofile);
+        descriptors.current = descriptors.maximum;
+        setrlimit(Resource::Nofile, descriptors).unwrap();
+
+        let network = Arc::new(Network::new());
+        let machine = small_machine(&network, "one");
+        let site = Self { machine, worker: None, network };
+        site.start_cluster();
+        load_image(&site.machine);
+        site.install_webhook();
+        site
     }
 
     fn start_cluster(&self) {
-        let archive = image::archive(&[IMAGE], r#"{"Env": ["PATH=/bin"]}"#);
-        self.machine.run(&format!("{INSTALL_BUSYBOX}\n{archive}\n{SHRINK}")).unwrap();
-        self.machine.spawn("cluster", &format!("echo $$ >cluster.pid; exec {BINARY} {DATA_DIR} {FLAGS}"));
-
+        spawn_node(&self.machine, &format!("--node-name one --no-demo {KUBELET_FLAGS}"));
         self.await_success(|| {
             self.machine.run("cp disk/data/admin.kubeconfig disk/data/pki/ca.crt ..")?;
-            self.kubectl("wait nodes --all --for condition=Ready --timeout 5s")
+            self.kubectl("get --raw /readyz")?;
+            self.kubectl("wait node/one --for condition=Ready --timeout 5s")
         });
-        self.machine.run(&format!("{BINARY} image load image.tar {DATA_DIR}")).unwrap();
+    }
+
+    fn join_worker(&mut self) {
+        let output = self.machine.run(&format!("{BINARY} token create --print-join-command {DATA_DIR}"));
+        let worker = small_machine(&self.network, "worker");
+        spawn_node(
+            &worker,
+            &format!("{} --node-name worker {KUBELET_FLAGS}", join_arguments(&output.unwrap())),
+        );
+
+        self.await_success(|| self.kubectl("wait node/worker --for condition=Ready --timeout 5s"));
+        load_image(&worker);
+        self.kubectl("cordon one").unwrap();
+        self.worker = Some(worker);
+    }
+
+    fn create_tenant(&self, mistakes: &[Mistake]) -> Credentials {
+        progress(&Vec::from_iter(mistakes.iter().map(|mistake| mistake.name)).join(" "));
+        self.kubectl("create namespace tenant").unwrap();
+        self.grant_edit("tenant")
     }
 
     /// Installs a webhook that hangs, for the tenant's objects with the label `hook`.
@@ -131,7 +188,10 @@ impl Site {
         self.kubectl("create namespace bystander").unwrap();
         self.grant_edit("bystander");
         self.kubectl(&format!("-n bystander create -f - <<<'{}'", bystander::objects())).unwrap();
+        self.await_bystanders_site();
+    }
 
+    fn await_bystanders_site(&self) {
         let visit = format!(
             "curl -fsS --noproxy '*' -m 5 -H 'Host: bystander.test' {}/cgi-bin/page | grep {ANSWER}",
             address("one")
@@ -196,14 +256,16 @@ impl Site {
         });
     }
 
-    fn await_heartbeat(&self) {
-        let renewal =
-            || self.kubectl("-n kube-node-lease get leases -o 'jsonpath={.items[0].spec.renewTime}'");
-        let before = renewal().unwrap();
-        self.await_success(|| {
-            let now = renewal()?;
-            ensure(now != before, "the node's Lease is not renewed".into()).map(|()| now)
-        });
+    fn await_heartbeats(&self) {
+        for machine in self.machines() {
+            let get =
+                format!("-n kube-node-lease get lease {} -o 'jsonpath={{.spec.renewTime}}'", machine.name);
+            let before = self.kubectl(&get).unwrap();
+            self.await_success(|| {
+                let now = self.kubectl(&get)?;
+                ensure(now != before, format!("the Lease of {} is not renewed", machine.name)).map(|()| now)
+            });
+        }
     }
 
     /// The store may be full, but then `status` must name the tenant's namespace.
@@ -264,7 +326,13 @@ impl Site {
 
     #[track_caller]
     fn assert_running(&self) {
-        assert_eq!(self.machine.exit_code("cluster"), None, "the cluster's process has ended");
+        for machine in self.machines() {
+            assert_eq!(machine.exit_code("cluster"), None, "the process of {} has ended", machine.name);
+        }
+    }
+
+    fn machines(&self) -> impl Iterator<Item = &Machine> {
+        std::iter::once(&self.machine).chain(&self.worker)
     }
 
     fn status(&self) -> Output {

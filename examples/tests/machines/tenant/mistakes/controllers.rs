@@ -18,6 +18,7 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake { name: "huge-job", actions: huge_job, evidence: Evidence::Accepted },
     Mistake { name: "large-template", actions: large_template, evidence: HAS_PODS },
     Mistake { name: "dense-template", actions: dense_template, evidence: HAS_PODS },
+    Mistake { name: "many-volumes", actions: many_volumes, evidence: HAS_PODS },
     Mistake { name: "many-affinity-terms", actions: many_affinity_terms, evidence: Evidence::Accepted },
     Mistake {
         name: "hooked-pods",
@@ -70,6 +71,13 @@ fn dense_template(rng: &mut Rng) -> Vec<Action> {
     let variables = (0..rng.usize(2000..10_000)).map(|n| json!({"name": format!("V{n}")}));
     spec["containers"][0]["env"] = Value::from_iter(variables);
     vec![Action::create(DEPLOYMENTS, &workload("dense-template", 5000, &spec))]
+}
+
+/// A decoded volume has room for every kind of source.
+fn many_volumes(rng: &mut Rng) -> Vec<Action> {
+    let mut spec = unschedulable();
+    spec["volumes"] = Value::from_iter((0..rng.usize(500..3000)).map(|n| json!({"name": format!("v{n}")})));
+    vec![Action::create(DEPLOYMENTS, &workload("many-volumes", 5000, &spec))]
 }
 
 fn many_affinity_terms(rng: &mut Rng) -> Vec<Action> {

@@ -44,6 +44,13 @@ pub(crate) fn all_mistakes() -> Vec<Mistake> {
     [requests::MISTAKES, controllers::MISTAKES, pods::MISTAKES, network::MISTAKES].concat()
 }
 
+/// Looks up the mistakes whose names are separated by spaces.
+pub(crate) fn named_mistakes(names: &str) -> Vec<Mistake> {
+    let all = all_mistakes();
+    let find = |name| *all.iter().find(|mistake| mistake.name == name).expect("a mistake's name");
+    names.split_whitespace().map(find).collect()
+}
+
 /// Returns the mistakes that a seed plays at the same time.
 pub(crate) fn generate(seed: u64) -> Vec<Mistake> {
     Rng::with_seed(seed).choose_multiple(all_mistakes(), MISTAKES_OF_A_SEED)

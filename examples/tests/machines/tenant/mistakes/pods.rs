@@ -103,18 +103,18 @@ fn many_containers(rng: &mut Rng) -> Vec<Action> {
 fn process_leak(rng: &mut Rng) -> Vec<Action> {
     // A shell exits when it cannot fork, so the loop runs in a child.
     let script = "sh -c 'while :; do sleep 9999 & done'; exec sleep 9999";
-    vec![deploy("process-leak", rng.usize(1..4), &pod_spec(script))]
+    vec![deploy("process-leak", rng.usize(1..12), &pod_spec(script))]
 }
 
 fn memory_leak(rng: &mut Rng) -> Vec<Action> {
-    vec![deploy("memory-leak", rng.usize(1..4), &pod_spec("exec tail /dev/zero"))]
+    vec![deploy("memory-leak", rng.usize(1..12), &pod_spec("exec tail /dev/zero"))]
 }
 
 /// The pages of a file in memory outlive the process that wrote them.
 fn full_memory_volume(rng: &mut Rng) -> Vec<Action> {
     let script = "cat /dev/zero >>/data/file; exec sleep 9999";
     let spec = with_volume(script, json!({"emptyDir": {"medium": "Memory"}}));
-    vec![deploy("memory-volume", rng.usize(1..4), &spec)]
+    vec![deploy("memory-volume", rng.usize(1..12), &spec)]
 }
 
 fn busy_loops(rng: &mut Rng) -> Vec<Action> {
