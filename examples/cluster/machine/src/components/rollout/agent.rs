@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::api::{RolloutApi, StoredRollout};
 use super::coordinator::RolloutCoordinator;
-use super::verdict::{self, TrialClock};
+use super::verdict::{self, TrialClock, with_equivalents};
 use super::watch::RolloutWatch;
 use super::{plan, revert};
 use crate::components::health::{self, Condition, HealthBoard, Reason, checks, observe};
@@ -216,7 +216,7 @@ impl<'s> RolloutAgent<'s> {
             // A control plane node begins its own trial at a start, when it can no longer observe these.
             (None, _) if trial.is_none() && self.coordinator.is_some() => {
                 let remember = |local: &mut LocalRollout| {
-                    local.earlier_faults = node.faults;
+                    local.earlier_faults = with_equivalents(node.faults);
                     local.working_services = self.board.working_services();
                 };
                 LocalRollout::update(self.dir, remember).and(reported)
@@ -266,7 +266,8 @@ impl<'s> RolloutAgent<'s> {
 
         let saved = disk_space::check_room_for_restart(self.dir).and_then(|()| {
             LocalRollout::update(self.dir, |local| {
-                local.earlier_faults = conditions.into_iter().map(|condition| condition.reason).collect();
+                let faults = conditions.into_iter().map(|condition| condition.reason).collect();
+                local.earlier_faults = with_equivalents(faults);
                 local.working_services = self.board.working_services();
                 local.trial = Some(trial);
             })

@@ -91,6 +91,7 @@ fn trial_ignores_earlier_fault_and_fails_when_cut_off_later() {
     for (seconds, reason, expected) in [
         (1, Reason::DiskPressure, Trying),
         (20, Reason::DiskPressure, Healthy),
+        (40, Reason::VolumesFillDisk, Healthy),
         (60, Reason::ApiServerUnreachable, Trying),
         (200, Reason::ApiServerUnreachable, Failed("cause".into())),
     ] {

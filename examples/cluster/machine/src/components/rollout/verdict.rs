@@ -1,5 +1,6 @@
 //! Judges a machine's health during its trial. Does no I/O.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -80,12 +81,22 @@ impl TrialClock {
 
 /// Returns the first fault that the trial may have caused. A machine that is cut off always has one.
 pub(super) fn new_fault<'c>(conditions: &'c [Condition], local: &LocalRollout) -> Option<&'c Condition> {
-    let is_new =
-        |it: &&Condition| it.is(Reason::ApiServerUnreachable) || !local.earlier_faults.contains(&it.reason);
+    let earlier = with_equivalents(local.earlier_faults.clone());
+    let is_new = |it: &&Condition| it.is(Reason::ApiServerUnreachable) || !earlier.contains(&it.reason);
     conditions
         .iter()
         .filter(is_new)
         .find(|it| is_any(it, &PRESSURE) || is_any(it, &TAKEN_PORTS) || is_any(it, &FAULTS))
+}
+
+/// Adds the other reason for a full disk. 0.1.3 reports `DiskPressure` where later releases name the volumes, and a
+/// kubelet that has just started may do so too. Both reasons are also stored, for the trial of a rollback.
+pub(super) fn with_equivalents(mut faults: BTreeSet<String>) -> BTreeSet<String> {
+    let full_disk = [Reason::DiskPressure.row().name, Reason::VolumesFillDisk.row().name];
+    if full_disk.iter().any(|name| faults.contains(*name)) {
+        faults.extend(full_disk.map(String::from));
+    }
+    faults
 }
 
 /// Drops the trial once its rollout has ended or is gone.
