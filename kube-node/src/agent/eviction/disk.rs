@@ -1,6 +1,7 @@
 //! Relieves disk pressure: by stopping the local volumes that cause it, or else by reclaiming and evicting.
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     EvictionManager, EvictionState,
@@ -14,7 +15,7 @@ use crate::{
     Result,
     pod::{pressure::is_critical, spec::pod_ref},
     state::events::Level,
-    storage::volumes::{VolumeShortage, writes_to_claim},
+    storage::volumes::{PodDirs, StoppedVolume, VolumeShortage, mounted_volume, writes_to_claim},
 };
 
 /// How long a measurement serves while the free space hardly changes. Volumes can fill a disk for days.
@@ -120,8 +121,7 @@ impl EvictionManager {
         let Some(shortage) = self.volumes.shortage() else { return };
         for pod in self.active_pods(state) {
             let owner = pod_ref(&pod);
-            let mut own = shortage.stopped.iter().filter(|it| it.volume.namespace == owner.namespace);
-            let Some(stopped) = own.find(|it| writes_to_claim(&pod, &it.volume.claim)) else { continue };
+            let Some(stopped) = self.stopped_volume_of(&pod, &shortage).await else { continue };
 
             // A pod without containers waits for its mount. Evicting it would only produce another successor.
             let is_waiting = pod_containers(&*self.runtime, &owner).await.is_ok_and(|all| all.is_empty());
@@ -134,6 +134,27 @@ impl EvictionManager {
         if is_full && state.terminating.is_empty() {
             self.volumes.release_reserve().await;
         }
+    }
+
+    async fn stopped_volume_of<'s>(
+        &self,
+        pod: &Pod,
+        shortage: &'s VolumeShortage,
+    ) -> Option<&'s StoppedVolume> {
+        let owner = pod_ref(pod);
+        let dirs = PodDirs::new(&self.config.root_dir, &owner.uid);
+        for stopped in &shortage.stopped {
+            let volume = &stopped.volume;
+            if volume.namespace != owner.namespace || !writes_to_claim(pod, &volume.claim) {
+                continue;
+            }
+
+            // A retained volume outlives its claim, whose name may since lead to another.
+            if mounted_volume(&dirs, &volume.claim).await.is_none_or(|name| name == volume.name) {
+                return Some(stopped);
+            }
+        }
+        None
     }
 
     /// Handles a disk that meets no threshold.

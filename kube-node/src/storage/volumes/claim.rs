@@ -42,14 +42,18 @@ pub(super) struct BoundClaim {
 impl BoundClaim {
     /// Returns the PVC as fetched, unless it no longer leads to the PV that the pod has mounted.
     pub(super) async fn resolve(dirs: &PodDirs, name: &str, fetched: Result<Self>) -> Result<Self> {
+        match (Self::mounted(dirs, name).await?, fetched) {
+            (Some(mounted), Ok(fetched)) if mounted.name == fetched.name => Ok(fetched),
+            (Some(mounted), _) => Ok(mounted),
+            (None, fetched) => fetched,
+        }
+    }
+
+    /// Reads the record of a PVC that the pod has mounted.
+    async fn mounted(dirs: &PodDirs, name: &str) -> Result<Option<Self>> {
         let path = Self::record_path(dirs, name);
         let text = blocking(move || Ok(std::fs::read(path).unwrap_or_default())).await?;
-
-        match (serde_json::from_slice::<Self>(&text), fetched) {
-            (Ok(mounted), Ok(fetched)) if mounted.name == fetched.name => Ok(fetched),
-            (Ok(mounted), _) => Ok(mounted),
-            (Err(_), fetched) => fetched,
-        }
+        Ok(serde_json::from_slice(&text).ok())
     }
 
     /// Records a mounted PVC in the pod's directory, and returns whether it is new there.
@@ -162,6 +166,11 @@ pub(crate) fn writes_to_claim(pod: &Pod, claim: &str) -> bool {
         claim_name(pod, volume).is_some_and(|(name, read_only)| name == claim && !read_only)
             && writable.clone().any(|mount| mount.name == volume.name)
     })
+}
+
+/// Returns the name of the PV that a pod has mounted for a PVC, if that is recorded.
+pub(crate) async fn mounted_volume(dirs: &PodDirs, claim: &str) -> Option<String> {
+    Some(BoundClaim::mounted(dirs, claim).await.ok()??.name)
 }
 
 /// Returns the volumes that a container mounts or maps. The others are not set up.

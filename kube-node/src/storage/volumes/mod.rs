@@ -62,7 +62,7 @@ mod vol_data;
 mod volume_limit;
 
 pub(crate) use attached::AttachedVolumes;
-pub(crate) use claim::{claim_name, used_volumes, writes_to_claim};
+pub(crate) use claim::{claim_name, mounted_volume, used_volumes, writes_to_claim};
 pub(crate) use dirs::{PodDirs, keep_private};
 pub(crate) use error::MountError;
 pub use guard::VolumeGuard;

@@ -220,6 +220,11 @@ impl LocalVolumeTracker {
             return Err(Error::Failed(stopped.message.clone()));
         }
 
+        let is_on_this_disk = self.volumes.lock().contains_key(&volume.name);
+        if !is_on_this_disk {
+            return Ok(());
+        }
+
         // The successor of a pod with an ephemeral volume has a new claim.
         let Some(stopped) = shortage.stopped.iter().find(|it| it.volume.namespace == volume.namespace) else {
             return Ok(());

@@ -3,8 +3,11 @@
 use super::*;
 use crate::{
     seam::{ContainerConfig, SandboxConfig},
-    storage::volumes::TrackedVolume,
+    storage::volumes::{PodDirs, TrackedVolume},
 };
+
+/// The hash of the claim's name `data`, under which a pod records its PV.
+const DATA_SHA256: &str = "3a6eb0790f39ac87c94f3856b2dd2c5d110e6811602261a9a923d3bb23adc8b7";
 
 impl EvictionFixture {
     /// Adds or updates the volume of the PVC `NAMESPACE/CLAIM`. Sizes are in MiB.
@@ -81,6 +84,22 @@ async fn volume_beyond_its_claim_evicts_only_its_pod_under_disk_pressure() {
     node.set_free_disk(700);
     node.synchronize().await;
     assert!(!node.has_disk_pressure() && node.stopped_volumes().is_none() && reserve.exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn recreated_claim_is_not_evicted_for_its_retained_predecessor() {
+    let mut node = EvictionFixture::new();
+    node.set_volume("tenant/data", 700, 1).await;
+    for (pod, volume) in [("old", "tenant/data"), ("new", "elsewhere")] {
+        node.add_writer(pod).await;
+        let dirs = PodDirs::new(&node.evictor.config.root_dir, pod);
+        let record = json!({"claim": {}, "name": volume, "spec": {}});
+        std::fs::create_dir_all(dirs.root()).unwrap();
+        std::fs::write(dirs.root().join(format!("pvc-{DATA_SHA256}.json")), record.to_string()).unwrap();
+    }
+
+    node.set_free_disk(0);
+    assert_eq!(node.evicted().await, ["old"]);
 }
 
 #[tokio::test(start_paused = true)]
