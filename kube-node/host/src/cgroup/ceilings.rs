@@ -49,6 +49,11 @@ impl CgroupHierarchies {
         })
     }
 
+    /// Returns the number of a cgroup's processes and threads, or `None` if it does not exist.
+    pub fn pids(&self, group: &str) -> Option<u64> {
+        self.read_number("pids", group, "pids.current")
+    }
+
     /// Returns how many processes and threads the kernel and a cgroup's ancestors let it have, or 0 if that is unknown.
     pub fn pids_ceiling(&self, group: &str) -> u64 {
         let sysctl =

@@ -222,6 +222,7 @@ impl Kubelet {
             capacity: self.config.capacity.unwrap_or(machine.capacity),
             memory_enforcement: machine.memory_enforcement,
             pids_ceiling: Default::default(),
+            pid_headrooms: Default::default(),
             cgroup_lock: Default::default(),
         }
     }

@@ -8,9 +8,11 @@
 //! | `…/pod<uid>` | the pod's CPU requests | the pod's limits, and a share of the PIDs | the runtime or its adapter; the container manager corrects drift |
 //!
 //! `plan` computes each cgroup's resources, and `tree` applies them with the cgroupfs or systemd driver.
-//! `memory` adds the settings for swap and for protecting requested memory.
+//! `memory` adds the settings for swap and for protecting requested memory. `pid_budget` lowers the pods' PID limits
+//! on a node that has few.
 
 mod memory;
+mod pid_budget;
 pub(crate) mod plan;
 #[cfg(feature = "logind")]
 mod systemd;
@@ -20,6 +22,7 @@ mod unenforced;
 pub(crate) use memory::{
     MemoryRequests, SWAP_MAX, check_host, container_protection, may_swap, pod_settings, swap_limit,
 };
+pub(crate) use pid_budget::{PidBudget, PodPids};
 pub(crate) use plan::KUBEPODS;
 pub(crate) use tree::{CgroupTree, find_cgroup, memory_ceiling};
 pub(crate) use unenforced::unenforced_limits;

@@ -29,7 +29,7 @@ pub(crate) fn limit_above_usage(limit: Option<i64>, used: u64) -> Option<i64> {
     limit.filter(|limit| limit.unsigned_abs() > used)
 }
 
-fn pids_of_all_pods(config: &Config, pids: u64) -> u64 {
+pub(super) fn pids_of_all_pods(config: &Config, pids: u64) -> u64 {
     if !config.enforce_allocatable {
         return pids;
     }

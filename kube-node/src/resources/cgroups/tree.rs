@@ -70,7 +70,25 @@ impl CgroupTree {
 
     /// Returns the number of a cgroup's processes and threads.
     pub(crate) async fn pids(&self, group: &str) -> Result<u64> {
-        self.with_cgroup(group, |all, name| Ok(all.usage(name).pids)).await
+        self.with_cgroup(group, |all, name| Ok(all.pids(name).unwrap_or(0))).await
+    }
+
+    /// Returns how many more processes and threads a cgroup and its ancestors allow, if any of them has a limit.
+    pub(crate) async fn free_pids(&self, group: &str) -> Result<Option<u64>> {
+        self.with_cgroup(group, |all, name| Ok(all.pid_headrooms(name).iter().map(|it| it.available).min()))
+            .await
+    }
+
+    /// Changes the PID limit of a cgroup, if it exists. systemd is not told, because the limit is short-lived.
+    pub(crate) async fn limit_pids(&self, group: &str, limit: i64) -> Result<()> {
+        let desired = limits(&Resources { pids_limit: Some(limit), ..Resources::default() });
+        self.with_cgroup(group, move |all, name| {
+            if !all.exists(name) || all.has_limits(name, &desired) {
+                return Ok(());
+            }
+            all.apply_limits(name, &desired)
+        })
+        .await
     }
 
     /// Returns whether the cgroup exists.

@@ -46,7 +46,11 @@ pub(crate) async fn run_cgroup_reconciler(manager: &ContainerManager, table: &Po
             record_enforcement(manager, last_outcome.insert(outcome));
         }
         reconciler.reconcile_pod_cgroups().await;
-        reconciler.update_weights_until(Instant::now() + manager.config.relist).await;
+
+        let deadline = Instant::now() + manager.config.relist;
+        // Boxing keeps the loop's state out of every simulated node.
+        let pid_limits = Box::pin(manager.update_pid_limits_until(&reconciler.tree, table, deadline));
+        tokio::join!(reconciler.update_weights_until(deadline), pid_limits);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The cgroup settings that the kubelet adds to the resources in a pod's spec.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube_node_host::cgroup::CgroupHierarchies;
@@ -17,7 +17,7 @@ use crate::{
         termination::{PodRejection, ResourceUsage},
     },
     resources::{
-        cgroups::{SWAP_MAX, container_protection, plan::pod_pids_limit, pod_settings, swap_limit},
+        cgroups::{SWAP_MAX, container_protection, pod_settings, swap_limit},
         host_memory::HostMemory,
     },
     seam::{Isolation, Resources},
@@ -72,7 +72,7 @@ impl ContainerManager {
         let huge_pages = huge_page_requests(pod).into_iter();
         Resources {
             cpu_quota: if is_exclusive { Some(-1) } else { own.cpu_quota },
-            pids_limit: pod_pids_limit(&self.config, self.pids_ceiling.load(Ordering::Relaxed)),
+            pids_limit: self.fixed_pids_limit(),
             hugepage_limits: huge_pages
                 .map(|(name, bytes)| (page_size(&name), bytes.unsigned_abs()))
                 .collect(),

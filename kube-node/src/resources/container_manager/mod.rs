@@ -4,8 +4,12 @@ mod assignment;
 mod cgroup_reconciler;
 mod cpusets;
 mod limits;
+mod pid_limits;
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use super::{devices::DeviceManager, resource_managers::ResourceManager};
 use crate::{
@@ -33,6 +37,8 @@ pub(crate) struct ContainerManager {
     pub(crate) memory_enforcement: MemoryEnforcement,
     /// The PIDs that the host has for `kubepods`. The cgroup reconciler sets this, unless PIDs cannot be limited.
     pub(crate) pids_ceiling: AtomicU64,
+    /// The PIDs that each pod of a namespace may still take, on a node that has few.
+    pub(crate) pid_headrooms: parking_lot::Mutex<BTreeMap<String, u64>>,
     /// Pod workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it
     /// exclusively.
     pub(crate) cgroup_lock: tokio::sync::RwLock<()>,

@@ -56,7 +56,7 @@ impl PodSnapshot {
             config.annotations.insert(names::RUNTIME_HANDLER.to_owned(), runtime_handler.clone());
         }
         config.linux.cgroup_parent = context.config.cgroup_path(&config.linux.cgroup_parent);
-        config.linux.resources = context.container_manager.pod_resources(&self.pod);
+        config.linux.resources = context.container_manager.initial_pod_resources(&self.pod);
 
         config.linux.user_namespace = self.mounted.users;
         if has_user_namespace(&self.pod) && self.mounted.users.is_none() {
