@@ -73,7 +73,8 @@ const DISK_CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
 const RECLAIM_SETTLE_DELAY: Duration = Duration::from_secs(2);
 /// The timeout for a step that a hung runtime, volume or API server could stall.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The interval between checks while a resource is running out, or an evicted pod is stopping.
+/// The interval between checks while a resource is running out, an evicted pod is stopping, or the node has
+/// `PIDPressure`.
 const URGENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The UID of a pod to evict, and the reason for its termination.
@@ -139,7 +140,12 @@ impl EvictionManager {
 
             let mut next = next_poll(self.config.status_check);
             let horizon = self.config.status_check.saturating_mul(3);
-            if !state.terminating.is_empty() || runs_out_within(horizon, &before, &state.signals, elapsed) {
+            // The other replicas of a pod that leaks processes take what its eviction has freed within a second.
+            let [_, _, has_pid_pressure] = state.conditions;
+            if has_pid_pressure
+                || !state.terminating.is_empty()
+                || runs_out_within(horizon, &before, &state.signals, elapsed)
+            {
                 next = next.min(Instant::now() + URGENT_CHECK_INTERVAL);
             }
             tokio::time::sleep_until(next).await;

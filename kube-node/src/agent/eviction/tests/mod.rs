@@ -344,3 +344,30 @@ async fn writable_layers_count_toward_nodefs_if_image_filesystem_is_split() {
         assert_eq!(node.evicted().await, victim, "{is_split} {signal}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn pid_pressure_that_returns_evicts_the_next_pod_within_a_second() {
+    let mut node = EvictionFixture::new();
+    for name in ["a", "b", "c"] {
+        node.add_pod(name, json!({}), 0, 0);
+    }
+    for pod in &mut node.stats.0.lock().pods {
+        pod.processes = Some(summary::ProcessStats { process_count: 200 });
+    }
+    let set_free = |available| node.stats.0.lock().signals[5] = Availability { available, capacity: 840 };
+
+    let leak = async {
+        for _ in 0..3 {
+            set_free(52);
+            let request = tokio::time::timeout(URGENT_CHECK_INTERVAL, node.requests.recv()).await;
+            assert!(request.is_ok());
+            set_free(252);
+            tokio::time::sleep(Duration::from_millis(3500)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = leak => {}
+        () = node.evictor.monitor(SignalGroup::Compute) => {}
+    }
+}
