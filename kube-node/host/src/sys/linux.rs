@@ -40,6 +40,11 @@ pub fn mount(kind: &str, target: &Path, options: &CStr) -> Result<()> {
     rustix::mount::mount(kind, target, kind, MountFlags::NOSUID | MountFlags::NODEV, options)
 }
 
+/// Changes the options of a file system that [`mount`] has mounted.
+pub fn remount(target: &Path, options: &CStr) -> Result<()> {
+    rustix::mount::mount_remount(target, MountFlags::NOSUID | MountFlags::NODEV, options)
+}
+
 /// Bind-mounts an open file or directory at `target`.
 pub fn bind(file: BorrowedFd<'_>, target: &Path) -> Result<()> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;

@@ -6,9 +6,13 @@ mod linux;
 mod other;
 
 #[cfg(target_os = "linux")]
-pub use linux::{O_PATH, bind, chown, detach, inotify, mount, open_beneath, propagate, reset_cpu_affinity};
+pub use linux::{
+    O_PATH, bind, chown, detach, inotify, mount, open_beneath, propagate, remount, reset_cpu_affinity,
+};
 #[cfg(not(target_os = "linux"))]
-pub use other::{O_PATH, bind, chown, detach, inotify, mount, open_beneath, propagate, reset_cpu_affinity};
+pub use other::{
+    O_PATH, bind, chown, detach, inotify, mount, open_beneath, propagate, remount, reset_cpu_affinity,
+};
 
 /// Whether path resolution may follow symlinks and cross mount points.
 #[derive(Debug, Clone, Copy)]

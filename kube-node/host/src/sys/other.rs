@@ -27,6 +27,10 @@ pub fn mount(_: &str, _: &Path, _: &CStr) -> Result<()> {
     Err(Errno::NOSYS)
 }
 
+pub fn remount(_: &Path, _: &CStr) -> Result<()> {
+    Err(Errno::NOSYS)
+}
+
 pub fn bind(_: BorrowedFd<'_>, _: &Path) -> Result<()> {
     Err(Errno::NOSYS)
 }

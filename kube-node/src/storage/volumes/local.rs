@@ -94,8 +94,7 @@ pub(super) fn empty_dir_medium(
     match source.medium.as_deref().unwrap_or_default() {
         "" => Ok(None),
         "Memory" => {
-            let size_limit = source.size_limit.as_ref().map(quantity::value).filter(|size| *size > 0);
-            let size_limit = within_node_share(size_limit, pod, fields);
+            let size_limit = within_node_share(size_limit(source), pod, fields);
             Ok(Some(EmptyDirMedium::Memory(tmpfs_size(size_limit, pod, fields))))
         }
         huge if huge.starts_with("HugePages") => EmptyDirMedium::huge_pages(huge, pod).map(Some),
@@ -106,22 +105,40 @@ pub(super) fn empty_dir_medium(
 /// Lowers the size of a memory-backed emptyDir so that it leaves memory to other pods. Its pages belong to no process,
 /// so the OOM killer would pick those of other pods, and free nothing by picking the writer.
 fn within_node_share(size_limit: Option<i64>, pod: &Pod, fields: &DownwardApiContext) -> Option<i64> {
-    const LEFT_TO_OTHERS: i64 = 768 << 20;
-
     let Some(node) = fields.allocatable.get("memory").map(quantity::value) else { return size_limit };
-    let share = (node / 3).max(node - LEFT_TO_OTHERS).max(pod_request(pod, "memory", quantity::value));
-    if pod_resources(pod).memory_limit.is_some_and(|limit| limit <= share) {
+    if is_limited_to_share(pod, node) {
         return size_limit;
     }
-    if let Some(size) = size_limit {
-        return Some(size.min(share));
-    }
+    let share = pod_share(pod, node);
+    Some(size_limit.map_or(share / unlimited_volumes(pod), |size| size.min(share)))
+}
 
+/// Returns the part of a node's `allocatable` memory that emptyDirs may take without a request.
+pub(super) fn node_share(allocatable: i64) -> i64 {
+    const LEFT_TO_OTHERS: i64 = 768 << 20;
+    (allocatable / 3).max(allocatable - LEFT_TO_OTHERS)
+}
+
+fn pod_share(pod: &Pod, allocatable: i64) -> i64 {
+    node_share(allocatable).max(pod_request(pod, "memory", quantity::value))
+}
+
+/// Returns whether a pod's memory limit already keeps its emptyDirs within their share.
+pub(super) fn is_limited_to_share(pod: &Pod, allocatable: i64) -> bool {
+    pod_resources(pod).memory_limit.is_some_and(|limit| limit <= pod_share(pod, allocatable))
+}
+
+pub(super) fn size_limit(source: &EmptyDirVolumeSource) -> Option<i64> {
+    source.size_limit.as_ref().map(quantity::value).filter(|size| *size > 0)
+}
+
+/// Returns the number of a pod's memory-backed emptyDirs without a `sizeLimit`, and at least 1.
+pub(super) fn unlimited_volumes(pod: &Pod) -> i64 {
     let empty_dirs =
         pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).flat_map(|volume| &volume.empty_dir);
-    let sharing =
-        empty_dirs.filter(|dir| dir.medium.as_deref() == Some("Memory") && dir.size_limit.is_none()).count();
-    Some(share / i64::try_from(sharing.max(1)).unwrap_or(1))
+    let unlimited =
+        empty_dirs.filter(|dir| dir.medium.as_deref() == Some("Memory") && size_limit(dir).is_none());
+    i64::try_from(unlimited.count().max(1)).unwrap_or(1)
 }
 
 /// Returns the smallest of a volume's `sizeLimit`, the pod's memory limit and the node's allocatable memory.

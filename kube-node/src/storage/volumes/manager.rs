@@ -26,6 +26,7 @@ use super::{
     selinux::SeLinuxHost,
     sources::VolumeContentFetcher,
     teardown::{remove_pod_dir, remove_tree, unmount_below},
+    tmpfs_budget::{SharedTmpfs, TmpfsBudget},
     userns,
 };
 use crate::{
@@ -138,6 +139,7 @@ pub(crate) struct VolumeManager {
     pub(super) clock: Clock,
     pub(super) sources: VolumeContentFetcher,
     pub(super) limiter: PodDataLimiter,
+    tmpfs_budget: Arc<TmpfsBudget>,
     pub(super) drivers: CsiVolumeManager,
     pub(super) attached: AttachedVolumes,
     pub(super) local: Option<LocalVolumes>,
@@ -173,6 +175,7 @@ impl VolumeManager {
         let attached = AttachedVolumes::default();
         Self {
             limiter: PodDataLimiter::new(&config),
+            tmpfs_budget: Arc::default(),
             client,
             config,
             clock,
@@ -302,8 +305,13 @@ impl VolumeManager {
             let group = if medium.is_some() { shifted(group) } else { group };
             let host_ids = medium.is_some() && shift.is_some();
             let is_shared = propagation::is_bidirectional(pod, &volume.name);
+            let tmpfs = SharedTmpfs::new(source, medium.as_ref(), pod, fields);
+            let budget = Arc::clone(&self.tmpfs_budget);
             let set_up = move || {
                 local::empty_dir(&target, medium.as_ref(), group)?;
+                if let Some(tmpfs) = &tmpfs {
+                    budget.add(&target, tmpfs);
+                }
                 if is_shared {
                     propagation::make_shared(&target).map_err(io("share", &target))
                 } else {
@@ -368,8 +376,13 @@ impl VolumeManager {
         // Remove emptyDirs and unpublish CSI volumes concurrently, so that a hung driver does not keep an
         // evicted pod's emptyDirs on disk.
         let empty_dirs = dirs.volume("empty-dir", "");
-        let (removed, unpublished) =
-            tokio::join!(blocking(move || remove_tree(&empty_dirs)), self.drivers.unpublish_all(&dirs));
+        let budget = Arc::clone(&self.tmpfs_budget);
+        let remove = move || {
+            remove_tree(&empty_dirs)?;
+            budget.remove_below(&empty_dirs);
+            Ok(())
+        };
+        let (removed, unpublished) = tokio::join!(blocking(remove), self.drivers.unpublish_all(&dirs));
         unpublished.and(removed)?;
         blocking(move || remove_pod_dir(&dirs)).await?;
         self.drivers.trigger_unstage();

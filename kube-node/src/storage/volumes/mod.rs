@@ -53,6 +53,7 @@ mod subpath;
 mod teardown;
 #[cfg(test)]
 mod tests;
+mod tmpfs_budget;
 mod token;
 mod tracker;
 mod trust_bundle;

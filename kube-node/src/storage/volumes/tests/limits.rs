@@ -89,3 +89,35 @@ fn empty_dirs_in_memory_share_a_size_that_is_limited_by_the_node() {
         assert_eq!(medium, Some(EmptyDirMedium::Memory(Some(expected_mib << 20))));
     }
 }
+
+#[tokio::test]
+async fn as_root_empty_dirs_in_memory_of_a_namespace_share_a_size_on_a_small_node() {
+    if !test_support::require_root() {
+        return;
+    }
+    let (_node, volumes) = small_node();
+    let mount_in = async |namespace: &str, name: &str, allocatable: &str| {
+        let mut pod = pod(name, json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
+        pod.metadata.namespace = Some(namespace.to_owned());
+        let allocatable = [("memory".to_owned(), Quantity(allocatable.to_owned()))].into();
+        let fields = DownwardApiContext { allocatable, ..DownwardApiContext::default() };
+        volumes.mount(&pod, fields).await.unwrap().volumes["v"].path.clone()
+    };
+    let mib = |path: &PathBuf| crate::host::availability::disk_availability(path)[0].capacity >> 20;
+
+    let first = mount_in("tenant", "a", "36Mi").await;
+    std::fs::write(first.join("file"), vec![1; 4 << 20]).unwrap();
+    let second = mount_in("tenant", "b", "36Mi").await;
+    let bystander = mount_in("bystander", "c", "36Mi").await;
+    assert_eq!([&first, &second, &bystander].map(mib), [8, 4, 12]);
+
+    std::fs::remove_file(first.join("file")).unwrap();
+    mount_in("tenant", "b", "36Mi").await;
+    assert_eq!([&first, &second].map(mib), [6, 6]);
+
+    volumes.unmount("uid-a").await.unwrap();
+    assert_eq!(mib(&second), 12);
+
+    let large = [mount_in("large", "d", "4864Mi").await, mount_in("large", "e", "4864Mi").await];
+    assert_eq!(large.each_ref().map(mib), [4096; 2]);
+}
