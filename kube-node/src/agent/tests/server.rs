@@ -2,6 +2,9 @@
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tower::ServiceExt;
 
 use super::*;
@@ -147,9 +150,8 @@ async fn head_request_for_metrics_is_authenticated() {
     assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
 }
 
-#[tokio::test(start_paused = true)]
-async fn open_logs_are_limited_per_namespace() {
-    let cluster = KubeletFixture::new();
+/// Returns the server of a node that runs the pod `web`, and allows 128 streams of a kind for each namespace.
+async fn small_node_server(cluster: &KubeletFixture) -> KubeletServer {
     let config = Config {
         node_name: "n1".to_owned(),
         files: PodFilesMode::Skip,
@@ -162,6 +164,13 @@ async fn open_logs_are_limited_per_namespace() {
     tokio::spawn(agent.run(cluster.shutdown.child_token()));
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
     cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    server
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_logs_are_limited_per_namespace() {
+    let cluster = KubeletFixture::new();
+    let server = small_node_server(&cluster).await;
 
     let mut open = Vec::new();
     for _ in 0..128 {
@@ -174,4 +183,51 @@ async fn open_logs_are_limited_per_namespace() {
 
     open.pop();
     assert_eq!(get_logs(&server, "web/c").await.0, StatusCode::OK);
+}
+
+/// Asks for an upgrade to SPDY on a new connection. Returns the status code, and the connection.
+async fn open_session(server: &KubeletServer, path: &str) -> (String, DuplexStream) {
+    let (mut client, connection) = tokio::io::duplex(4096);
+    let server = server.clone();
+    let service = hyper::service::service_fn(move |mut request: Request<hyper::body::Incoming>| {
+        let peer = Peer { user: "admin".to_owned(), groups: vec!["system:masters".to_owned()] };
+        request.extensions_mut().insert(peer);
+        server.clone().oneshot(request)
+    });
+    tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(connection), service).with_upgrades());
+
+    let protocols = "X-Stream-Protocol-Version: v4.channel.k8s.io, portforward.k8s.io";
+    let request =
+        format!("POST {path} HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n{protocols}\r\n\r\n");
+    client.write_all(request.as_bytes()).await.unwrap();
+    let mut start = *b"HTTP/1.1 000";
+    client.read_exact(&mut start).await.unwrap();
+    (String::from_utf8_lossy(&start[9..]).into_owned(), client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn exec_and_port_forward_sessions_are_limited_per_namespace() {
+    let cluster = KubeletFixture::new();
+    let server = small_node_server(&cluster).await;
+    let paths = [
+        "/exec/default/web/c?command=sh&output=1",
+        "/attach/default/web/c?output=1",
+        "/portForward/default/web",
+    ];
+
+    let mut open = Vec::new();
+    for path in paths.iter().cycle().take(128) {
+        let (status, connection) = open_session(&server, path).await;
+        assert_eq!(status, "101", "{path}");
+        open.push(connection);
+    }
+    for path in paths {
+        assert_eq!(open_session(&server, path).await.0, "429", "{path}");
+    }
+    assert_eq!(open_session(&server, "/portForward/other/web").await.0, "404");
+    assert_eq!(get_logs(&server, "web/c").await.0, StatusCode::OK);
+
+    open.pop();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(open_session(&server, paths[0]).await.0, "101");
 }

@@ -17,6 +17,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::channel::ChannelProtocol;
 use super::route::ContainerPathParams;
+use super::stream_limits::StreamPermit;
 use super::upgrade::{self, UpgradeProtocol};
 use super::{Body, attach, find};
 use crate::{
@@ -33,6 +34,7 @@ pub(super) async fn handle(
     pod: Option<Arc<Pod>>,
     request: ExecRequest,
     parts: Parts,
+    permit: StreamPermit,
 ) -> Result<Response<Body>> {
     let container = find::newest(runtime, target).await?;
     let is_attach = request.command.is_empty();
@@ -48,7 +50,7 @@ pub(super) async fn handle(
         true => attach::open_session(runtime, &container, request, replay_log.is_some()).await,
         false => runtime.exec(&container.id, request).await,
     };
-    session.start(opened, replay_log);
+    session.start(opened, replay_log, permit);
     Ok(response)
 }
 
@@ -69,13 +71,21 @@ pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(Pending
 
 impl PendingUpgrade {
     /// Spawns a task that serves the session.
-    pub(super) fn start(self, session: Result<ExecSession>, replay_log: Option<PathBuf>) {
+    pub(super) fn start(
+        self,
+        session: Result<ExecSession>,
+        replay_log: Option<PathBuf>,
+        permit: StreamPermit,
+    ) {
         let process = ExecSessionRelay {
             protocol: self.protocol,
             session: session.unwrap_or_else(failed_session),
             replay_log,
         };
-        tokio::spawn(serve(self.upgrade, self.streams, process));
+        tokio::spawn(async move {
+            serve(self.upgrade, self.streams, process).await;
+            drop(permit);
+        });
     }
 }
 

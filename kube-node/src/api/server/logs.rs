@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use jiff::Timestamp;
@@ -13,22 +13,16 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::route::ContainerPathParams;
-use super::{Body, KubeletState, find, log_instance, text};
+use super::stream_limits::StreamPermit;
+use super::{Body, KubeletState, find, log_instance};
 use crate::{
-    Config, Error, Result,
+    Error, Result,
     container::log::{self, Query},
     seam::{ContainerId, ContainerState, Runtime, RuntimeEvent, RuntimeEventKind},
 };
 
 /// The number of log chunks buffered for a slow client.
 const QUEUE_CAPACITY: usize = 4;
-
-/// Returns how many logs of one namespace may be open at once.
-pub(super) fn max_streams(config: &Config) -> usize {
-    /// The buffers of a stream whose client does not read.
-    const STREAM_BYTES: usize = 256 << 10;
-    (config.pod_data_limit / STREAM_BYTES).max(128)
-}
 
 /// Streams a container's log. `kubelet` is `None` if the server has only a runtime.
 pub(super) async fn handle(
@@ -37,14 +31,9 @@ pub(super) async fn handle(
     kubelet: Option<&KubeletState>,
     parameters: &[(String, String)],
     now: Timestamp,
+    permit: StreamPermit,
 ) -> Result<Response<Body>> {
     let query = Query::from_parameters(parameters, now)?;
-    let permit = kubelet.map(|kubelet| kubelet.log_streams.get(&target.namespace).try_acquire_owned());
-    let Ok(permit) = permit.transpose() else {
-        let message = format!("too many logs of namespace {} are open on this node", target.namespace);
-        return Ok(text(StatusCode::TOO_MANY_REQUESTS, &message));
-    };
-
     let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
     // Subscribe before reading the container's state, so that an exit in between is not missed.
     let events = runtime.events();

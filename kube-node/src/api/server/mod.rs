@@ -70,6 +70,7 @@ mod logs;
 mod node_metrics;
 mod route;
 mod stats;
+mod stream_limits;
 mod streaming;
 mod system_logs;
 mod trace;
@@ -94,7 +95,6 @@ use crate::{
     Clock, Error,
     api::stats::StatsCollector,
     config::Config,
-    host::locks::KeyedSemaphores,
     seam::Runtime,
     state::{metrics::KubeletMetrics, pod_table::PodTable},
     storage::volumes::{LocalVolumes, StoragePlugins},
@@ -102,6 +102,7 @@ use crate::{
 #[doc(hidden)]
 pub use host_pages::HostPages;
 use route::KubeletRoute;
+use stream_limits::StreamLimits;
 pub(crate) use streaming::{PendingStreamingSession, StreamingServer};
 
 /// The body of a kubelet API response.
@@ -161,8 +162,7 @@ struct KubeletState {
     metrics: KubeletMetrics,
     reviewer: Option<auth::DelegatingAuth>,
     local: Option<LocalVolumes>,
-    /// Limits the open logs of each namespace.
-    log_streams: KeyedSemaphores,
+    streams: StreamLimits,
 }
 
 impl std::fmt::Debug for KubeletServer {
@@ -207,9 +207,9 @@ impl KubeletServer {
         );
         let reviewer =
             config.webhook_auth.then(|| auth::DelegatingAuth::new(client.clone(), config.node_name.clone()));
-        let log_streams = KeyedSemaphores::new(logs::max_streams(&config));
+        let streams = StreamLimits::new(&config);
         Self {
-            kubelet: Some(Arc::new(KubeletState { pods, config, metrics, reviewer, local, log_streams })),
+            kubelet: Some(Arc::new(KubeletState { pods, config, metrics, reviewer, local, streams })),
             stats,
             ..self
         }
@@ -247,17 +247,22 @@ impl KubeletServer {
 
     async fn dispatch(self, route: KubeletRoute, parts: Parts) -> Response<Body> {
         let kubelet = self.kubelet.as_deref();
+        let permit = match kubelet.map(|kubelet| kubelet.streams.try_acquire(&route)).transpose() {
+            Ok(permit) => permit.unwrap_or_default(),
+            Err(error) => return text(StatusCode::TOO_MANY_REQUESTS, &error.to_string()),
+        };
+
         let not_found = || Ok(text(StatusCode::NOT_FOUND, "Not Found"));
         let result = match route {
             KubeletRoute::Health => return text(StatusCode::OK, "ok"),
             KubeletRoute::MachineHealth => return self.host_pages.health(),
             KubeletRoute::ZPage(page) => return self.zpage(page, &parts.headers),
             KubeletRoute::Logs(target, parameters) => {
-                logs::handle(&*self.runtime, &target, kubelet, &parameters, self.clock.now()).await
+                logs::handle(&*self.runtime, &target, kubelet, &parameters, self.clock.now(), permit).await
             }
             KubeletRoute::Exec(target, request) => {
                 let pod = kubelet.and_then(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
-                exec::handle(&*self.runtime, &target, pod, request, parts).await
+                exec::handle(&*self.runtime, &target, pod, request, parts, permit).await
             }
             KubeletRoute::Stats(page) => self.stats_page(page, &parts.headers).await,
             KubeletRoute::Pods => {
@@ -284,7 +289,7 @@ impl KubeletServer {
                 None => not_found(),
             },
             KubeletRoute::PortForward(target, parameters) => {
-                forward::handle(self.runtime, &target, &parameters, parts).await
+                forward::handle(self.runtime, &target, &parameters, parts, permit).await
             }
         };
         result.unwrap_or_else(|error| text(error_status_code(&error), &error.to_string()))

@@ -19,6 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::stream_limits::StreamPermit;
 use super::{Body, attach, error_status_code, exec, forward, text};
 use crate::{
     Error, Result,
@@ -134,13 +135,14 @@ impl StreamingServer {
                     true => runtime.attach(&id, request).await.map(attach::ignore_exit_code),
                     false => runtime.exec(&id, request).await,
                 };
-                session.start(opened, None);
+                session.start(opened, None, StreamPermit::default());
                 Ok(response)
             }
             PendingStreamingSession::PortForward(sandbox, pod, ports) => forward::start(
                 forward::PortForwardTarget { runtime: runtime.clone(), sandbox, pod },
                 || Ok(ports),
                 parts,
+                StreamPermit::default(),
             ),
         }
     }

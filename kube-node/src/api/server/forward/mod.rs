@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use super::Body;
 use super::channel::ChannelProtocol;
 use super::route::PodPathParams;
+use super::stream_limits::StreamPermit;
 use super::upgrade::{self, Subprotocol, UpgradeProtocol};
 use crate::{
     Error, Result,
@@ -41,8 +42,14 @@ pub(super) async fn handle(
     pod_path: &PodPathParams,
     parameters: &[(String, String)],
     parts: Parts,
+    permit: StreamPermit,
 ) -> Result<Response<Body>> {
-    start(PortForwardTarget::find(runtime, pod_path).await?, || websocket::parse_ports(parameters), parts)
+    start(
+        PortForwardTarget::find(runtime, pod_path).await?,
+        || websocket::parse_ports(parameters),
+        parts,
+        permit,
+    )
 }
 
 /// Returns the upgrade response, and spawns a task that serves the session.
@@ -50,6 +57,7 @@ pub(super) fn start(
     target: PortForwardTarget,
     ports: impl FnOnce() -> Result<Vec<u16>>,
     mut parts: Parts,
+    permit: StreamPermit,
 ) -> Result<Response<Body>> {
     let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
     // Over SPDY, each stream carries its port in a header.
@@ -74,6 +82,7 @@ pub(super) fn start(
             Ok(serving) => serving.await,
             Err(error) => tracing::debug!(%error, "port-forward connection failed before it started"),
         }
+        drop(permit);
     });
     Ok(response)
 }
