@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::{BoxFuture, Either, try_join_all};
 use kube_node_seam::progress::Progress;
 use kube_node_seam::{Error, Result};
 use sha2::{Digest, Sha256};
@@ -60,6 +60,7 @@ pub(super) struct StagedLayer(ScratchDir, ExtractedLayer);
 pub(super) struct LayerExtractor<'a> {
     store: &'a ImageStore,
     permits: &'a Semaphore,
+    reserved_download: &'a Semaphore,
     diff_id: &'a str,
 }
 
@@ -72,7 +73,13 @@ impl LayerExtractor<'_> {
 
     /// Acquires the permits that limit concurrent downloads per image and per registry.
     pub(super) async fn acquire_download_permits(&self, registry: &str) -> impl Send {
-        (self.permits.acquire().await, self.store.download_limits().acquire(registry).await)
+        let of_image = self.permits.acquire().await;
+        let download = tokio::select! {
+            biased;
+            shared = self.store.download_limits().acquire(registry) => Either::Left(shared),
+            reserved = self.reserved_download.acquire() => Either::Right(reserved),
+        };
+        (of_image, download)
     }
 
     pub(super) async fn extract(&self, archive: impl LayerArchive) -> Result<StagedLayer> {
@@ -122,6 +129,8 @@ struct ImageUnpacker<'a> {
     layers: Vec<String>,
     leases: Arc<[LayerLease]>,
     permits: Semaphore,
+    /// Allows one download beyond the registry's limit, so that other pulls which hang cannot stop this one.
+    reserved_download: Semaphore,
     /// The number of the image's layers that have been moved into the store so far, counted from the lowest.
     committed: watch::Sender<usize>,
 }
@@ -145,7 +154,15 @@ impl ImageStore {
         missing.for_each(|(_, source)| source.register_progress(progress));
         let permits = Semaphore::new(MAX_PARALLEL_LAYERS);
         let committed = watch::Sender::new(0);
-        let stack = ImageUnpacker { store: self, diff_ids: &diff_ids, layers, leases, permits, committed };
+        let stack = ImageUnpacker {
+            store: self,
+            diff_ids: &diff_ids,
+            layers,
+            leases,
+            permits,
+            reserved_download: Semaphore::new(1),
+            committed,
+        };
         let mut tasks = Vec::new();
         for (number, source) in sources.into_iter().enumerate() {
             tasks.push(stack.ensure_layer(number, source));
@@ -166,8 +183,12 @@ impl ImageUnpacker<'_> {
         Box::pin(async move {
             let _guard = self.leases[number].lock().await;
             let lock = self.lock_shared_layer(&self.layers[number]).await?;
-            let extractor =
-                LayerExtractor { store: self.store, permits: &self.permits, diff_id: &self.diff_ids[number] };
+            let extractor = LayerExtractor {
+                store: self.store,
+                permits: &self.permits,
+                reserved_download: &self.reserved_download,
+                diff_id: &self.diff_ids[number],
+            };
             let exists = self.store.has_layer(&self.layers[number]);
             let staged = if exists { None } else { Some(source.extract(&extractor).await?) };
             drop(source);

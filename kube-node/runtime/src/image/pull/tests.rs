@@ -202,11 +202,12 @@ async fn image_status_waits_for_pending_import() {
 }
 
 #[tokio::test]
-async fn hanging_registry_does_not_delay_pull_from_another() {
+async fn hanging_downloads_do_not_stop_another_pull_from_any_registry() {
     const DOWNLOADS: usize = 32;
     let setup = PullFixture::new().await;
     let good = setup.publish("v1", &[&layer("good", 700_000)]);
     let hanging = PullFixture::new().await;
+    let neighbour = hanging.publish("good", &[&layer("lower", 1), &layer("upper", 1)]);
     let layers = Vec::from_fn(DOWNLOADS, |number| layer(&number.to_string(), 1));
     let mut names = Vec::new();
     for (number, layer) in layers.iter().enumerate() {
@@ -218,13 +219,14 @@ async fn hanging_registry_does_not_delay_pull_from_another() {
         while layers.iter().any(|layer| hanging.blob_requests(layer).is_empty()) {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
+        setup.store.pull(&neighbour, None).await?;
         setup.store.pull(&good, None).await
     };
     tokio::select! {
         _ = try_join_all(names.iter().map(|name| setup.store.pull(name, None))) => panic!("they hang"),
         pulled = tokio::time::timeout(std::time::Duration::from_secs(60), pull_good) => pulled.unwrap().unwrap(),
     };
-    assert_eq!(setup.count_entries("layers"), 1);
+    assert_eq!(setup.count_entries("layers"), 3);
 }
 
 #[tokio::test]
