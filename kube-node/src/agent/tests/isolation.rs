@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A runtime that implements only the required trait methods. The counter is the number of upcoming filtered
-/// sandbox listings that panic, for fault injection.
+/// sandbox listings that panic, for fault injection. While it is not 0, the command `panic` panics and resets it.
 pub(super) struct MinimalRuntime(pub(super) FakeRuntime, pub(super) Arc<AtomicU32>);
 
 #[async_trait]
@@ -65,6 +65,7 @@ impl Runtime for MinimalRuntime {
         self.0.exec(id, request).await
     }
     async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
+        assert!(command != ["panic"] || self.1.swap(0, SeqCst) == 0, "an injected panic");
         self.0.exec_sync(id, command, timeout).await
     }
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {

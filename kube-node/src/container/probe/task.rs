@@ -1,7 +1,8 @@
 //! The tasks that probe one running container.
 
-use std::time::Duration;
+use std::{panic::AssertUnwindSafe, time::Duration};
 
+use futures::FutureExt;
 use k8s_openapi::api::core::v1::{ObjectReference, Probe};
 use tokio::{sync::mpsc, task::JoinSet};
 
@@ -14,6 +15,9 @@ use crate::{
         metrics::{KubeletMetrics, ProbeLabels},
     },
 };
+
+/// The delay before a probe that has panicked starts again.
+const RESTART_DELAY: Duration = Duration::from_secs(10);
 
 /// The result of a probe that has reached its success or failure threshold.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +55,7 @@ impl ProbeTasks {
     pub(crate) fn startup(prober: Prober, jitter: f64) -> Self {
         let mut startup_or_liveness = JoinSet::new();
         if let Some(probe) = prober.target.container.startup_probe.clone() {
-            startup_or_liveness.spawn(prober.run(probe, ProbeType::Startup, jitter));
+            startup_or_liveness.spawn(prober.supervise(probe, ProbeType::Startup, jitter));
         }
         Self { startup_or_liveness, _readiness: JoinSet::new() }
     }
@@ -64,10 +68,10 @@ impl ProbeTasks {
         let mut readiness = JoinSet::new();
         let container = prober.target.container.clone();
         if let Some(probe) = container.liveness_probe.clone() {
-            startup_or_liveness.spawn(prober.clone().run(probe, ProbeType::Liveness, jitter));
+            startup_or_liveness.spawn(prober.clone().supervise(probe, ProbeType::Liveness, jitter));
         }
         if let Some(probe) = container.readiness_probe.clone() {
-            readiness.spawn(prober.run(probe, ProbeType::Readiness, jitter));
+            readiness.spawn(prober.supervise(probe, ProbeType::Readiness, jitter));
         }
         Self { startup_or_liveness, _readiness: readiness }
     }
@@ -100,7 +104,17 @@ impl Prober {
         self.events.send(self.object_ref.clone(), Level::Warning, reason, message);
     }
 
-    async fn run(self, probe: Probe, kind: ProbeType, jitter: f64) {
+    /// Runs a probe until its result is final. A panic would otherwise freeze the container's last result.
+    async fn supervise(self, probe: Probe, kind: ProbeType, jitter: f64) {
+        // Unwind safety: `run` keeps all of its state to itself.
+        while AssertUnwindSafe(self.run(&probe, kind, jitter)).catch_unwind().await.is_err() {
+            tracing::error!(container = %self.target.id, kind = kind.as_str(), "a probe panicked, restarting it");
+            self.warn(kind, "Unhealthy", "errored and resulted in unknown state: internal error");
+            tokio::time::sleep(RESTART_DELAY).await;
+        }
+    }
+
+    async fn run(&self, probe: &Probe, kind: ProbeType, jitter: f64) {
         let period = seconds(probe.period_seconds, 10).max(Duration::from_secs(1));
         let initial_delay = seconds(probe.initial_delay_seconds, 0).saturating_sub(self.container_age);
         tokio::time::sleep(initial_delay + period.mul_f64(jitter.clamp(0.0, 1.0))).await;
@@ -116,7 +130,7 @@ impl Prober {
         loop {
             ticks.tick().await;
             let start = tokio::time::Instant::now();
-            let result = match self.target.probe(&probe).await {
+            let result = match self.target.probe(probe).await {
                 Ok(ProbeOutcome::NotRunning) => continue,
                 Ok(result) => result,
                 Err(error) => {
