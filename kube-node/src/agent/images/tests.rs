@@ -160,11 +160,11 @@ async fn image_gc_makes_room_once_after_a_pull_ran_out_of_space() {
     node.pull(&["used", "unused"]).await;
     node.create_container("used").await;
     node.run_gc(50).await;
-    node.collector.pulls.record_failed("not found").await;
+    node.collector.pulls.record_failed("large", "not found").await;
     node.run_gc(50).await;
     assert_eq!(node.remaining_images().await.len(), 2);
 
-    node.collector.pulls.record_failed("write: No space left on device (os error 28)").await;
+    node.collector.pulls.record_failed("large", "write: No space left on device (os error 28)").await;
     node.run_gc(50).await;
     assert_eq!(node.remaining_images().await, ["used:latest"]);
 
@@ -172,4 +172,25 @@ async fn image_gc_makes_room_once_after_a_pull_ran_out_of_space() {
     node.run_gc(50).await;
     node.run_gc(50).await;
     assert_eq!(node.remaining_images().await.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn image_gc_backs_off_for_an_image_that_never_fits() {
+    const FULL: &str = "no space left on device";
+    let mut node = ImageGcFixture::new();
+    for _ in 0..2 {
+        node.collector.pulls.record_failed("huge", FULL).await;
+        node.run_gc(50).await;
+    }
+
+    node.pull(&["unused"]).await;
+    for _ in 0..10 {
+        node.collector.pulls.record_failed("huge", FULL).await;
+        node.run_gc(50).await;
+    }
+    assert_eq!(node.remaining_images().await, ["unused:latest"]);
+
+    node.collector.pulls.record_failed("other", FULL).await;
+    node.run_gc(50).await;
+    assert_eq!(node.remaining_images().await.len(), 0);
 }

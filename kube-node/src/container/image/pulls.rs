@@ -23,6 +23,9 @@ use crate::{
     seam::{ImageService, ImageStatus},
 };
 
+/// The number of image garbage collection checks after which an image's last failed pull is forgotten.
+const FAILURE_RETENTION_CHECKS: u32 = 12;
+
 /// The image pull records of one runtime. Clones share the same records, and the default value keeps them
 /// only in memory.
 #[derive(Debug, Clone, Default)]
@@ -40,8 +43,23 @@ struct ImagePullState {
     /// The repositories whose pull intent (the on-disk marker of an unfinished pull) had no pull in progress
     /// at the last prune.
     abandoned: BTreeSet<String>,
-    /// Whether a pull has failed for lack of disk space since the last image garbage collection.
-    lacks_space: bool,
+    /// The images whose pulls have recently failed for lack of disk space, by name.
+    too_large: BTreeMap<String, SpaceFailures>,
+}
+
+/// An image's failed pulls, counted in image garbage collection checks.
+#[derive(Debug, Default)]
+struct SpaceFailures {
+    /// The number of checks that followed a failure.
+    failed_checks: u32,
+    checks_since_failure: u32,
+}
+
+impl SpaceFailures {
+    /// The second check counts too, since the first spares the images that it sees for the first time.
+    fn is_collection_due(&self) -> bool {
+        matches!(self.failed_checks, 1 | 2 | 16 | 128) || self.failed_checks.is_multiple_of(1024)
+    }
 }
 
 /// A guard for an image pull in progress, which keeps the on-disk pull intent of its repository from being removed.
@@ -96,15 +114,31 @@ impl ImagePullManager {
     }
 
     /// Records a failed pull. A CRI runtime reports a full disk only in the error's text.
-    pub(crate) async fn record_failed(&self, error: &str) {
+    pub(crate) async fn record_failed(&self, image: &str, error: &str) {
         if error.to_ascii_lowercase().contains("no space left on device") {
-            self.0.lock().await.lacks_space = true;
+            self.0.lock().await.too_large.entry(image.to_owned()).or_default().checks_since_failure = 0;
         }
     }
 
-    /// Returns whether a pull has failed for lack of disk space since the last call.
+    /// Resets the backoff of an image that has turned out to fit.
+    pub(crate) async fn forget_failures(&self, image: &str) {
+        self.0.lock().await.too_large.remove(image);
+    }
+
+    /// Returns whether a pull has failed for lack of disk space since the last call. An image that keeps failing
+    /// counts with exponential backoff: it may never fit, and making room deletes other pods' unused images.
     pub(crate) async fn take_lacks_space(&self) -> bool {
-        std::mem::take(&mut self.0.lock().await.lacks_space)
+        let mut state = self.0.lock().await;
+        let mut lacks_space = false;
+        for failures in state.too_large.values_mut() {
+            if failures.checks_since_failure == 0 {
+                failures.failed_checks = failures.failed_checks.saturating_add(1);
+                lacks_space |= failures.is_collection_due();
+            }
+            failures.checks_since_failure += 1;
+        }
+        state.too_large.retain(|_, failures| failures.checks_since_failure < FAILURE_RETENTION_CHECKS);
+        lacks_space
     }
 
     /// Finishes a pull, whether it succeeded or not, and clears its intent.

@@ -111,6 +111,7 @@ async fn pull(
     let fetched = Box::pin(pull_with_intent(&*images, &snapshot.context.pulls, image, &credentials.found));
     match snapshot.context.metrics.instrument_operation("pull_image", with_progress(fetched, report)).await {
         Ok(status) => {
+            snapshot.context.pulls.forget_failures(image).await;
             let millis = i64::try_from(start.elapsed().as_millis()).unwrap_or(i64::MAX);
             let took = kube_api_compat::duration::format(jiff::SignedDuration::from_millis(millis));
             let text = format!(
@@ -121,7 +122,7 @@ async fn pull(
             Ok(status)
         }
         Err(error) => {
-            snapshot.context.pulls.record_failed(&error).await;
+            snapshot.context.pulls.record_failed(image, &error).await;
             credential::warn_of_missing_secrets(snapshot, &credentials.missing_secrets);
             emit(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
             Err(ContainerStartError::image(StartFailureReason::ImagePull, error, image))
