@@ -101,7 +101,7 @@ fn setting_repairs_cluster_and_bad_one_stops_at_first_machine() {
 
     let stored = cluster.get("one", "-n kube-system configmap kubelet-config", ".data");
     for config in [kubelet_config(&cluster, "one"), stored] {
-        assert!(config.contains("nodefs.available") && !config.contains("pid.available"), "{config}");
+        assert!(config.contains("nodefs.available") && !config.contains("99.99999"), "{config}");
     }
     assert_eq!(count_in_log(&cluster, "two", "settings have changed"), 1);
     assert_eq!(containers(&cluster, &SMALL_CLUSTER[1..]), workload[1..]);

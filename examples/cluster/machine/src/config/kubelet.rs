@@ -1,7 +1,7 @@
 //! Converts cluster-wide settings to and from `KubeletConfiguration` fields. Does no I/O.
 
 use kube_cluster_compose::Failure;
-use kube_node::{Settings, ShutdownPolicy};
+use kube_node::{EvictionHard, Settings, ShutdownPolicy};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -15,6 +15,8 @@ pub(crate) const FIELDS: [&str; 6] = [
     "shutdownGracePeriodCriticalPods",
     "systemReserved",
 ];
+
+const PID_SIGNAL: &str = "pid.available";
 
 /// The kubelet fields that the administrator cannot override, each with a hint at the flag to use instead, if any.
 const RESERVED_FIELDS: [(&str, &str); 12] = [
@@ -95,6 +97,13 @@ impl ClusterSettings {
         document["apiVersion"] = json!("kubelet.config.k8s.io/v1beta1");
         document["kind"] = json!("KubeletConfiguration");
 
+        // The stored thresholds of a cluster may lack this one. They stay as they are, so that a rollback finds its own.
+        if !self.eviction_hard.contains_key(PID_SIGNAL)
+            && let Some(default) = EvictionHard::default().by_signal().get(PID_SIGNAL)
+        {
+            document["evictionHard"][PID_SIGNAL] = json!(default);
+        }
+
         overrides
             .as_object()
             .into_iter()
@@ -162,5 +171,21 @@ mod tests {
         assert_eq!(skipped, ["evictionHard", "imageGCHighThresholdPercent", "shutdownGracePeriod"]);
         let system_reserved = [("cpu".into(), "1".into())].into();
         assert_eq!(settings, ClusterSettings { system_reserved, ..Default::default() });
+    }
+
+    #[test]
+    fn pid_eviction_threshold_has_a_default_that_is_not_stored() {
+        for (stored, expected) in [
+            (json!({"memory.available": "1Mi"}), "memory.available<1Mi,pid.available<10%"),
+            (json!({"pid.available": "5"}), "pid.available<5"),
+        ] {
+            let mut settings = ClusterSettings::default();
+            settings.read_kubelet_fields(json!({"evictionHard": stored}).as_object().unwrap());
+            let mut config = kube_node::Config::default();
+            settings.apply_to_kubelet(&json!({}), &mut config).unwrap();
+
+            assert_eq!(config.eviction_hard, expected.parse().unwrap());
+            assert_eq!(settings.kubelet_fields()["evictionHard"], stored);
+        }
     }
 }

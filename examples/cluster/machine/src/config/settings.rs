@@ -47,7 +47,7 @@ pub struct ClusterSettings {
     #[serde(with = "crate::config::text")]
     pub pod_network: Mode,
     /// Hard eviction thresholds by signal, such as `memory.available` and `100Mi`. Default: upstream's,
-    /// and 10% for `pid.available`.
+    /// and 10% for `pid.available`, which also applies if that signal is omitted.
     pub eviction_hard: BTreeMap<String, String>,
     /// The disk usage in percent at which image garbage collection starts. Default: 85.
     pub image_gc_high_threshold: u8,

@@ -9,7 +9,7 @@ use kube_node::EvictionHard;
 #[derive(Args, Clone, Debug)]
 #[non_exhaustive]
 pub struct KubeletFlags {
-    /// Hard eviction thresholds. Omitted signals have no threshold.
+    /// Hard eviction thresholds. Omitted signals have none, except `pid.available`.
     #[arg(
         long,
         default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%",
