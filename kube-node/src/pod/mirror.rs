@@ -36,6 +36,13 @@ pub(crate) fn is_static(pod: &Pod) -> bool {
     matches!(annotation(pod, SOURCE_ANNOTATION), Some(FILE_SOURCE | PROCESS_SOURCE))
 }
 
+/// Returns whether a pod is a control plane component that runs from a manifest file, and so in a pod cgroup.
+pub(crate) fn is_static_control_plane(pod: &Pod) -> bool {
+    let tier = pod.metadata.labels.as_ref().and_then(|labels| labels.get("tier"));
+    annotation(pod, SOURCE_ANNOTATION) == Some(FILE_SOURCE)
+        && tier.is_some_and(|tier| tier == "control-plane")
+}
+
 /// Returns whether an API server pod is a mirror pod.
 pub(crate) fn is_mirror(pod: &Pod) -> bool {
     annotation(pod, MIRROR_ANNOTATION).is_some()

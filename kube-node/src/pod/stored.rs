@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 
 use super::{
+    mirror::is_static_control_plane,
     phase::is_pod_terminal,
     ports, quantity,
     resize::{differs_from_allocation, initial_allocation, with_allocation},
@@ -29,6 +30,7 @@ pub(crate) struct CachedPodFields {
     pub(crate) pod_ref: PodRef,
     /// Whether the pod is in a terminal phase.
     pub(crate) is_terminal: bool,
+    pub(crate) is_static_control_plane: bool,
     pub(crate) start_time: Option<Timestamp>,
     pub(crate) cpu_millis: i64,
     /// The allocated CPU in millicores, which differs from `cpu_millis` while a resize is pending.
@@ -52,6 +54,7 @@ impl CachedPodFields {
         Self {
             pod_ref: pod_ref(pod),
             is_terminal: is_pod_terminal(pod),
+            is_static_control_plane: is_static_control_plane(pod),
             start_time: pod.status.as_ref().and_then(|status| Some(status.start_time.as_ref()?.0)),
             cpu_millis,
             allocated_cpu_millis: before.map_or(cpu_millis, |pod| pod_request(&pod, "cpu", quantity::millis)),

@@ -11,10 +11,29 @@ pub(crate) const KUBEPODS: &str = "/kubepods";
 pub(crate) const BURSTABLE: &str = "/kubepods/burstable";
 pub(crate) const BEST_EFFORT: &str = "/kubepods/besteffort";
 
+/// The cgroup that a control plane on this node is in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ControlPlaneCgroup {
+    /// It shares the kubelet's process, or the node has none.
+    System,
+    /// It runs as static pods.
+    Kubepods,
+}
+
 /// Returns the resources of the `kubepods` cgroup for a host with this capacity and PID limit. Eviction
 /// thresholds are not subtracted, so that pods are evicted before they hit these limits.
-pub(crate) fn kubepods_resources(config: &Config, capacity: Capacity, pids: u64) -> Resources {
-    let available = if config.enforce_allocatable { config.unreserved(capacity) } else { capacity };
+pub(crate) fn kubepods_resources(
+    config: &Config,
+    capacity: Capacity,
+    pids: u64,
+    control_plane: ControlPlaneCgroup,
+) -> Resources {
+    let mut available = if config.enforce_allocatable { config.unreserved(capacity) } else { capacity };
+    // Two thirds of the default reserve are for the control plane. They still do not count as allocatable.
+    if control_plane == ControlPlaneCgroup::Kubepods && config.reserved.memory_bytes == 0 {
+        available.memory_bytes += (capacity.memory_bytes - available.memory_bytes) / 3 * 2;
+    }
+
     Resources {
         cpu_shares: Some(millicpu_to_shares(available.cpu_millis)),
         memory_limit: Some(available.memory_bytes).filter(|bytes| *bytes > 0),
@@ -71,7 +90,7 @@ mod tests {
         let reserved = Capacity { cpu_millis: 500, memory_bytes: 1 << 30, disk_bytes: 0 };
         let config = Config { reserved, reserved_pids: 1000, ..Config::default() };
         let limits = |config: &Config| {
-            let limits = kubepods_resources(config, MACHINE, 32_768);
+            let limits = kubepods_resources(config, MACHINE, 32_768, ControlPlaneCgroup::System);
             (limits.cpu_shares, limits.memory_limit, limits.pids_limit)
         };
         assert_eq!(limits(&config), (Some(3584), Some(7 << 30), Some(31_768)));
@@ -88,7 +107,7 @@ mod tests {
     fn kubepods_cgroup_leaves_memory_to_the_system_by_default() {
         for (capacity_mib, expected_mib) in [(256, 128), (512, 320), (4096, 3792), (65_536, 65_024)] {
             let capacity = Capacity { memory_bytes: capacity_mib << 20, ..MACHINE };
-            let limits = kubepods_resources(&Config::default(), capacity, 0);
+            let limits = kubepods_resources(&Config::default(), capacity, 0, ControlPlaneCgroup::System);
             assert_eq!(limits.memory_limit, Some(expected_mib << 20));
         }
     }
@@ -96,7 +115,10 @@ mod tests {
     #[test]
     fn pids_are_left_to_the_system_and_to_other_pods_by_default() {
         let limits = |config: &Config, pids| {
-            (kubepods_resources(config, MACHINE, pids).pids_limit, pod_pids_limit(config, pids))
+            (
+                kubepods_resources(config, MACHINE, pids, ControlPlaneCgroup::System).pids_limit,
+                pod_pids_limit(config, pids),
+            )
         };
         let default = Config::default();
         assert_eq!(limits(&default, 0), (None, None));
@@ -133,5 +155,15 @@ mod tests {
         for (used, expected) in [(0, Some(88)), (87, Some(88)), (88, None), (500, None)] {
             assert_eq!(limit_above_usage(Some(88), used), expected);
         }
+    }
+
+    #[test]
+    fn kubepods_cgroup_includes_the_default_reserve_of_a_control_plane_in_static_pods() {
+        let small = Capacity { memory_bytes: 512 << 20, ..MACHINE };
+        let limit = |config| kubepods_resources(&config, small, 0, ControlPlaneCgroup::Kubepods).memory_limit;
+        assert_eq!(limit(Config::default()), Some(448 << 20));
+
+        let reserved = Capacity { memory_bytes: 112 << 20, ..Capacity::default() };
+        assert_eq!(limit(Config { reserved, ..Config::default() }), Some(400 << 20));
     }
 }

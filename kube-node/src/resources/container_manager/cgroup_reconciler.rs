@@ -14,7 +14,7 @@ use crate::{
     },
     resources::cgroups::{
         CgroupTree, MemoryRequests,
-        plan::{self, BEST_EFFORT, BURSTABLE, KUBEPODS},
+        plan::{self, BEST_EFFORT, BURSTABLE, ControlPlaneCgroup, KUBEPODS},
     },
     seam::{CgroupDriver, Resources, Runtime},
     state::{events::Level, metrics::KubeletMetric, pod_table::PodTable},
@@ -139,12 +139,20 @@ impl CgroupReconciler<'_> {
         }
 
         let group = config.cgroup_path(KUBEPODS);
-        let mut limits = plan::kubepods_resources(config, self.capacity, pids);
+        let mut limits = plan::kubepods_resources(config, self.capacity, pids, self.control_plane_cgroup());
         let used = self.tree.unreclaimable_memory(&group).await?;
         limits.memory_limit = plan::limit_above_usage(limits.memory_limit, used);
 
         let unified = requests.kubepods_settings(&config.resource_policies);
         self.ensure(&group, &Resources { unified, ..limits }).await
+    }
+
+    fn control_plane_cgroup(&self) -> ControlPlaneCgroup {
+        if self.table.matching(|pod| pod.is_static_control_plane).is_empty() {
+            ControlPlaneCgroup::System
+        } else {
+            ControlPlaneCgroup::Kubepods
+        }
     }
 
     fn protected_memory(&self) -> MemoryRequests {
@@ -186,14 +194,15 @@ impl CgroupReconciler<'_> {
 
     async fn update_weights_until(&self, deadline: Instant) {
         let mut applied = None;
-        let mut protected = None;
+        let mut applied_to_kubepods = None;
         while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
             let pods = self.burstable_pods();
             let requests = self.protected_memory();
+            let inputs = (requests, self.control_plane_cgroup());
             // Ignore errors, since the next full cgroup reconciliation reports them.
-            if protected != Some(requests) && self.update_kubepods(requests).await.is_ok() {
+            if applied_to_kubepods != Some(inputs) && self.update_kubepods(requests).await.is_ok() {
                 applied = None;
-                protected = Some(requests);
+                applied_to_kubepods = Some(inputs);
             }
             if applied.as_ref() != Some(&pods) && self.update_burstable(&pods, requests).await.is_ok() {
                 applied = Some(pods);
