@@ -4,8 +4,8 @@
 //! `ranking` picks the pod to evict. The pod's worker then stops and removes it, and the next eviction waits
 //! for that cleanup.
 //!
-//! The disks have a loop of their own, in `disk`, so that measuring them never delays an eviction for memory or
-//! PIDs. `attribution` decides whether local volumes fill them, which no eviction would free.
+//! Disk signals have a separate loop, in `disk`, so that measuring disk usage never delays an eviction for memory
+//! or PIDs. `attribution` decides whether local PersistentVolumes cause the disk pressure, which evictions cannot relieve.
 
 mod attribution;
 mod disk;
@@ -183,8 +183,8 @@ impl EvictionManager {
         Some(starved)
     }
 
-    /// Publishes the conditions of one loop. `DiskPressure` keeps everybody's new pods away, so volumes cause it only
-    /// if they have left no room for those.
+    /// Publishes the conditions of one loop. `DiskPressure` taints the node for all namespaces, so local volumes cause it
+    /// only if the disk is nearly exhausted.
     fn publish_conditions(&self, state: &EvictionState) {
         let [memory, disk, pids] = state.conditions;
         let has_room = state.episode.as_ref().is_some_and(|episode| !episode.starved.is_nearly_exhausted());
@@ -245,7 +245,8 @@ impl EvictionManager {
         candidates
     }
 
-    /// Evicts the first pod by rank, if that helps. `images` is their usage of the starved resource.
+    /// Evicts the first pod in eviction order, if enough can be reclaimed. `images` is the amount of the starved resource
+    /// that container images use.
     async fn evict_one(
         &self,
         state: &mut EvictionState,

@@ -1,8 +1,8 @@
-//! Keeps a container from the kernel keys of the node and of other containers.
+//! Isolates a container from the kernel keyrings of the node and of other containers.
 //!
-//! Under root, each container gets its own session keyring. In a user namespace, those would count towards an ordinary
-//! user's quota of 200 keys, which that user's other programs need too. They would not separate containers either,
-//! whose root is one user with one user keyring. So there, containers get no access to keyrings at all.
+//! Under root, each container gets its own session keyring. In a user namespace, those would count towards an unprivileged
+//! user's quota of 200 keys, which that user's other programs need too. They would not isolate containers either,
+//! because root in each maps to the same UID and user keyring. So there, a seccomp filter denies the keyring syscalls.
 
 use std::ffi::{CStr, CString};
 
@@ -24,12 +24,12 @@ pub(super) fn isolate(cgroup: &str) -> Result<()> {
 }
 
 fn deny_access() -> Result<()> {
-    // The kernel searches the session keyring without being asked, as for an encrypted directory. Its replacement stays
-    // empty, since nobody who has it can add a key.
+    // The kernel searches the session keyring implicitly, such as for fscrypt keys. The new one stays empty, because
+    // every process that possesses it is denied `add_key`.
     join(c"_ses.empty")?;
 
     let names = ["add_key", "keyctl", "request_key"].map(str::to_owned).into();
-    // Programs take `ENOSYS` for a kernel without keyrings, and go on.
+    // Programs treat `ENOSYS` as a kernel without keyring support, and continue.
     let errno_ret = Some(libc::ENOSYS.unsigned_abs());
     let profile = Seccomp {
         default_action: SeccompAction::Allow,
@@ -45,7 +45,7 @@ fn deny_access() -> Result<()> {
 fn join(name: &CStr) -> Result<()> {
     let Err(error) = sys::join_session_keyring(name) else { return Ok(()) };
     let cause = match Errno::from_io_error(&error) {
-        // The kernel has no keyrings, or the node's seccomp filter keeps its containers from them too.
+        // The kernel has no keyrings, or the node's seccomp filter denies them, which its containers inherit.
         Some(Errno::NOSYS | Errno::PERM) => return Ok(()),
         Some(Errno::DQUOT) => {
             "the user has reached the sysctl kernel.keys.maxkeys or kernel.keys.maxbytes".to_owned()
