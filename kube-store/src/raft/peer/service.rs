@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use tokio::sync::watch;
@@ -16,6 +17,9 @@ use super::network::PeerNetwork;
 use super::{CLUSTER_ID_KEY, MAX_MESSAGE_BYTES, MEMBER_ID_KEY, MEMBER_REMOVED_MESSAGE};
 use crate::net::listen::{AcceptConfig, Listener, connections};
 use crate::raft::{Inbox, MemberInfo, RaftStatus, RaftStore};
+
+/// The time that peers get to close their connections after shutdown.
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The gRPC server that receives a member's peer traffic.
 ///
@@ -55,11 +59,19 @@ impl PeerServer {
         self.shutdown = shutdown.clone();
         let connections =
             connections(listener.into(), AcceptConfig { tls, ..AcceptConfig::default() }, shutdown.clone());
-        tonic::transport::Server::builder()
+        let serving = tonic::transport::Server::builder()
             .add_service(Service::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES))
-            .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
-            .await
-            .map_err(io::Error::other)
+            .serve_with_incoming_shutdown(connections, shutdown.cancelled());
+        let grace_period = async {
+            shutdown.cancelled().await;
+            tokio::time::sleep(SHUTDOWN_GRACE_PERIOD).await;
+        };
+
+        tokio::select! {
+            result = serving => result.map_err(io::Error::other),
+            // tonic waits until each peer has acknowledged the `GOAWAY`, which a frozen or unreachable one never does.
+            () = grace_period => Ok(()),
+        }
     }
 
     /// Returns the sender's member ID. Rejects members of other clusters and removed members, which learn of

@@ -8,7 +8,8 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use test_support::Deadline;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -256,4 +257,19 @@ async fn peer_metrics_count_sent_and_received_bytes() {
     for member in members {
         member.stop().await;
     }
+}
+
+#[tokio::test]
+async fn peer_server_shuts_down_despite_unresponsive_peer() {
+    let listeners = listeners(1).await;
+    let address = listeners[0].0.local_addr().unwrap();
+    let member = start_cluster_with(listeners, &[None]).await.remove(0);
+
+    // The peer sends the HTTP/2 preface and its settings, and freezes once the server has responded.
+    let mut peer = TcpStream::connect(address).await.unwrap();
+    peer.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    peer.read_u8().await.unwrap();
+
+    tokio::time::pause();
+    tokio::time::timeout(Duration::from_secs(10), member.stop()).await.unwrap();
 }
