@@ -117,6 +117,9 @@ enum LogWriteHealth {
 }
 
 impl LogEngine {
+    /// The prefix of the files in the log's directory that only reserve disk space. They are not part of the data.
+    pub const SPARE_FILE_PREFIX: &str = "kube-store.spare.";
+
     /// Opens or creates the log, and its directory. Blocks.
     ///
     /// # Errors

@@ -10,8 +10,9 @@ use std::sync::LazyLock;
 use rustix::fs::{FallocateFlags, OFlags};
 
 use super::{MAGIC, SYNC_WRITE_FLAGS, SegmentDir, open, write_header};
+use crate::engine::LogEngine;
 
-const PREFIX: &str = "kube-store.spare.";
+const PREFIX: &str = LogEngine::SPARE_FILE_PREFIX;
 
 /// Whether this process may use the blocks that a file system keeps for root. The root of a user namespace may not.
 static IS_HOST_ROOT: LazyLock<bool> = LazyLock::new(|| {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use kube_store::engine::LogEngine;
 
 use crate::config::MaintenanceConfig;
 use crate::state::disk_space::free_bytes;
@@ -61,8 +62,8 @@ fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {
 
 fn store_bytes(data_dir: &Path) -> u64 {
     let files = ["store", "rocksdb"].into_iter().flat_map(|name| data_dir.join(name).read_dir()).flatten();
-    let used =
-        files.flatten().filter(|file| !file.file_name().as_encoded_bytes().starts_with(b"kube-store.spare."));
+    let spare_prefix = LogEngine::SPARE_FILE_PREFIX.as_bytes();
+    let used = files.flatten().filter(|file| !file.file_name().as_encoded_bytes().starts_with(spare_prefix));
     used.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
@@ -77,7 +78,7 @@ mod tests {
         check_room_for_upgrade(dir).unwrap();
 
         std::fs::create_dir(dir.join("store")).unwrap();
-        let spare = dir.join("store/kube-store.spare.0");
+        let spare = dir.join(format!("store/{}0", LogEngine::SPARE_FILE_PREFIX));
         std::fs::File::create(&spare).unwrap().set_len(free_bytes(dir)).unwrap();
         check_room_for_upgrade(dir).unwrap();
 
