@@ -35,9 +35,9 @@ pub struct Config {
     /// Key prefixes under which any put may use the extra `quota_reserve_bytes`, such as the keys without
     /// which the store's clients cannot run. Default none.
     pub quota_reserve_prefixes: Vec<String>,
-    /// Tells whether a value is marked for deletion. A full store accepts a put that adds the mark even if the reserve is
-    /// used up, up to 256 bytes for each key in the store. Whoever can fake or remove a mark can use up that allowance too.
-    /// Default: no value is marked.
+    /// Returns whether a value is marked for deletion. A full store accepts a put that adds the mark even if the reserve is
+    /// used up, up to 256 bytes for each key in the store. A client that can forge or remove a mark can exhaust that
+    /// allowance too. Default: no value is marked.
     pub is_marked_for_deletion: fn(&[u8]) -> bool,
     /// The maximum size of overwritten and deleted versions, in bytes. A write that exceeds it compacts the oldest
     /// history, unless `auto_compaction` is off. Default: a 16th of the machine's memory, at most 4 GiB.
@@ -45,7 +45,7 @@ pub struct Config {
     /// The memory from which the default quota and the reserve take their shares, in bytes. Default: that of the machine
     /// or of the process's cgroup.
     pub memory_bytes: u64,
-    /// The disk space that the engine holds for when others have filled the disk, in bytes; see
+    /// The disk space that the engine holds in case other processes fill the disk, in bytes; see
     /// [`Engine::reserve`](crate::engine::Engine::reserve). Default 0.
     pub disk_reserve_bytes: u64,
     /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it

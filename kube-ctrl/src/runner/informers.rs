@@ -233,7 +233,7 @@ impl Informers {
     pub fn get<K: Kind>(&self) -> Informer<K> {
         let mut state = self.shared.lock();
         let informer = state.typed_informer().unwrap_or_else(|| state.add());
-        // The trimmed pod is private, so only this crate's controllers read it, whoever has added them.
+        // The trimmed pod is private, so only this crate's controllers read it, even if added as custom ones.
         if self.full_objects
             && TypeId::of::<K>() != TypeId::of::<Pod>()
             && let Some(kinds) = &mut state.full_kinds

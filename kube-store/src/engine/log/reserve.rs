@@ -1,8 +1,8 @@
-//! Holds disk space for the log, so that it goes on when others have filled the disk.
+//! Reserves disk space for the log, so that writes continue when other processes have filled the disk.
 //!
-//! While the disk has room, the spare files lie unused. Once it is short, new segments are made from them, and obsolete
-//! segments become spare files, because whoever filled the disk would take any space that is freed. That needs a file
-//! system that overwrites in place.
+//! While the disk has free space, the spare files are unused. Once space is low, new segments are made from them, and
+//! obsolete segments become spare files, because the process that filled the disk would take any space that is freed.
+//! That needs a file system that overwrites in place.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -105,7 +105,7 @@ impl DiskReserve {
         DiskRoom { live_bytes: usable - history_bytes, history_bytes }
     }
 
-    /// Checks the free space now and then after a commit of `written` bytes, and adds or removes one spare file.
+    /// Checks the free space periodically, after a commit of `written` bytes, and adds or removes one spare file.
     pub(super) fn maintain(&mut self, disk: &SegmentDir, written: usize) {
         if self.target == 0 {
             return;
@@ -144,7 +144,7 @@ impl DiskReserve {
         Ok(())
     }
 
-    /// Notes the disk's free space, which decides whether it is short.
+    /// Records the disk's free space, which decides whether it is short.
     pub(super) fn set_free(&mut self, free: u64) {
         let spare_size = u64::from(self.spare_size);
         self.usable_free = free.saturating_sub(spare_size);
@@ -216,7 +216,7 @@ impl DiskReserve {
         Ok(())
     }
 
-    /// Leaves no old entry in a spare file.
+    /// Erases the old entries that remain in spare files.
     pub(super) fn wipe(&mut self, disk: &SegmentDir) -> io::Result<()> {
         self.forget_deleted(disk);
         // A file must not get a segment's name back in a crash, once it has lost its header.
