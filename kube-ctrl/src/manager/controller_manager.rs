@@ -74,6 +74,13 @@ impl fmt::Debug for ControllerManager {
     }
 }
 
+/// The origin of a controller, which decides whether its informers cache full objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ControllerOrigin {
+    BuiltIn,
+    Custom,
+}
+
 impl ControllerManager {
     /// Creates a manager that uses `client` to reach the API server.
     pub fn new(client: Client, config: Config) -> Self {
@@ -162,17 +169,11 @@ impl ControllerManager {
     /// Adds a custom controller that runs under its own service account when [`ControllerManager::acting_as`] is used.
     #[must_use]
     pub fn with_account<R: Reconcile>(
-        mut self,
+        self,
         account: &str,
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
     ) -> Self {
-        let account = account.to_owned();
-        self.custom_controllers.push(Box::new(|context| {
-            context.account = account;
-            context.is_custom = true;
-            context.add(make)
-        }));
-        self
+        self.with_controller(account, ControllerOrigin::Custom, make)
     }
 
     /// Like [`ControllerManager::with_account`], for a controller of this workspace that reads only the fields that the
@@ -180,14 +181,23 @@ impl ControllerManager {
     #[doc(hidden)]
     #[must_use]
     pub fn with_built_in<R: Reconcile>(
-        mut self,
+        self,
         account: &str,
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
     ) -> Self {
+        self.with_controller(account, ControllerOrigin::BuiltIn, make)
+    }
+
+    fn with_controller<R: Reconcile>(
+        mut self,
+        account: &str,
+        origin: ControllerOrigin,
+        make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
+    ) -> Self {
         let account = account.to_owned();
-        self.custom_controllers.push(Box::new(|context| {
+        self.custom_controllers.push(Box::new(move |context| {
             context.account = account;
-            context.is_custom = false;
+            context.is_custom = origin == ControllerOrigin::Custom;
             context.add(make)
         }));
         self
