@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt;
 use kube_api_schema::error::Error;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 /// Spawns a server's long-running tasks, and holds the name of one that has panicked.
 #[derive(Debug, Default)]
@@ -16,13 +17,23 @@ impl BackgroundTasks {
         let failed = self.0.clone();
         tokio::spawn(async move {
             if AssertUnwindSafe(work).catch_unwind().await.is_err() {
-                tracing::error!(
-                    task = name,
-                    "a background task has panicked, so the API server must restart"
-                );
-                failed.send_replace(Some(name));
+                report(&failed, name);
             }
         });
+    }
+
+    /// Supervises the tasks of a component that was started before the server. `failure` resolves if one has panicked.
+    pub(crate) fn supervise(
+        &self,
+        name: &'static str,
+        stop: &CancellationToken,
+        failure: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let failed = self.0.clone();
+        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+            failure.await;
+            report(&failed, name);
+        }));
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -40,4 +51,9 @@ impl BackgroundTasks {
             }
         }
     }
+}
+
+fn report(failed: &watch::Sender<Option<&'static str>>, name: &'static str) {
+    tracing::error!(task = name, "a background task has panicked, so the API server must restart");
+    failed.send_replace(Some(name));
 }

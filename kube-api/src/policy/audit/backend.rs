@@ -28,6 +28,11 @@ pub(super) trait AuditBackend: Send + Sync + Debug + 'static {
 
     /// Delivers a batch of encoded events. An error means that they are lost, and gives the reason.
     async fn deliver(&self, events: &[Bytes]) -> Result<(), String>;
+
+    /// Resolves once a background task of the backend has ended.
+    async fn failed(&self) {
+        std::future::pending().await
+    }
 }
 
 /// An audit sink that encodes, truncates and optionally batches events for a backend.
@@ -92,6 +97,15 @@ impl AuditSink for BackendSink {
     async fn flush(&self) {
         if let Some(queue) = &self.queue {
             queue.flush().await;
+        }
+    }
+
+    async fn failed(&self) {
+        let Some(queue) = &self.queue else { return self.backend.failed().await };
+        tokio::select! {
+            biased;
+            () = queue.failed() => {}
+            () = self.backend.failed() => {}
         }
     }
 

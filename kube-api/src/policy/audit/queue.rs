@@ -75,6 +75,11 @@ impl AuditBatchQueue {
         self.capacity_bytes.saturating_sub(self.budget.available_permits())
     }
 
+    /// Resolves if the worker has ended, which it does not do on its own while the queue exists.
+    pub(super) async fn failed(&self) {
+        self.sender.closed().await;
+    }
+
     pub(super) async fn flush(&self) {
         let (done, flushed) = oneshot::channel();
         if self.sender.send(AuditQueueItem::Flush(done)).await.is_ok() {

@@ -4,6 +4,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 
 use super::Event;
 
@@ -66,6 +68,12 @@ pub trait AuditSink: Send + Sync + Debug + 'static {
     /// returns immediately.
     async fn flush(&self) {}
 
+    /// Resolves once the sink can never deliver again, as when its background task has panicked. The server then
+    /// [fails](crate::ApiServer::failure). The default never resolves.
+    async fn failed(&self) {
+        std::future::pending().await
+    }
+
     /// Returns the number of events dropped so far, by the name of the component that dropped them, for
     /// `apiserver_audit_error_total`. Empty by default.
     fn lost(&self) -> Vec<(&'static str, u64)> {
@@ -104,6 +112,13 @@ impl AuditSink for Vec<Arc<dyn AuditSink>> {
     async fn flush(&self) {
         for sink in self {
             sink.flush().await;
+        }
+    }
+
+    async fn failed(&self) {
+        let mut failures: FuturesUnordered<_> = self.iter().map(|sink| sink.failed()).collect();
+        if failures.next().await.is_none() {
+            std::future::pending().await
         }
     }
 

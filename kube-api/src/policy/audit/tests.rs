@@ -220,3 +220,31 @@ async fn audit_truncation_strips_bodies_before_dropping_event() {
     );
     assert!(AuditDeliveryConfig { batch_events: 0, ..AuditDeliveryConfig::to_webhook() }.validate().is_err());
 }
+
+#[derive(Debug)]
+struct PanickingBackend;
+
+#[async_trait]
+impl AuditBackend for PanickingBackend {
+    fn name(&self) -> &'static str {
+        "panicking"
+    }
+
+    async fn deliver(&self, _: &[Bytes]) -> Result<(), String> {
+        panic!("a requested panic")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_of_audit_worker_fails_the_server() {
+    let delivery = AuditDeliveryConfig { mode: DeliveryMode::Batch, ..AuditDeliveryConfig::to_log() };
+    let sink: Arc<dyn AuditSink> = Arc::new(BackendSink::new(Arc::new(PanickingBackend), &delivery));
+    let builder = crate::ApiServer::builder(Arc::new(kube_store::MemoryStore::new()));
+    let sinks = Arc::new(vec![Arc::clone(&sink)]);
+    let server = builder.audit(policy("rules: [{level: None}]").unwrap(), sinks).build().await.unwrap();
+    tokio::time::timeout(Duration::from_secs(1), server.failure()).await.unwrap_err();
+
+    sink.record(&event()).await.unwrap();
+    let error = tokio::time::timeout(Duration::from_secs(60), server.failure()).await.unwrap();
+    assert_eq!(error.to_string(), r#"Internal error occurred: the background task "audit" has panicked"#);
+}

@@ -69,6 +69,12 @@ impl Auditor {
         Self { policy, sink, metrics, clock }
     }
 
+    /// Resolves when the sink has failed for good.
+    pub(crate) fn failure(&self) -> impl Future<Output = ()> + Send + use<> {
+        let sink = Arc::clone(&self.sink);
+        async move { sink.failed().await }
+    }
+
     /// Starts auditing a request, given its head and its authentication result.
     ///
     /// # Errors

@@ -191,9 +191,12 @@ fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
     state
 }
 
-/// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles.
+/// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles, and supervises the tasks that
+/// were started before the server.
 fn spawn_reconcilers(server: ApiServer, aggregator: Option<ClusterRoleAggregator>) -> ApiServer {
     let inner = &server.0;
+    supervise_backends(inner);
+
     if let Some(flow) = &inner.flow {
         let controller = bootstrap::flow::FlowControlConfigController::new(flow);
         inner.registry.tasks.spawn("flow control configuration", controller.run(Arc::downgrade(inner)));
@@ -202,4 +205,15 @@ fn spawn_reconcilers(server: ApiServer, aggregator: Option<ClusterRoleAggregator
         inner.registry.tasks.spawn("ClusterRole aggregation", aggregator.run(Arc::downgrade(inner)));
     }
     server
+}
+
+/// Makes the server fail with the background tasks of its audit sink and its encryption providers.
+fn supervise_backends(state: &ApiServerState) {
+    let registry = &state.registry;
+    if let Some(auditor) = &state.audit {
+        registry.tasks.supervise("audit", &registry.stop, auditor.failure());
+    }
+    if let Some(store) = &registry.encrypted {
+        registry.tasks.supervise("encryption", &registry.stop, store.encryption().failure());
+    }
 }

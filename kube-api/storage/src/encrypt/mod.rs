@@ -22,6 +22,7 @@ mod kms;
 mod rules;
 mod secretbox;
 mod store;
+mod tasks;
 mod validation;
 
 #[cfg(test)]
@@ -38,6 +39,7 @@ use sha2::{Digest, Sha256};
 
 use crate::reload::ConfigReloadMetrics;
 use rules::EncryptionRules;
+use tasks::EncryptionTasks;
 
 pub(crate) use chain::ENCRYPTED_PREFIX;
 #[doc(hidden)]
@@ -82,6 +84,7 @@ struct EncryptionState {
     path: PathBuf,
     current: RwLock<(Arc<EncryptionRules>, EncryptionConfigHash)>,
     reloads: Arc<ConfigReloadMetrics>,
+    tasks: EncryptionTasks,
 }
 
 /// A hash of the configuration file, which detects changes without retaining the keys in it.
@@ -95,10 +98,11 @@ impl Encryption {
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self> {
         let path = path.into();
         let (text, hash) = read_config_file(&path).await?;
-        let rules = EncryptionRules::from_config(&text).await.map_err(Error::bad_request)?;
+        let tasks = EncryptionTasks::default();
+        let rules = EncryptionRules::from_config(&text, &tasks).await.map_err(Error::bad_request)?;
         let reloads = Arc::new(ConfigReloadMetrics::new("encryption", &text));
         Ok(Self(
-            Arc::new(EncryptionState { path, current: RwLock::new((Arc::new(rules), hash)), reloads }),
+            Arc::new(EncryptionState { path, current: RwLock::new((Arc::new(rules), hash)), reloads, tasks }),
             None,
         ))
     }
@@ -112,7 +116,7 @@ impl Encryption {
     /// Reloads the file as [`reloading`](Self::reloading) does, at this interval.
     #[must_use]
     pub fn reloading_every(self, interval: Duration) -> Self {
-        tokio::spawn(reload_loop(Arc::downgrade(&self.0), interval));
+        self.0.tasks.spawn(reload_loop(Arc::downgrade(&self.0), interval));
         self
     }
 
@@ -132,6 +136,12 @@ impl Encryption {
     #[doc(hidden)]
     pub fn reloads(&self) -> Arc<ConfigReloadMetrics> {
         Arc::clone(&self.0.reloads)
+    }
+
+    /// Resolves when a KMS health probe or the reloading of the file has panicked.
+    #[doc(hidden)]
+    pub fn failure(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.0.tasks.failure()
     }
 
     /// Returns whether every KMS provider is healthy, or `None` if there are none.
@@ -158,7 +168,7 @@ impl EncryptionState {
         if hash == self.current.read().1 {
             return Ok(false);
         }
-        let rules = EncryptionRules::from_config(&text).await.map_err(Error::bad_request)?;
+        let rules = EncryptionRules::from_config(&text, &self.tasks).await.map_err(Error::bad_request)?;
         if rules.health() == Some(false) {
             return Err(Error::Unavailable("KMS provider is unhealthy".to_owned()));
         }

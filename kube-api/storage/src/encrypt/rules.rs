@@ -8,6 +8,7 @@ use kube_api_compat::base64;
 use super::chain::{EncryptionProvider, NamedCipher, ProviderChain, StaticKeyProvider, aggregate_errors};
 use super::config::{self, EncryptionConfiguration};
 use super::kms::KmsProvider;
+use super::tasks::EncryptionTasks;
 use super::{Cipher, aes, secretbox, validation};
 
 /// An API group and a plural resource name, where `*` matches any.
@@ -26,23 +27,23 @@ pub(super) struct EncryptionRules(HashMap<GroupResourcePattern, ProviderChain>);
 
 impl EncryptionRules {
     /// Parses and validates a configuration file, and starts its KMS providers.
-    pub(super) async fn from_config(text: &[u8]) -> Result<Self, String> {
+    pub(super) async fn from_config(text: &[u8], tasks: &EncryptionTasks) -> Result<Self, String> {
         let configuration = EncryptionConfiguration::parse(text)?;
         let errors: Vec<String> =
             validation::validate(&configuration).iter().map(ToString::to_string).collect();
         if !errors.is_empty() {
             return Err(format!("error while parsing file: {}", aggregate_errors(&errors)));
         }
-        let built = Self::build(&configuration).await;
+        let built = Self::build(&configuration, tasks).await;
         built.map_err(|error| format!("error while building transformers: {error}"))
     }
 
-    async fn build(configuration: &EncryptionConfiguration) -> Result<Self, String> {
+    async fn build(configuration: &EncryptionConfiguration, tasks: &EncryptionTasks) -> Result<Self, String> {
         let mut rules: HashMap<GroupResourcePattern, ProviderChain> = HashMap::new();
         for entry in &configuration.resources {
             let mut chain = ProviderChain::default();
             for provider_config in &entry.providers {
-                chain.0.push(Arc::new(build_provider(provider_config).await?));
+                chain.0.push(Arc::new(build_provider(provider_config, tasks).await?));
             }
             for name in &entry.resources {
                 let resource = parse_resource(name);
@@ -85,7 +86,10 @@ impl EncryptionRules {
 
 type CipherConstructor = fn(&[u8]) -> Result<Box<dyn Cipher>, String>;
 
-async fn build_provider(config: &config::ProviderConfiguration) -> Result<EncryptionProvider, String> {
+async fn build_provider(
+    config: &config::ProviderConfiguration,
+    tasks: &EncryptionTasks,
+) -> Result<EncryptionProvider, String> {
     let kinds: [(_, _, _, CipherConstructor); 3] = [
         (&config.aesgcm, "k8s:enc:aesgcm:v1:", "AES", aes::gcm),
         (&config.aescbc, "k8s:enc:aescbc:v1:", "AES", aes::cbc),
@@ -101,7 +105,7 @@ async fn build_provider(config: &config::ProviderConfiguration) -> Result<Encryp
         }
     }
     match &config.kms {
-        Some(service) => KmsProvider::start(service).await.map(EncryptionProvider::Kms),
+        Some(service) => KmsProvider::start(service, tasks).await.map(EncryptionProvider::Kms),
         None => Ok(EncryptionProvider::Identity),
     }
 }

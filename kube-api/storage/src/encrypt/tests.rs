@@ -153,6 +153,7 @@ async fn encryption_decrypts_values_written_by_upstream() {
     ] {
         let rules = EncryptionRules::from_config(
             configuration("['*.*']", &[keys(provider, &[("key1", KEY_A)])]).as_bytes(),
+            &EncryptionTasks::default(),
         )
         .await;
         let rules = rules.unwrap();
@@ -171,7 +172,8 @@ async fn encryption_uses_most_specific_resource_rule() {
     let head = configuration("[events]", &["identity: {}".to_owned()]);
     let text =
         [head, rule("secrets, pandas.example.com", "one"), rule("'*.apps'", "two"), rule("'*.*'", "all")];
-    let rules = EncryptionRules::from_config(text.concat().as_bytes()).await.unwrap();
+    let rules =
+        EncryptionRules::from_config(text.concat().as_bytes(), &EncryptionTasks::default()).await.unwrap();
     for (key, name) in [
         ("/registry/core/events/n/a", "{"),
         ("/registry/core/secrets/n/a", "one"),
@@ -223,7 +225,8 @@ async fn encryption_config_errors_are_reported_without_secrets() {
             "resource \"pods\" is masked by earlier rule \"*.\"",
         ),
     ] {
-        let error = EncryptionRules::from_config(text.as_bytes()).await.unwrap_err();
+        let error =
+            EncryptionRules::from_config(text.as_bytes(), &EncryptionTasks::default()).await.unwrap_err();
         assert!(error.contains(expected) && !error.contains("c2hvcnQ"), "{error}");
     }
 }

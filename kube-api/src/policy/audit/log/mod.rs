@@ -144,6 +144,10 @@ impl AuditBackend for LogBackend {
         self.sender.send((events.to_vec(), done)).await.map_err(|_| closed())?;
         written.await.map_err(|_| closed())?
     }
+
+    async fn failed(&self) {
+        self.sender.closed().await;
+    }
 }
 
 /// Combines write requests, first yielding so that runnable tasks can add theirs. Waking the writer thread
@@ -152,7 +156,16 @@ async fn coalesce_writes(
     mut requests: mpsc::Receiver<LogWriteRequest>,
     batch_sender: mpsc::Sender<Vec<LogWriteRequest>>,
 ) {
-    while let (Some(first), Ok(permit)) = (requests.recv().await, batch_sender.reserve().await) {
+    loop {
+        // This task ends with the writer thread, so that the sink reports the failure of either.
+        let first = tokio::select! {
+            biased;
+            first = requests.recv() => first,
+            () = batch_sender.closed() => return,
+        };
+        let Some(first) = first else { return };
+        let Ok(permit) = batch_sender.reserve().await else { return };
+
         tokio::task::yield_now().await;
         permit.send(
             std::iter::once(first)

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::chain::DecryptedValue;
 use super::config::KmsConfiguration;
+use super::tasks::EncryptionTasks;
 use super::validation::kms_timeout;
 use client::{KmsClient, StatusResponse};
 use object::{EncryptedObject, check_key_id, key_id_hash};
@@ -58,7 +59,10 @@ struct ActiveDekSeed {
 
 impl KmsProvider {
     /// Starts the provider and its health probes. The KMS plugin need not be reachable yet.
-    pub(in crate::encrypt) async fn start(config: &KmsConfiguration) -> Result<Arc<Self>, String> {
+    pub(in crate::encrypt) async fn start(
+        config: &KmsConfiguration,
+        tasks: &EncryptionTasks,
+    ) -> Result<Arc<Self>, String> {
         let name = config.name.clone();
         if config.api_version == "v1" {
             return Err("KMSv1 is deprecated and will only receive security updates going forward. Use KMSv2 instead.".to_owned());
@@ -73,7 +77,7 @@ impl KmsProvider {
             is_healthy: AtomicBool::new(false),
         });
         provider.check_health().await;
-        tokio::spawn(probe_loop(Arc::downgrade(&provider)));
+        tasks.spawn(probe_loop(Arc::downgrade(&provider)));
         Ok(provider)
     }
 

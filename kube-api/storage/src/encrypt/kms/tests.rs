@@ -78,7 +78,7 @@ async fn start(socket: &Path) -> Arc<KmsProvider> {
     let name = "a".to_owned();
     let timeout = "3s".to_owned();
     let config = KmsConfiguration { api_version: "v2".to_owned(), name, cachesize: None, endpoint, timeout };
-    KmsProvider::start(&config).await.unwrap()
+    KmsProvider::start(&config, &EncryptionTasks::default()).await.unwrap()
 }
 
 #[tokio::test]
