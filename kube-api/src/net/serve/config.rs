@@ -10,6 +10,8 @@ use super::FrontProxies;
 const MEMORY_PER_CONNECTION: u64 = 256 << 10;
 /// The ratio of the machine's memory to a socket's unsent bytes.
 const UNSENT_BYTES_DIVISOR: u64 = 4096;
+/// The ratio of the machine's memory to that for large request headers.
+const HEADER_MEMORY_DIVISOR: u64 = 16;
 
 /// Connection limits, timeouts and TLS settings. The limits keep one client from exhausting the server.
 #[derive(Clone, Debug)]
@@ -37,6 +39,10 @@ pub struct ServeConfig {
     /// The maximum size of a request's headers in bytes, for HTTP/1.1 and HTTP/2; at least 8 KiB. The URL is
     /// limited to 64 KiB regardless. Default: 1 MiB, as upstream.
     pub max_header_bytes: u32,
+    /// The memory for all request headers of more than 16 KiB, in bytes; at least 16 times `max_header_bytes`. One
+    /// address may take half. Beyond that, the request gets 429 or its connection is closed. Default: a 16th of the
+    /// machine's memory.
+    pub max_total_header_bytes: usize,
     /// The maximum number of in-flight requests on one HTTP/2 connection. Default: 250.
     pub max_concurrent_streams: u32,
     /// The interval between pings to a silent HTTP/2 client, also during a watch. Default: 30 seconds.
@@ -81,6 +87,7 @@ impl ServeConfig {
             header_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(90),
             max_header_bytes: 1024 * 1024,
+            max_total_header_bytes: usize::try_from(bytes / HEADER_MEMORY_DIVISOR).unwrap_or(usize::MAX),
             max_concurrent_streams: 250,
             ping_interval: Duration::from_secs(30),
             ping_timeout: Duration::from_secs(20),

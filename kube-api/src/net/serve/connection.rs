@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, UPGRADE};
+use http::header::{CONTENT_LENGTH, RETRY_AFTER, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -20,6 +20,8 @@ use tower::Service;
 use tower::util::BoxCloneSyncService;
 
 use super::client_auth::{self, AcceptedTls};
+use super::header_memory::{HeaderMemory, HeaderReservation};
+use super::header_meter::HeaderMeter;
 use super::in_flight::InFlightRequest;
 use super::limiter::{ConnectionPermit, ConnectionState};
 use super::long_url::UriTooLongResponder;
@@ -47,6 +49,7 @@ pub(super) struct ConnectionServer {
     pub(super) config: ServeConfig,
     pub(super) shutdown: CancellationToken,
     pub(super) large_responses: Arc<Turnstile>,
+    pub(super) header_memory: Arc<HeaderMemory>,
 }
 
 /// Builds the HTTP server with its protocol limits. The h2 crate itself counts abusive frames (rapid resets,
@@ -138,16 +141,18 @@ impl ConnectionServer {
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(ListenerShutdown(self.shutdown.clone()));
             }
-            let is_oversized = has_oversized_headers(&request, &self.config);
+            // A refused request is dropped here, since its future may not run before many more have been decoded.
+            let admitted = self.admit_headers(&request, peer).map(|reservation| (request, reservation));
             let mut service = self.service.clone();
             let in_flight = InFlightRequest::begin(state);
             let pacer = ResponsePacer::new(Arc::clone(&self.large_responses));
             async move {
                 std::future::poll_fn(|cx| service.poll_ready(cx)).await?;
+                let (request, _reservation) = match admitted {
+                    Ok(admitted) => admitted,
+                    Err(status) => return Ok(refusal(status).map(|body| in_flight.track_body(body, pacer))),
+                };
                 let is_head = request.method() == Method::HEAD;
-                if is_oversized {
-                    return Ok(headers_too_large().map(|body| in_flight.track_body(body, pacer)));
-                }
                 let mut response = service.call(request).await?;
                 if is_head {
                     drop_body(&mut response);
@@ -157,6 +162,8 @@ impl ConnectionServer {
         });
         let protocol = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
         let stream = UriTooLongResponder::new(stream, protocol.as_deref());
+        let buffer = self.header_memory.empty_reservation(peer.ip());
+        let stream = HeaderMeter::new(stream, buffer, Arc::downgrade(state));
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let config = &self.config;
         tokio::select! {
@@ -170,6 +177,21 @@ impl ConnectionServer {
             log_connection_error(peer, result);
         }
     }
+
+    /// Reserves the memory of a request's headers, or returns the status with which to refuse it.
+    fn admit_headers(
+        &self,
+        request: &Request<Incoming>,
+        peer: SocketAddr,
+    ) -> Result<Option<HeaderReservation>, StatusCode> {
+        if has_oversized_headers(request, &self.config) {
+            return Err(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
+        }
+        self.header_memory.reserve(peer.ip(), request.headers()).map_err(|error| {
+            tracing::debug!(%peer, %error, "refusing a request");
+            StatusCode::TOO_MANY_REQUESTS
+        })
+    }
 }
 
 /// Over HTTP/1.1, hyper checks its buffer's limit only between reads, so the last read may pass it.
@@ -181,9 +203,12 @@ fn has_oversized_headers(request: &Request<Incoming>, config: &ServeConfig) -> b
     bytes > config.max_header_bytes.max(MIN_HEADER_LIMIT) as usize
 }
 
-fn headers_too_large() -> Response<UnsyncBoxBody<Bytes, BoxError>> {
+fn refusal(status: StatusCode) -> Response<UnsyncBoxBody<Bytes, BoxError>> {
     let mut response = Response::default();
-    *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+    *response.status_mut() = status;
+    if status == StatusCode::TOO_MANY_REQUESTS {
+        response.headers_mut().insert(RETRY_AFTER, 1.into());
+    }
     response
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -120,7 +120,7 @@ impl ConnectionTable {
 
 /// Returns the key for per-peer limits. An IPv6 address maps to its /64, because one client usually controls
 /// the whole prefix.
-fn peer_key(peer: IpAddr) -> IpAddr {
+pub(super) fn peer_key(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from(u128::from(address) >> 64 << 64)),
         v4 => v4,
@@ -151,7 +151,8 @@ pub(super) struct ConnectionState {
     opened_at: Instant,
     /// The number of in-flight requests.
     requests: AtomicUsize,
-    has_had_request: AtomicBool,
+    /// The number of times that a request has become active.
+    activations: AtomicUsize,
     /// The time when the last request ended, in milliseconds after `opened_at`.
     idle_since_millis: AtomicU64,
     /// The number of requests that the client has cancelled since the last response.
@@ -165,14 +166,14 @@ impl ConnectionState {
             evicted: CancellationToken::new(),
             opened_at: Instant::now(),
             requests: AtomicUsize::new(0),
-            has_had_request: AtomicBool::new(false),
+            activations: AtomicUsize::new(0),
             idle_since_millis: AtomicU64::new(0),
             cancelled_requests: AtomicUsize::new(0),
         }
     }
 
     pub(super) fn request_started(&self) {
-        self.has_had_request.store(true, Ordering::Relaxed);
+        self.activations.fetch_add(1, Ordering::Relaxed);
         self.requests.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -192,6 +193,12 @@ impl ConnectionState {
         }
     }
 
+    /// Returns a number that identifies the next request, or `None` while a request is in flight.
+    pub(super) fn awaited_request(&self) -> Option<usize> {
+        let is_idle = self.requests.load(Ordering::Acquire) == 0;
+        is_idle.then(|| self.activations.load(Ordering::Relaxed))
+    }
+
     /// Returns when the connection became idle, or `None` while a request is in flight.
     fn idle_since(&self) -> Option<Instant> {
         let is_idle = self.requests.load(Ordering::Acquire) == 0;
@@ -200,7 +207,7 @@ impl ConnectionState {
     }
 
     fn is_unused(&self) -> bool {
-        !self.has_had_request.load(Ordering::Relaxed)
+        self.activations.load(Ordering::Relaxed) == 0
     }
 
     fn is_evictable(&self) -> bool {

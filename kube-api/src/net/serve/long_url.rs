@@ -12,49 +12,13 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The lengths of the HTTP/2 client preface and of a frame header, in bytes.
-const PREFACE_LEN: usize = 24;
-const FRAME_HEADER_LEN: usize = 9;
-const CONTINUATION: u8 = 9;
+use super::frame_cursor::{CONTINUATION, FRAME_HEADER_LEN, FrameHeader, Http2FrameCursor, StreamId};
+
 /// The bytes of a `RST_STREAM` frame before the stream ID, and the `PROTOCOL_ERROR` code that follows the ID.
 const RST_STREAM_PREFIX: [u8; 5] = [0, 0, 4, 3, 0];
 const PROTOCOL_ERROR: [u8; 4] = [0, 0, 0, 1];
 /// The maximum number of tracked streams with large headers.
 const MAX_TRACKED_STREAMS: usize = 16;
-
-type StreamId = [u8; 4];
-
-/// The parser position in a sequence of HTTP/2 frames.
-#[derive(Default)]
-struct Http2FrameCursor {
-    header: Vec<u8>,
-    /// The remaining bytes of the current frame's payload.
-    payload_left: usize,
-}
-
-impl Http2FrameCursor {
-    /// Consumes `bytes`, and calls `on_frame` with the type and stream ID of each frame that starts.
-    fn advance(&mut self, mut bytes: &[u8], mut on_frame: impl FnMut(u8, StreamId)) {
-        while !bytes.is_empty() {
-            let (taken, rest) = bytes.split_at(self.remaining().min(bytes.len()));
-            match self.payload_left {
-                0 => self.header.extend(taken),
-                _ => self.payload_left -= taken.len(),
-            }
-            if let [high, middle, low, kind, _, a, b, c, d] = self.header[..] {
-                self.payload_left = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
-                self.header.clear();
-                on_frame(kind, [a, b, c, d]);
-            }
-            bytes = rest;
-        }
-    }
-
-    /// Returns the number of bytes left in the current frame header or payload.
-    fn remaining(&self) -> usize {
-        if self.payload_left == 0 { FRAME_HEADER_LEN - self.header.len() } else { self.payload_left }
-    }
-}
 
 /// A stream wrapper that turns HTTP/2 resets for overlong URLs into 414 responses. Other protocols pass
 /// through unchanged.
@@ -71,7 +35,7 @@ pub(super) struct UriTooLongResponder<S> {
 
 impl<S: AsyncWrite + Unpin> UriTooLongResponder<S> {
     pub(super) fn new(stream: S, protocol: Option<&[u8]>) -> Self {
-        let read = Http2FrameCursor { payload_left: PREFACE_LEN, ..Http2FrameCursor::default() };
+        let read = Http2FrameCursor::before_preface();
         let written = Http2FrameCursor::default();
         let is_http2 = protocol == Some(b"h2");
         Self { stream, is_http2, read, written, large: VecDeque::new(), pending: Vec::new() }
@@ -90,14 +54,14 @@ impl<S: AsyncWrite + Unpin> UriTooLongResponder<S> {
     /// Returns the stream ID if the next frame resets a tracked stream with `PROTOCOL_ERROR`.
     fn reset_stream_id(&self, next: &[u8]) -> Option<StreamId> {
         let (id, cause) = next.strip_prefix(&RST_STREAM_PREFIX)?.split_first_chunk()?;
-        let is_next = self.written.payload_left == 0 && self.written.header.is_empty();
+        let is_next = self.written.is_between_frames();
         (is_next && cause.starts_with(&PROTOCOL_ERROR) && self.large.contains(id)).then_some(*id)
     }
 
     fn record_written(&mut self, slices: &[IoSlice<'_>], mut length: usize) {
         for slice in slices {
             let taken = length.min(slice.len());
-            self.written.advance(&slice[..taken], |_, id| self.large.retain(|large| *large != id));
+            self.written.advance(&slice[..taken], |frame| self.large.retain(|large| *large != frame.stream));
             length -= taken;
         }
     }
@@ -115,7 +79,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for UriTooLongResponder<S> {
         let before = buf.filled().len();
         ready!(Pin::new(stream).poll_read(cx, buf))?;
         if *is_http2 {
-            read.advance(&buf.filled()[before..], |kind, id| {
+            read.advance(&buf.filled()[before..], |FrameHeader { kind, stream: id, .. }| {
                 if kind == CONTINUATION && large.front() != Some(&id) {
                     large.push_front(id);
                     large.truncate(MAX_TRACKED_STREAMS);

@@ -20,7 +20,10 @@ mod config;
 mod connection;
 mod exposition;
 mod files;
+mod frame_cursor;
 mod front_proxy;
+mod header_memory;
+mod header_meter;
 mod identity_files;
 mod in_flight;
 mod limiter;
@@ -65,6 +68,7 @@ pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 use crate::net::log_throttle::LogThrottle;
 use crate::net::turnstile::{Turnstile, next_round};
 use connection::ConnectionServer;
+use header_memory::HeaderMemory;
 use limiter::ConnectionLimiter;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -93,7 +97,9 @@ where
     let http = connection::http(&config);
     let large_responses =
         Arc::new(Turnstile::new(std::thread::available_parallelism().map_or(1, usize::from)));
-    boxed_accept_loop(listener, ConnectionServer { tls, http, service, config, shutdown, large_responses })
+    let header_memory = HeaderMemory::new(&config);
+    let server = ConnectionServer { tls, http, service, config, shutdown, large_responses, header_memory };
+    boxed_accept_loop(listener, server)
 }
 
 /// Separate from the generic `serve`, so that the accept loop is compiled in this crate rather than in each

@@ -279,6 +279,91 @@ async fn security_header_size_limit_allows_large_rejects_oversized() {
     assert!(server.is_served().await);
 }
 
+/// Starts a server on which one address has room for the headers of fewer than [`MANY_REQUESTS`] large requests.
+async fn start_with_little_header_memory() -> ServerFixture {
+    let config = ServeConfig {
+        max_header_bytes: 128 << 10,
+        max_total_header_bytes: 0,
+        header_timeout: 2 * TEST_TIMEOUT,
+        ..ServeConfig::default()
+    };
+    ServerFixture::start(config).await
+}
+
+const MANY_REQUESTS: usize = 12;
+const LARGE_HEADER_BYTES: usize = 96 << 10;
+
+/// Returns the start of an HTTP/2 connection whose first header block has no end.
+fn unfinished_http2_headers() -> Vec<u8> {
+    // A literal header named `x`, whose value is announced as 100,000 bytes.
+    let mut block = b"\0\x01x\x7f\xa1\x8c\x06".to_vec();
+    block.resize(LARGE_HEADER_BYTES, b'x');
+
+    let mut bytes = [frame_cursor::PREFACE, &[0, 0, 0, 4, 0, 0, 0, 0, 0]].concat();
+    for (index, payload) in block.chunks(16 << 10).enumerate() {
+        let kind = if index == 0 { frame_cursor::HEADERS } else { frame_cursor::CONTINUATION };
+        bytes.extend([0, 0x40, 0, kind, 0, 0, 0, 0, 1]);
+        bytes.extend(payload);
+    }
+    bytes
+}
+
+#[tokio::test]
+async fn security_unfinished_large_headers_are_bounded_together() {
+    let http1 = format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(LARGE_HEADER_BYTES)).into_bytes();
+    for bytes in [http1, unfinished_http2_headers()] {
+        let server = start_with_little_header_memory().await;
+        let mut closes = Vec::new();
+        for _ in 0..MANY_REQUESTS {
+            let mut stream = server.connect(b"http/1.1").await;
+            let _ = stream.write_all(&bytes).await;
+            let _ = stream.flush().await;
+            closes.push(Box::pin(is_closed_by_server(stream)));
+        }
+
+        let (is_closed, _, _open) = futures::future::select_all(closes).await;
+        assert!(is_closed);
+        assert!(server.is_served().await);
+    }
+}
+
+#[tokio::test]
+async fn security_large_headers_of_open_requests_are_bounded_together() {
+    let server = start_with_little_header_memory().await;
+    let mut sender = server.http2().await;
+    let open =
+        (0..MANY_REQUESTS).map(|_| Box::pin(sender.send_request(request("/never", LARGE_HEADER_BYTES))));
+    let first = tokio::time::timeout(TEST_TIMEOUT, futures::future::select_all(open));
+
+    let (response, _, _open) = first.await.unwrap();
+    assert!(response.map_or(true, |response| response.status() == 429));
+    assert!(server.is_served().await);
+}
+
+#[tokio::test]
+async fn header_memory_counts_neither_earlier_requests_nor_upgraded_traffic() {
+    let server = start_with_little_header_memory().await;
+    let mut http1 = server.http1().await;
+    let mut http2 = server.http2().await;
+    for _ in 0..MANY_REQUESTS {
+        http1.ready().await.unwrap();
+        assert_eq!(http1.send_request(request("/", LARGE_HEADER_BYTES)).await.unwrap().status(), 200);
+        assert_eq!(http2.send_request(request("/", LARGE_HEADER_BYTES)).await.unwrap().status(), 200);
+    }
+
+    let mut stream = server.connect(b"http/1.1").await;
+    stream.write_all(b"GET /echo HTTP/1.1\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n").await.unwrap();
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(stream.read_u8().await.unwrap());
+    }
+    let mut chunk = vec![0; 8 << 10];
+    for _ in 0..MANY_REQUESTS * LARGE_HEADER_BYTES / chunk.len() {
+        stream.write_all(&chunk).await.unwrap();
+        stream.read_exact(&mut chunk).await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn security_http2_rapid_reset_closes_connection() {
     let server = ServerFixture::start(ServeConfig::default()).await;

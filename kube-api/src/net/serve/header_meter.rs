@@ -1,0 +1,161 @@
+//! Reserves memory for the unfinished headers that hyper buffers, which no service sees.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Weak;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::frame_cursor::{CONTINUATION, HEADERS, Http2FrameCursor, PREFACE, StreamId};
+use super::header_memory::{HeaderReservation, SMALL_HEADER_BYTES};
+use super::limiter::ConnectionState;
+
+/// The flag of the last frame of a header block.
+const END_HEADERS: u8 = 4;
+
+/// A stream whose reads fail if there is no memory for the headers that they bring.
+pub(super) struct HeaderMeter<S> {
+    stream: S,
+    reservation: HeaderReservation,
+    /// The part of the HTTP/2 preface that is still to come, or `None` if the client speaks HTTP/1. hyper decides by the
+    /// preface too, whatever ALPN has chosen.
+    preface_left: Option<&'static [u8]>,
+    http1: Http1Heads,
+    http2: Http2HeaderBlocks,
+}
+
+#[derive(Default)]
+struct Http1Heads {
+    /// The connection's state, which is dropped after an upgrade.
+    connection: Weak<ConnectionState>,
+    /// The number of the request whose head is being read.
+    request: usize,
+    bytes: usize,
+    largest: usize,
+}
+
+struct Http2HeaderBlocks {
+    frames: Http2FrameCursor,
+    newest_stream: StreamId,
+    /// The size of the current header block.
+    bytes: usize,
+    is_trailer: bool,
+    is_in_last_frame: bool,
+}
+
+impl<S> HeaderMeter<S> {
+    pub(super) fn new(stream: S, reservation: HeaderReservation, connection: Weak<ConnectionState>) -> Self {
+        let http1 = Http1Heads { connection, ..Http1Heads::default() };
+        let http2 = Http2HeaderBlocks {
+            frames: Http2FrameCursor::before_preface(),
+            newest_stream: StreamId::default(),
+            bytes: 0,
+            is_trailer: false,
+            is_in_last_frame: false,
+        };
+        Self { stream, reservation, preface_left: Some(PREFACE), http1, http2 }
+    }
+
+    fn record_read(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if let Some(expected) = self.preface_left {
+            let length = expected.len().min(bytes.len());
+            self.preface_left = expected.strip_prefix(&bytes[..length]);
+        }
+
+        let buffered = match self.preface_left {
+            Some(_) => self.http2.record_read(bytes)?,
+            None => self.http1.record_read(bytes.len()),
+        };
+        self.reservation.resize(buffered).map_err(io::Error::other)
+    }
+}
+
+impl Http1Heads {
+    /// Returns the size of the largest head so far, since hyper keeps its read buffer until the connection closes.
+    fn record_read(&mut self, length: usize) -> usize {
+        if let Some(request) = self.connection.upgrade().and_then(|connection| connection.awaited_request()) {
+            if request != self.request {
+                self.request = request;
+                self.bytes = 0;
+            }
+            // Only the earlier reads are known to be part of the head. This one may be mostly body.
+            self.largest = self.largest.max(self.bytes);
+            self.bytes += length;
+        }
+        self.largest
+    }
+}
+
+impl Http2HeaderBlocks {
+    /// Returns the size of the unfinished header block. A finished one becomes a request with its own reservation.
+    fn record_read(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut has_large_trailer = false;
+        self.frames.advance(bytes, |frame| {
+            match frame.kind {
+                HEADERS => {
+                    self.is_trailer = frame.stream <= self.newest_stream;
+                    self.newest_stream = self.newest_stream.max(frame.stream);
+                    self.bytes = frame.length;
+                }
+                CONTINUATION => self.bytes += frame.length,
+                _ => self.bytes = 0,
+            }
+            self.is_in_last_frame = frame.flags & END_HEADERS != 0;
+            has_large_trailer |= self.is_trailer && self.bytes > SMALL_HEADER_BYTES;
+        });
+
+        // Trailers wait behind an unread body, where no reservation covers them.
+        if has_large_trailer {
+            return Err(io::Error::other("a request's trailers are too large"));
+        }
+        if self.is_in_last_frame && self.frames.is_between_frames() {
+            self.bytes = 0;
+        }
+        Ok(self.bytes)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HeaderMeter<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+
+        let result = self.record_read(&buf.filled()[before..]);
+        if result.is_err() {
+            // A failed read must not return data.
+            buf.set_filled(before);
+        }
+        Poll::Ready(result)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HeaderMeter<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
