@@ -7,10 +7,12 @@
 mod tests;
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::mem::DropGuard;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
 use parking_lot::Mutex;
@@ -19,7 +21,7 @@ use tokio::sync::Notify;
 /// A tenant may take half of a pool while there is room, and a sixteenth always.
 const MAX_SHARE_DIVISOR: usize = 2;
 const MIN_SHARE_DIVISOR: usize = 16;
-/// A waiting request keeps its priority-and-fairness seats, up to ten, so few of one tenant may wait.
+/// A waiting request keeps its connection and its body, so few of one tenant may wait.
 const MAX_WAITING_REQUESTS: usize = 16;
 /// Smaller responses and watch events need no reservation. The limits on requests and streams bound them.
 pub(crate) const MIN_RESERVED_READ_BYTES: usize = 128 << 10;
@@ -47,6 +49,17 @@ struct PoolUsage {
 pub(crate) struct TenantMemory {
     pool: Arc<MemoryPool>,
     tenant: Arc<str>,
+    permit: Option<Weak<dyn ReleasablePermit>>,
+}
+
+/// A permit that tenants share, such as priority-and-fairness seats. A request releases it while it waits for memory,
+/// or one tenant's waiting requests would take the permits of all others.
+#[async_trait]
+pub(crate) trait ReleasablePermit: Debug + Send + Sync {
+    fn release(&self);
+
+    /// Waits for the permit again. An error ends the request.
+    async fn reacquire(&self) -> Result<()>;
 }
 
 /// Reserved memory, which is released when the last clone is dropped.
@@ -73,11 +86,16 @@ impl MemoryPool {
 
     /// Returns the access of a tenant, whose description also appears in error messages.
     pub(crate) fn for_tenant(self: &Arc<Self>, tenant: String) -> TenantMemory {
-        TenantMemory { pool: Arc::clone(self), tenant: tenant.into() }
+        TenantMemory { pool: Arc::clone(self), tenant: tenant.into(), permit: None }
     }
 }
 
 impl TenantMemory {
+    /// Makes [`Self::reserve`] release `permit` while it waits.
+    pub(crate) fn releasing(self, permit: Weak<impl ReleasablePermit + 'static>) -> Self {
+        Self { permit: Some(permit), ..self }
+    }
+
     /// Reserves memory, or fails with 429. The request that fills a share may exceed it, so that none is too large.
     pub(crate) fn try_reserve(&self, bytes: usize) -> Result<Reservation> {
         self.reserve_if_free(bytes).ok_or_else(|| self.exhausted())
@@ -94,7 +112,16 @@ impl TenantMemory {
         if waiting > MAX_WAITING_REQUESTS {
             return Err(self.exhausted());
         }
-        self.reserve_for_event(bytes).await
+
+        let permit = self.permit.as_ref().and_then(Weak::upgrade);
+        if let Some(permit) = &permit {
+            permit.release();
+        }
+        let reservation = self.wait_and_reserve(bytes).await?;
+        if let Some(permit) = permit {
+            permit.reacquire().await?;
+        }
+        Ok(reservation)
     }
 
     /// Returns the tenant's new number of waiting requests.
@@ -107,8 +134,8 @@ impl TenantMemory {
         count
     }
 
-    /// Reserves memory for an open watch, which holds no seats. Fails if none becomes free in time.
-    pub(crate) async fn reserve_for_event(&self, bytes: usize) -> Result<Reservation> {
+    /// Reserves memory for a caller that holds no seats, such as an open watch. Fails if none becomes free in time.
+    pub(crate) async fn wait_and_reserve(&self, bytes: usize) -> Result<Reservation> {
         let wait = async {
             loop {
                 let released = self.pool.released.notified();
@@ -181,7 +208,7 @@ impl AsRef<[u8]> for ReservedBytes {
 
 impl Drop for ReservedMemory {
     fn drop(&mut self) {
-        let TenantMemory { pool, tenant } = &self.owner;
+        let TenantMemory { pool, tenant, .. } = &self.owner;
         let mut usage = pool.usage.lock();
         usage.total -= self.bytes;
         match usage.by_tenant.get_mut(tenant) {

@@ -160,7 +160,7 @@ impl WatchSession {
                         && delivery.size() >= MIN_RESERVED_READ_BYTES
                     {
                         self.reservation =
-                            Some(Box::pin(memory.reserve_for_event(delivery.size())).await.ok()?);
+                            Some(Box::pin(memory.wait_and_reserve(delivery.size())).await.ok()?);
                     }
                     delivery
                 }

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use crate::catalog::aggregated::{AggregatedApi, ApiBackend, identity_headers};
 use crate::net::node::{
     NodeBody, NodeError, asks_for_upgrade, strip_identity_headers, strip_token_subprotocol,
 };
-use crate::policy::flow::SeatGuard;
+use crate::policy::flow::RequestSeats;
 
 impl ApiServer {
     /// Delegates an API group version to an in-process service, effective when this returns: an aggregated
@@ -102,7 +103,7 @@ impl ApiServerState {
         api: &AggregatedApi,
         call: ApiRequest,
         body: RequestBody,
-        (permit, seat): (Option<OwnedSemaphorePermit>, Option<SeatGuard>),
+        (permit, seat): (Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>),
     ) -> Result<Response<Body>> {
         let is_watch = call.info.verb == Verb::Watch;
         // The backend may delay a watch response until the first event, so release the APF seat first.
@@ -197,8 +198,10 @@ mod tests {
         let info = RequestInfo::parse(&parts.method, parts.uri.path(), "").unwrap();
         let accept = NegotiatedEncoding::default();
         let offer = SupportedEncodings::default();
-        let request =
-            in_process_request(ApiRequest { info, user: User::admin(), accept, offer, parts }, Bytes::new());
+        let request = in_process_request(
+            ApiRequest { info, user: User::admin(), accept, offer, parts, seats: std::sync::Weak::new() },
+            Bytes::new(),
+        );
         assert_eq!(request.headers().len(), 1);
         assert_eq!(request.headers()["sec-websocket-protocol"], "v5.channel.k8s.io");
     }

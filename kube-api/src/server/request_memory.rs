@@ -72,7 +72,8 @@ impl RequestMemory {
 
     /// Waits for the memory to write an object of this size. Controllers wait too, since they copy tenants' templates.
     pub(super) async fn reserve_write(&self, call: &ApiRequest, object_bytes: usize) -> Result<Reservation> {
-        self.processing.for_tenant(writer(call)).reserve(object_bytes * WRITE_MEMORY_PER_BYTE).await
+        let memory = self.processing.for_tenant(writer(call)).releasing(call.seats.clone());
+        memory.reserve(object_bytes * WRITE_MEMORY_PER_BYTE).await
     }
 
     /// Returns the memory for a response, or `None` for an in-process caller, which needs no buffers.
@@ -80,7 +81,7 @@ impl RequestMemory {
         if is_in_process(call) {
             return None;
         }
-        Some(self.processing.for_tenant(tenant(call)))
+        Some(self.processing.for_tenant(tenant(call)).releasing(call.seats.clone()))
     }
 }
 

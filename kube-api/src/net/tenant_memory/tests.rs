@@ -37,7 +37,7 @@ async fn only_few_requests_of_a_tenant_wait_with_their_seats() {
     }
 
     assert!(futures::poll!(Box::pin(memory.reserve(1))).is_ready());
-    assert!(futures::poll!(Box::pin(memory.reserve_for_event(1))).is_pending());
+    assert!(futures::poll!(Box::pin(memory.wait_and_reserve(1))).is_pending());
     drop(waiting);
     assert!(memory.pool.usage.lock().waiting_requests.is_empty());
 }

@@ -16,7 +16,7 @@ use super::metrics::FlowMetricsCollector;
 use super::nodes::{KUBELET_SCHEMA, NodeRequest, NodeRequestPacer, max_pacing_wait};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::reconcile::PendingFlowWrite;
-use super::seat::SeatGuard;
+use super::request_seats::RequestSeats;
 use super::{GROUP, KINDS};
 use crate::catalog::ApiStateReader;
 use crate::catalog::view::{MaterializedView, WatchedObjects};
@@ -110,7 +110,7 @@ impl FlowController {
         reader: &ApiStateReader,
         (user, info): (&User, &RequestInfo),
         query: &str,
-    ) -> Result<(Option<OwnedSemaphorePermit>, Option<SeatGuard>)> {
+    ) -> Result<(Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>)> {
         let timeout = self.queue_timeout;
         let flow = schema.flow_hash(user, info);
         if let Some(request) = NodeRequest::classify(user, info, query) {
@@ -133,8 +133,16 @@ impl FlowController {
             Verb::Http(method) => matches!(method.as_str(), "get" | "head"),
             _ => false,
         };
-        let acquired = schema.level.acquire(schema, (seats, flow), !is_read_only, timeout).await;
-        acquired.map(|seats| (None, Some(seats))).map_err(|retry_after| Error::Overloaded { retry_after })
+        let request = Arc::new(RequestSeats {
+            schema: Arc::clone(schema),
+            seats,
+            flow,
+            is_mutating: !is_read_only,
+            queue_timeout: timeout,
+            held: parking_lot::Mutex::default(),
+        });
+        request.acquire().await?;
+        Ok((None, Some(request)))
     }
 }
 

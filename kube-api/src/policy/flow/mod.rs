@@ -22,6 +22,7 @@ mod nodes;
 mod plan;
 mod queues;
 pub(crate) mod reconcile;
+mod request_seats;
 mod retry;
 mod rule;
 mod seat;
@@ -32,7 +33,7 @@ mod tests;
 pub(crate) use driver::FlowController;
 pub(crate) use nodes::causes_kubelet_writes;
 pub(crate) use plan::{CompiledFlowConfig, CompiledFlowSchema};
-pub(crate) use seat::SeatGuard;
+pub(crate) use request_seats::RequestSeats;
 
 use crate::catalog::view::StaticGroupResource;
 

@@ -9,7 +9,7 @@ use super::queues::ExecutingRequest;
 
 /// Holds the seats of an executing request and releases them on drop.
 #[derive(Debug)]
-pub(crate) struct SeatGuard {
+pub(super) struct SeatGuard {
     schema: Arc<CompiledFlowSchema>,
     ticket: ExecutingRequest,
     is_mutating: bool,

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::ErrorEncoding;
 use crate::policy::audit::{AuditContext, LatencyTracker};
-use crate::policy::flow::{CompiledFlowSchema, SeatGuard};
+use crate::policy::flow::{CompiledFlowSchema, RequestSeats};
 use crate::server::metrics::{LabeledRequest, RequestLabels, RequestOutcome, ResponseMetricsRecorder};
 use crate::server::{ApiServerState, node};
 
@@ -32,7 +32,7 @@ pub(super) struct IncomingRequest<'r> {
     pub(super) fields: FieldSelector,
     pub(super) user: Result<User>,
     /// The request's max-in-flight permit or APF seats.
-    pub(super) permits: (Option<OwnedSemaphorePermit>, Option<SeatGuard>),
+    pub(super) permits: (Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>),
     pub(super) record: &'r mut RequestAuditMetricsInfo,
 }
 

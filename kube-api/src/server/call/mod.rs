@@ -14,7 +14,7 @@ mod trace;
 mod unread;
 mod upload;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -28,6 +28,7 @@ use kube_api_trace::Span;
 
 use super::{ApiServerState, ResponseFuture};
 use crate::policy::audit::{LatencyTracker, Layer};
+use crate::policy::flow::RequestSeats;
 use context::{IncomingRequest, RequestAuditMetricsInfo};
 pub(super) use finish::ErrorEncoding;
 use unread::UnreadBody;
@@ -43,6 +44,8 @@ pub(super) struct ApiRequest {
     pub(super) accept: NegotiatedEncoding,
     pub(super) offer: SupportedEncodings,
     pub(super) parts: Parts,
+    /// The request's priority-and-fairness seats, if it has any. A watch outlives them.
+    pub(super) seats: Weak<RequestSeats>,
 }
 
 impl ApiRequest {

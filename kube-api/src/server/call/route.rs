@@ -1,6 +1,6 @@
 //! Routes a request to a kubelet, an aggregated API server, a peer or the local handlers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -10,11 +10,15 @@ use kube_api_http::body::Body;
 use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate;
+use tokio::sync::OwnedSemaphorePermit;
 
+use super::context::RequestAuditMetricsInfo;
 use super::upload::Upload;
 use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out, trace};
-use crate::extension::peer::PEER_PROXIED;
+use crate::catalog::aggregated::AggregatedApi;
+use crate::extension::peer::{PEER_PROXIED, PeerProxy};
 use crate::net::tenant_memory::Reservation;
+use crate::policy::flow::RequestSeats;
 use crate::server::request_memory::{MIN_RESERVED_WRITE_BYTES, hold, pass_on};
 use crate::server::websocket::{self, WATCHES, WebSocketUpgrade};
 use crate::server::{heavy, node, watch_gzip};
@@ -33,6 +37,7 @@ impl ApiServerState {
             accept: NegotiatedEncoding::default(),
             offer: SupportedEncodings::default(),
             parts,
+            seats: seat.as_ref().map_or_else(Weak::new, Arc::downgrade),
         };
 
         if node::tunnel::is_requested(&call) {
@@ -55,11 +60,8 @@ impl ApiServerState {
         if let Some(peers) = &self.peers
             && let Some(peer) = peers.peer_for(&self.registry, &call.info, &call.parts.headers)
         {
-            let info = call.info.clone();
-            call.parts.headers.insert(PEER_PROXIED, HeaderValue::from_static("true"));
             forward_correlation_ids(&mut call, &record.audit_id);
-            let response = Box::pin(self.proxy_to_aggregated(&peer, call, body, (permit, seat))).await?;
-            peers.record_request(&info, response.status());
+            let response = Box::pin(self.proxy_to_peer(peers, &peer, call, body, (permit, seat))).await?;
             return Ok(hold(response, stream));
         }
 
@@ -68,6 +70,33 @@ impl ApiServerState {
             return Ok(hold(Box::pin(self.begin_watch(call)).await?, stream));
         }
 
+        let mut response = self.serve_locally(call, body, record).await?;
+        let reservation = response.extensions_mut().remove::<Reservation>();
+        Ok(hold(response, reservation).map(|body| body.with_permit(permit).with_guard(seat)))
+    }
+
+    async fn proxy_to_peer(
+        &self,
+        peers: &PeerProxy,
+        peer: &AggregatedApi,
+        mut call: ApiRequest,
+        body: RequestBody,
+        permits: (Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>),
+    ) -> Result<Response<Body>> {
+        let info = call.info.clone();
+        call.parts.headers.insert(PEER_PROXIED, HeaderValue::from_static("true"));
+        let response = self.proxy_to_aggregated(peer, call, body, permits).await?;
+        peers.record_request(&info, response.status());
+        Ok(response)
+    }
+
+    /// Reads the body and runs the handler. A reservation of memory is passed on in the response's extensions.
+    async fn serve_locally(
+        self: &Arc<Self>,
+        mut call: ApiRequest,
+        body: RequestBody,
+        record: &mut RequestAuditMetricsInfo,
+    ) -> Result<Response<Body>> {
         let Upload { bytes, reservation: upload } = self.read_body(&call, body).await?;
         let object_bytes = heavy::object_bytes(&self.registry, &call, bytes.len());
         let mut write = None;
@@ -78,20 +107,15 @@ impl ApiServerState {
         record.trail.record_request_body(&mut call.parts, &bytes).await;
 
         let span = trace::handler_span(&call, &record.audit_id);
-        let mut response = if heavy::is_heavy(&call, object_bytes) {
-            let this = Arc::clone(self);
-            // The work goes on if the client leaves, so it owns the reservation.
-            let work = async move { Ok(pass_on(this.dispatch_with_timeout(&mut call, bytes).await?, write)) };
-            Box::pin(self.heavy_pool.run(self.registry.config.request_timeout, span.instrument(work))).await?
-        } else {
-            pass_on(
-                span.instrument(std::pin::pin!(self.dispatch_with_timeout(&mut call, bytes))).await?,
-                write,
-            )
-        };
+        if !heavy::is_heavy(&call, object_bytes) {
+            let work = std::pin::pin!(self.dispatch_with_timeout(&mut call, bytes));
+            return Ok(pass_on(span.instrument(work).await?, write));
+        }
 
-        let reservation = response.extensions_mut().remove::<Reservation>();
-        Ok(hold(response, reservation).map(|body| body.with_permit(permit).with_guard(seat)))
+        // The work goes on if the client leaves, so it owns the reservation.
+        let this = Arc::clone(self);
+        let work = async move { Ok(pass_on(this.dispatch_with_timeout(&mut call, bytes).await?, write)) };
+        Box::pin(self.heavy_pool.run(self.registry.config.request_timeout, span.instrument(work))).await
     }
 
     async fn begin_watch(&self, mut call: ApiRequest) -> Result<Response<Body>> {

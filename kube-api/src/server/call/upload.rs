@@ -1,13 +1,21 @@
 //! Reads request bodies, within the limits on their size, time and memory.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
+use http::Version;
 use http_body_util::BodyExt;
 use kube_api_http::request::Verb;
 use kube_api_schema::error::{Error, Result};
 
 use super::{ApiRequest, ApiServerState, RequestBody, timed_out};
-use crate::net::tenant_memory::Reservation;
+use crate::net::tenant_memory::{ReleasablePermit, Reservation};
 use crate::server::request_memory::MIN_RESERVED_WRITE_BYTES;
+
+/// The time without data after which an upload counts as stalled.
+const STALL_TIMEOUT: Duration = Duration::from_millis(100);
+/// The memory that a stalled upload reserves once it has no seats, which would otherwise bound their number.
+const STALLED_UPLOAD_BYTES: usize = 64 << 10;
 
 /// A request body, and the memory that is reserved for it if it is large.
 #[derive(Debug, Default)]
@@ -40,7 +48,13 @@ impl ApiServerState {
         let mut first = Bytes::new();
         let mut joined = BytesMut::new();
         let mut reservation = None;
-        while let Some(frame) = body.frame().await {
+        let mut stall_reservation = None;
+        loop {
+            let Ok(next) = tokio::time::timeout(STALL_TIMEOUT, body.frame()).await else {
+                self.release_contended_seats(call, &mut stall_reservation)?;
+                continue;
+            };
+            let Some(frame) = next else { break };
             let Ok(piece) = frame.map_err(Error::bad_request)?.into_data() else { continue };
             let length = first.len() + joined.len() + piece.len();
             if length > limit {
@@ -59,6 +73,29 @@ impl ApiServerState {
             }
         }
 
+        if let Some(seats) = call.seats.upgrade() {
+            seats.acquire().await?;
+        }
         Ok(Upload { bytes: if joined.is_empty() { first } else { joined.freeze() }, reservation })
+    }
+
+    /// Releases the seats of a stalled HTTP/2 upload if requests are queued. Their unread bodies may have taken the
+    /// connection's receive window, and then each side waits for the other. Upstream's window has room for all streams,
+    /// which would take 64 MiB for a connection.
+    fn release_contended_seats(
+        &self,
+        call: &ApiRequest,
+        reservation: &mut Option<Reservation>,
+    ) -> Result<()> {
+        let Some(seats) = call.seats.upgrade() else { return Ok(()) };
+        if call.parts.version != Version::HTTP_2 || !seats.is_contended() {
+            return Ok(());
+        }
+
+        if reservation.is_none() {
+            *reservation = self.memory.reserve_upload(call, STALLED_UPLOAD_BYTES)?;
+        }
+        seats.release();
+        Ok(())
     }
 }

@@ -40,10 +40,13 @@ impl Authorizer for TrustAll {
 }
 
 async fn server() -> ApiServer {
-    let config = Config { memory_bytes: 16 * SHARE, ..Config::default() };
+    builder(Config { memory_bytes: 16 * SHARE, ..Config::default() }).build().await.unwrap()
+}
+
+fn builder(config: Config) -> crate::Builder {
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
     let authentication = Authentication { tokens: vec![Arc::new(TrustAll)], ..Authentication::default() };
-    builder.authentication(authentication).authorizer(Arc::new(TrustAll)).build().await.unwrap()
+    builder.authentication(authentication).authorizer(Arc::new(TrustAll))
 }
 
 async fn send(server: &ApiServer, user: &str, request: http::request::Builder, body: Body) -> Response<Body> {
@@ -162,4 +165,54 @@ async fn unsent_watch_events_count_against_their_tenant() {
 
     drop(unsent);
     assert_eq!(create(&server, TENANT, 20_000).await, 201);
+}
+
+/// Starts a server on which the priority level that the test's users share has one seat.
+async fn server_with_one_seat() -> ApiServer {
+    let config = Config {
+        memory_bytes: 16 * SHARE,
+        max_requests_inflight: 1,
+        max_mutating_requests_inflight: 1,
+        ..Config::default()
+    };
+    builder(config).priority_and_fairness().build().await.unwrap()
+}
+
+async fn assert_bystander_writes_promptly(server: &ApiServer) {
+    let created = tokio::time::timeout(Duration::from_secs(1), create(server, BYSTANDER, 10));
+    assert_eq!(created.await.unwrap(), 201);
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_that_waits_for_memory_holds_no_seats() {
+    let server = server_with_one_seat().await;
+    for _ in 0..11 {
+        assert_eq!(create(&server, TENANT, SHARE / 10).await, 201);
+    }
+    let unread = get(&server, TENANT, "?watch=true").await;
+
+    let list = async { get(&server, TENANT, "").await.status() };
+    let mut waiting = Box::pin(futures::future::join(list, create(&server, TENANT, 20_000)));
+    tokio::time::timeout(Duration::from_secs(1), &mut waiting).await.unwrap_err();
+    assert_bystander_writes_promptly(&server).await;
+
+    drop(unread);
+    assert_eq!(waiting.await, (StatusCode::OK, StatusCode::CREATED));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_http2_upload_gives_its_seats_to_queued_requests() {
+    let server = server_with_one_seat().await;
+    let (sender, receiver) = futures::channel::mpsc::unbounded();
+    let request = Request::post(MAPS).version(Version::HTTP_2);
+    let mut stalled = Box::pin(send(&server, TENANT, request, Body::stream(receiver)));
+    tokio::time::timeout(Duration::from_secs(1), &mut stalled).await.unwrap_err();
+
+    let bystander = async {
+        assert_bystander_writes_promptly(&server).await;
+        sender.unbounded_send(Bytes::from(r#"{"metadata": {"name": "late"}}"#)).unwrap();
+        sender.close_channel();
+    };
+    let (response, ()) = tokio::join!(stalled, bystander);
+    assert_eq!(response.status(), 201);
 }

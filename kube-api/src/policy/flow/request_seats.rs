@@ -1,0 +1,55 @@
+//! The seats of one request, which it gives up while it waits for something that upstream never waits for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kube_api_schema::error::{Error, Result};
+use parking_lot::Mutex;
+
+use super::plan::CompiledFlowSchema;
+use super::seat::SeatGuard;
+use crate::net::tenant_memory::ReleasablePermit;
+
+/// A request's claim to seats, and the seats while it has them. They are released on drop.
+#[derive(Debug)]
+pub(crate) struct RequestSeats {
+    pub(super) schema: Arc<CompiledFlowSchema>,
+    pub(super) seats: u32,
+    pub(super) flow: u64,
+    pub(super) is_mutating: bool,
+    pub(super) queue_timeout: Duration,
+    pub(super) held: Mutex<Option<SeatGuard>>,
+}
+
+impl RequestSeats {
+    /// Whether other requests are queued for the seats of this priority level.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.schema.level.backlog() > 0
+    }
+
+    /// Waits for the seats, unless the request has them. Fails if the priority level is overloaded.
+    pub(crate) async fn acquire(&self) -> Result<()> {
+        if self.held.lock().is_some() {
+            return Ok(());
+        }
+
+        let level = &self.schema.level;
+        let acquired =
+            level.acquire(&self.schema, (self.seats, self.flow), self.is_mutating, self.queue_timeout);
+        let guard = acquired.await.map_err(|retry_after| Error::Overloaded { retry_after })?;
+        *self.held.lock() = Some(guard);
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl ReleasablePermit for RequestSeats {
+    fn release(&self) {
+        *self.held.lock() = None;
+    }
+
+    async fn reacquire(&self) -> Result<()> {
+        self.acquire().await
+    }
+}
