@@ -44,6 +44,8 @@ mod tests {
 
     use http::Request;
     use http_body_util::BodyExt;
+    use k8s_openapi::api::core::v1::{Container, EphemeralContainer, PersistentVolumeClaim, Volume};
+    use kube_api_kinds::kinds::Kinds;
     use kube_store::MemoryStore;
     use serde_json::{Value, json};
     use tower::ServiceExt;
@@ -65,6 +67,22 @@ mod tests {
 
     fn config_map(name: &str, keys: usize) -> Value {
         json!({"metadata": {"name": name}, "data": Value::from_iter((0..keys).map(|key| (format!("k{key}"), "")))})
+    }
+
+    #[test]
+    fn decoded_size_covers_large_list_items() {
+        let kind = Arc::clone(Kinds::builtin().find("apps", "v1", "statefulsets").unwrap());
+        for (list, item_bytes) in [
+            ("volumes", size_of::<Volume>()),
+            ("containers", size_of::<Container>()),
+            ("initContainers", size_of::<Container>()),
+            ("ephemeralContainers", size_of::<EphemeralContainer>()),
+            ("volumeClaimTemplates", size_of::<PersistentVolumeClaim>()),
+        ] {
+            let object = json!({list: vec![json!({"name": "a"}); 1000]});
+            let estimate = super::decoded_size(&kind, object.to_string().as_bytes()) as usize / 1000;
+            assert!((item_bytes..2 * item_bytes).contains(&estimate), "{list}: {estimate} for {item_bytes}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

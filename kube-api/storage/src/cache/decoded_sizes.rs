@@ -6,12 +6,21 @@ use std::collections::HashMap;
 
 use kube_api_kinds::kinds::Kind;
 use parking_lot::Mutex;
+use serde::de::IgnoredAny;
 
 use super::entry::CacheEntry;
 use crate::keys;
 
 /// The estimate for a field, a map entry or a string in a list. An object counts three times as much.
 const FIELD_BYTES: usize = 64;
+/// The keys of the lists whose items are large structs however few fields they set, and the estimate for an item.
+const LARGE_ITEM_BYTES: [(&[u8], usize); 5] = [
+    (b"\"volumes", 3300),
+    (b"\"containers", 2400),
+    (b"\"initContainers", 2400),
+    (b"\"ephemeralContainers", 2400),
+    (b"\"volumeClaimTemplates", 1100),
+];
 /// The control plane needs to create objects here, whatever else the namespace holds.
 const EXEMPT_NAMESPACES: [&[u8]; 2] = [b"kube-system", b"kube-node-lease"];
 
@@ -76,7 +85,48 @@ pub fn decoded_size(kind: &Kind, json: &[u8]) -> u32 {
     if !kind.is_namespaced() || !lifecycle.strategic_merge || lifecycle.expires {
         return 0;
     }
-    u32::try_from(count_fields(json) * FIELD_BYTES).unwrap_or(u32::MAX)
+    u32::try_from(count_fields(json) * FIELD_BYTES + list_item_bytes(json)).unwrap_or(u32::MAX)
+}
+
+/// Estimates the list items that their fields do not account for: large structs, and structs without any field. The
+/// first item of a list is left out, since the estimate for the fields of a whole object covers one.
+fn list_item_bytes(json: &[u8]) -> usize {
+    let mut total = count_empty_items(json) * 3 * FIELD_BYTES;
+    let mut scanned = 0;
+    for key_end in memchr::memmem::find_iter(json, b"\":[{") {
+        let (before, rest) = json.split_at(key_end);
+        let large = LARGE_ITEM_BYTES.iter().find(|(key, _)| before.ends_with(key));
+        // These lists do not nest in a pod template, and skipping the nested ones keeps the time linear.
+        let Some((_, item_bytes)) = large.filter(|_| key_end >= scanned) else { continue };
+
+        let mut lists = serde_json::Deserializer::from_slice(&rest[2..]).into_iter::<Vec<IgnoredAny>>();
+        let Some(Ok(items)) = lists.next() else { break };
+        total += items.len().saturating_sub(1) * item_bytes;
+        scanned = key_end + lists.byte_offset();
+    }
+    total
+}
+
+/// Counts `,{}` outside strings.
+fn count_empty_items(json: &[u8]) -> usize {
+    const EMPTY_ITEM: &[u8] = b",{}";
+    // Hardly any object has one, and needs the slow scan.
+    if memchr::memmem::find(json, EMPTY_ITEM).is_none() {
+        return 0;
+    }
+
+    let mut count = 0;
+    let mut is_in_string = false;
+    let mut bytes = json.iter().enumerate();
+    while let Some((index, byte)) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b',' if !is_in_string && json[index..].starts_with(EMPTY_ITEM) => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// Counts `,"` once and `{"` three times. A quote inside a string is escaped, so a file in a ConfigMap adds nothing.
@@ -111,5 +161,18 @@ mod tests {
 
         let file = json!({"a": [{"b": 1, "c": 2}]}).to_string();
         assert_eq!(count_fields(json!({"file": file}).to_string().as_bytes()), 3);
+    }
+
+    #[test]
+    fn decoded_size_counts_large_and_empty_list_items() {
+        let bytes = |object: serde_json::Value| list_item_bytes(object.to_string().as_bytes());
+        let items = |count| vec![json!({"name": "a", "env": [{"name": "b"}, {"name": "c"}]}); count];
+
+        assert_eq!(bytes(json!({"containers": items(1), "volumes": items(1), "ports": items(9)})), 0);
+        assert_eq!(bytes(json!({"containers": items(3), "volumes": items(1001)})), 2 * 2400 + 1000 * 3300);
+        assert_eq!(bytes(json!({"volumes": [{"volumes": items(9)}]})), 0);
+        assert_eq!(bytes(json!({"rules": [{}, {}, {}]})), 6 * FIELD_BYTES);
+        assert_eq!(bytes(json!({"file": r#"["\\",{},{}]"#, "rules": [{}, {}]})), 3 * FIELD_BYTES);
+        assert_eq!(bytes(json!({"file": json!({"volumes": items(9)}).to_string()})), 0);
     }
 }
