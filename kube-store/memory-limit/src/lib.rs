@@ -5,10 +5,11 @@
 //! | item | purpose |
 //! |---|---|
 //! | [`memory_limit`] | the bytes from which caches, queues and the store's quota take their shares |
+//! | [`cgroup_memory_limit`] | the limit of one cgroup |
 
 mod limit;
 
-pub use limit::memory_limit;
+pub use limit::{cgroup_memory_limit, memory_limit};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -4,6 +4,8 @@ use std::sync::LazyLock;
 
 /// The size of a machine that has no `/proc/meminfo`.
 const ASSUMED_BYTES: u64 = 8 << 30;
+/// Cgroup v1 reports "no limit" as a value above this threshold.
+const UNLIMITED: u64 = 1 << 62;
 
 /// Returns the machine's memory in bytes, or the lowest limit of this process's cgroup and its ancestors if that is less.
 ///
@@ -11,6 +13,14 @@ const ASSUMED_BYTES: u64 = 8 << 30;
 pub fn memory_limit() -> u64 {
     static LIMIT: LazyLock<u64> = LazyLock::new(|| read_limit(Path::new("/")));
     *LIMIT
+}
+
+/// Returns the memory limit in bytes of the cgroup in `dir`, of version 1 or 2. Its ancestors' limits do not count.
+pub fn cgroup_memory_limit(dir: &Path) -> Option<u64> {
+    // Above `memory.high`, the kernel throttles a process until it is of no use.
+    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    let limits = files.iter().filter_map(|file| read_bytes(&dir.join(file)));
+    limits.min().filter(|limit| *limit < UNLIMITED)
 }
 
 fn read_limit(root: &Path) -> u64 {
@@ -21,21 +31,19 @@ fn read_limit(root: &Path) -> u64 {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(cgroup)) = (fields.next(), fields.next()) else { continue };
 
-        // Version 2 names no controller. Above its `memory.high`, the kernel throttles a process until it is of no use.
-        let (mount, files) = if controllers.is_empty() {
-            ("sys/fs/cgroup", ["memory.max", "memory.high"].as_slice())
+        // Version 2 names no controller.
+        let mount = if controllers.is_empty() {
+            "sys/fs/cgroup"
         } else if controllers.split(',').any(|name| name == "memory") {
-            ("sys/fs/cgroup/memory", ["memory.limit_in_bytes"].as_slice())
+            "sys/fs/cgroup/memory"
         } else {
             continue;
         };
 
         // A container may see only its own cgroup, at the mount point, which is the last ancestor.
         for ancestor in Path::new(cgroup.trim_start_matches('/')).ancestors() {
-            for file in files {
-                if let Some(bytes) = read_bytes(&root.join(mount).join(ancestor).join(file)) {
-                    limit = limit.min(bytes);
-                }
+            if let Some(bytes) = cgroup_memory_limit(&root.join(mount).join(ancestor)) {
+                limit = limit.min(bytes);
             }
         }
     }

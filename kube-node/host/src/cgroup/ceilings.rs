@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use kube_store_memory_limit::cgroup_memory_limit;
 use rustix::process::{Resource, getrlimit};
 
 use super::CgroupHierarchies;
@@ -74,11 +75,7 @@ impl CgroupHierarchies {
     }
 
     fn memory_limit(&self, group: &str) -> Option<u64> {
-        // Above `memory.high`, the kernel throttles a process until it is of no use.
-        let files: &[&str] =
-            if self.is_unified() { &["memory.max", "memory.high"] } else { &["memory.limit_in_bytes"] };
-        let limits = files.iter().filter_map(|file| self.read_number("memory", group, file));
-        limits.min().filter(|limit| *limit < UNLIMITED)
+        cgroup_memory_limit(&self.file_path("memory", group, "")?)
     }
 
     /// Returns the bytes that a cgroup uses apart from caches. A lower limit would get its processes killed.
