@@ -19,17 +19,29 @@ use crate::registry::Registry;
 /// encoding such an object takes milliseconds, and much longer for some patches.
 pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_http::body::LARGE_BODY_BYTES;
 
-/// Returns the size of the object that a request decodes: its body, or the object that it patches if that is larger.
-pub(super) fn object_bytes(registry: &Registry, call: &ApiRequest, body: usize) -> usize {
+/// Returns the size of the object that a request decodes: its body, or the largest that a patch may lead to.
+pub(super) fn object_bytes(registry: &Registry, call: &ApiRequest, body: &[u8]) -> usize {
     let info = &call.info;
     if info.verb != Verb::Patch {
-        return body;
+        return body.len();
     }
     let cached = registry.kind(&info.group, &info.version, &info.resource).and_then(|kind| {
         let key = keys::key(&kind, info.object_namespace(), &info.name);
         Ok(registry.cache(&kind)?.object_len(&key))
     });
-    cached.unwrap_or(0).max(body)
+    let bytes = cached.unwrap_or(0).max(body.len());
+    size_after_copies(bytes, body, registry.config.max_body_bytes)
+}
+
+/// Each `copy` operation of a JSON patch may double the object, so a tiny patch can be a heavy one.
+fn size_after_copies(bytes: usize, patch: &[u8], limit: usize) -> usize {
+    // The other patch types are objects.
+    if !patch.trim_ascii_start().starts_with(b"[") {
+        return bytes;
+    }
+    let copies = patch.array_windows().filter(|text| *text == b"\"copy\"").count();
+    let factor = 2_usize.saturating_pow(u32::try_from(copies).unwrap_or(u32::MAX));
+    bytes.saturating_mul(factor).min(limit).max(bytes)
 }
 
 /// Whether a request may block a thread for long: it decodes a large object, or fetches an OpenAPI document, which is
@@ -98,6 +110,19 @@ impl Wake for WakeSignal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_patch_with_copies_counts_as_its_largest_result() {
+        let patch = |op, count| serde_json::json!(vec![serde_json::json!({"op": op}); count]).to_string();
+        for (patch, expected) in [
+            (patch("add", 100), 1000),
+            (patch("copy", 2), 4000),
+            (patch("copy", 100), 1 << 20),
+            (r#"{"data": {"op": "copy"}}"#.to_owned(), 1000),
+        ] {
+            assert_eq!(size_after_copies(1000, patch.as_bytes(), 1 << 20), expected, "{patch}");
+        }
+    }
 
     #[tokio::test]
     async fn cpu_heavy_request_times_out_when_pool_is_full() {

@@ -98,7 +98,7 @@ impl ApiServerState {
         record: &mut RequestAuditMetricsInfo,
     ) -> Result<Response<Body>> {
         let Upload { bytes, reservation: upload } = self.read_body(&call, body).await?;
-        let object_bytes = heavy::object_bytes(&self.registry, &call, bytes.len());
+        let object_bytes = heavy::object_bytes(&self.registry, &call, &bytes);
         let mut write = None;
         if object_bytes >= MIN_RESERVED_WRITE_BYTES {
             write = Some(Box::pin(self.memory.reserve_write(&call, object_bytes)).await?);
