@@ -4,10 +4,10 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
-    EvictionManager, EvictionState,
+    EvictionManager, EvictionState, URGENT_CHECK_INTERVAL,
     attribution::{Baseline, DiskUsers},
     disk_usage::DiskUsage,
-    ranking::{pod_usage, select_victim},
+    ranking::{is_worth_evicting, pod_usage, select_victim},
     reclaim::pod_containers,
     thresholds::{EvictionFilesystem, StarvedResource, is_within},
 };
@@ -20,6 +20,8 @@ use crate::{
 
 /// How long a measurement serves while the free space hardly changes. Volumes can fill a disk for days.
 const MEASUREMENT_TTL: SignedDuration = SignedDuration::from_secs(60);
+/// The number of checks for which a shortage that no active pod explains must last before a pod is evicted.
+const CLEANUP_CHECKS: u32 = 10;
 
 /// A period during which local volumes explain the disk pressure.
 pub(super) struct VolumeEpisode {
@@ -78,10 +80,50 @@ impl EvictionManager {
         }
 
         self.record_threshold_met(&starved);
-        match self.reclaim(starved, state).await {
-            Some(starved) => self.act_on_usage(state, starved, &self.readings.disk_usage().await).await,
+        match self.reclaim_and_measure(state, starved).await {
+            Some((starved, usage)) => self.act_on_usage(state, starved, &usage).await,
             None => self.recover(state, self.clock.now()).await,
         }
+    }
+
+    /// Returns the resource that is still starved and its users, or `None` if the shortage has ended meanwhile.
+    async fn reclaim_and_measure(
+        &self,
+        state: &mut EvictionState,
+        starved: StarvedResource,
+    ) -> Option<(StarvedResource, DiskUsage)> {
+        let starved = self.reclaim(starved, state).await?;
+        let mut usage = self.readings.disk_usage().await;
+
+        // A deleted pod holds its space for a moment longer, and evicting the next in line would hit a bystander.
+        if self.may_end_with_cleanup(state, starved, &usage) {
+            for _ in 0..CLEANUP_CHECKS {
+                tokio::time::sleep(URGENT_CHECK_INTERVAL).await;
+                self.check_thresholds(state).await?;
+            }
+            usage = self.readings.disk_usage().await;
+        }
+
+        // The cause may also have gone during the measurement.
+        Some((self.check_thresholds(state).await?, usage))
+    }
+
+    /// Returns whether the space is held by pods that have ended, or by nothing that was measured.
+    fn may_end_with_cleanup(
+        &self,
+        state: &EvictionState,
+        starved: StarvedResource,
+        usage: &DiskUsage,
+    ) -> bool {
+        if disk_users(starved, usage).attribute(&Baseline::default()).is_some() {
+            return false;
+        }
+
+        let candidates = self.candidates(state, &usage.pods);
+        let of_all: u64 = usage.pods.iter().map(|pod| pod_usage(pod, &starved)).sum();
+        let active = candidates.iter().filter_map(|candidate| candidate.stats.as_ref());
+        let of_active: u64 = active.map(|pod| pod_usage(pod, &starved)).sum();
+        of_all.saturating_sub(of_active) >= starved.shortage() || !is_worth_evicting(&starved, &candidates, 0)
     }
 
     async fn act_on_usage(&self, state: &mut EvictionState, starved: StarvedResource, usage: &DiskUsage) {

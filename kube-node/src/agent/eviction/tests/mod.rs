@@ -171,6 +171,32 @@ fn spec_with_memory_request(memory: &str) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
+async fn disk_pressure_from_a_deleted_pod_evicts_nobody_during_its_cleanup() {
+    // The pod has either left the table already, or finished beside a bystander that is worth evicting.
+    for (is_measured, bystander_mib) in [(false, 1), (true, 100)] {
+        let mut node = EvictionFixture::new();
+        node.add_pod("bystander", json!({}), 0, bystander_mib);
+        if is_measured {
+            node.add_pod("filler", json!({}), 0, 800);
+            node.edit_pod("filler", |pod| pod.status.as_mut().unwrap().phase = Some("Failed".into()));
+        }
+        node.fill_disk();
+
+        let stats = node.stats.clone();
+        let clean_up = async {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            stats.0.lock().signals = [FULLY_AVAILABLE; 6];
+        };
+        let (result, ()) = tokio::join!(node.evictor.synchronize(&mut node.disk), clean_up);
+        result.unwrap();
+        assert!(node.requests.try_recv().is_err(), "{is_measured}");
+
+        node.fill_disk();
+        assert_eq!(node.evicted().await, ["bystander"], "the shortage lasts");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn memory_pressure_evicts_pods_one_at_a_time_by_rank() {
     let mut node = EvictionFixture::new();
     node.add_pod("modest", spec_with_memory_request("100Mi"), 50, 0);
