@@ -31,6 +31,9 @@ pub(crate) struct PidBudget {
     /// The PIDs that a larger namespace leaves free. They are fewer than the default eviction threshold, so that
     /// pods which leak processes are evicted, and do not starve the rest of their namespace for good.
     reserved: u64,
+    /// The limit of the BestEffort pods together, and that of the Burstable ones. The pods' limits follow their usage
+    /// with a delay, whereas the kernel enforces this one at once.
+    pub(crate) qos_limit: i64,
 }
 
 impl PidBudget {
@@ -40,7 +43,13 @@ impl PidBudget {
         if config.pod_pids_limit.is_some() || all > MAX_SCARCE_PIDS {
             return None;
         }
-        Some(Self { pod_limit: pod_pids_limit(config, pids)?.unsigned_abs(), reserved: all / 16 })
+
+        let reserved = all / 16;
+        Some(Self {
+            pod_limit: pod_pids_limit(config, pids)?.unsigned_abs(),
+            reserved,
+            qos_limit: i64::try_from(all - reserved).ok()?,
+        })
     }
 
     /// Returns, by namespace, how many more PIDs each pod may take while the node has `free` left.
@@ -115,6 +124,7 @@ mod tests {
 
     #[test]
     fn pid_budget_applies_only_to_default_limits_on_small_nodes() {
+        assert_eq!(PidBudget::new(&Config::default(), 1000).unwrap().qos_limit, 840 - 52);
         assert!(PidBudget::new(&Config::default(), 0).is_none());
         assert!(PidBudget::new(&Config::default(), 32_768).is_none());
         assert!(PidBudget::new(&Config { pod_pids_limit: Some(300), ..Config::default() }, 1000).is_none());

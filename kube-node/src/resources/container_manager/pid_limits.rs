@@ -9,7 +9,10 @@ use super::ContainerManager;
 use crate::{
     Result,
     pod::resources::pod_cgroup_path,
-    resources::cgroups::{CgroupTree, KUBEPODS, PidBudget, PodPids, plan::pod_pids_limit},
+    resources::cgroups::{
+        CgroupTree, KUBEPODS, PidBudget, PodPids,
+        plan::{BEST_EFFORT, BURSTABLE, pod_pids_limit},
+    },
     seam::Resources,
     state::pod_table::PodTable,
 };
@@ -43,6 +46,12 @@ impl ContainerManager {
         deadline: Instant,
     ) {
         let Some(budget) = self.pid_budget() else { return };
+        for group in [BURSTABLE, BEST_EFFORT] {
+            if let Err(error) = tree.limit_pids(&self.config.cgroup_path(group), budget.qos_limit).await {
+                tracing::warn!(group, %error, "failed to limit the PIDs of a QoS class");
+            }
+        }
+
         let kubepods = self.config.cgroup_path(KUBEPODS);
         let mut applied = None;
         while Instant::now() < deadline {
