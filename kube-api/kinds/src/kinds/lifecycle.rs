@@ -33,6 +33,9 @@ pub struct Lifecycle {
     /// Whether objects are allocated cluster IPs and node ports, as Services are.
     #[doc(hidden)]
     pub allocates_ips_and_ports: bool,
+    /// Whether the proxy, DNS and the ingress cache and expand every object, as they do a Service.
+    #[doc(hidden)]
+    pub is_cached_by_proxies: bool,
     /// The metadata map, such as `annotations`, whose changes also increment the generation, if any.
     #[doc(hidden)]
     pub generation_metadata_field: Option<&'static str>,
@@ -52,6 +55,7 @@ impl Lifecycle {
         cleanup: None,
         orphans_by_default: false,
         allocates_ips_and_ports: false,
+        is_cached_by_proxies: false,
         generation_metadata_field: None,
     };
 }

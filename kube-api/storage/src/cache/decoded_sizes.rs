@@ -13,6 +13,8 @@ use crate::keys;
 
 /// The estimate for a field, a map entry or a string in a list. An object counts three times as much.
 const FIELD_BYTES: usize = 64;
+/// How many times an object counts if the proxy, DNS and the ingress have it too, besides the controllers.
+const PROXY_COPIES: usize = 4;
 /// The keys of the lists whose items are large structs however few fields they set, and the estimate for an item.
 const LARGE_ITEM_BYTES: [(&[u8], usize); 5] = [
     (b"\"volumes", 3300),
@@ -85,7 +87,10 @@ pub fn decoded_size(kind: &Kind, json: &[u8]) -> u32 {
     if !kind.is_namespaced() || !lifecycle.strategic_merge || lifecycle.expires {
         return 0;
     }
-    u32::try_from(count_fields(json) * FIELD_BYTES + list_item_bytes(json)).unwrap_or(u32::MAX)
+
+    let bytes = count_fields(json) * FIELD_BYTES + list_item_bytes(json);
+    let copies = if lifecycle.is_cached_by_proxies { PROXY_COPIES } else { 1 };
+    u32::try_from(bytes * copies).unwrap_or(u32::MAX)
 }
 
 /// Estimates the list items that their fields do not account for: large structs, and structs without any field. The
@@ -161,6 +166,14 @@ mod tests {
 
         let file = json!({"a": [{"b": 1, "c": 2}]}).to_string();
         assert_eq!(count_fields(json!({"file": file}).to_string().as_bytes()), 3);
+    }
+
+    #[test]
+    fn decoded_size_counts_the_proxies_copies() {
+        let kinds = kube_api_kinds::kinds::Kinds::builtin();
+        let bytes = |group, resource| decoded_size(kinds.find(group, "v1", resource).unwrap(), br#"{"a":1}"#);
+        assert_eq!(bytes("", "pods"), 192);
+        assert_eq!([bytes("", "services"), bytes("discovery.k8s.io", "endpointslices")], [768; 2]);
     }
 
     #[test]

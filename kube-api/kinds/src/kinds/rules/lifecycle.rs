@@ -50,6 +50,7 @@ const EXPIRES: KindsByGroup = &[("", "Event"), ("events.k8s.io", "Event")];
 /// The kinds that get the CRD cleanup finalizer, so that their custom resources are deleted first.
 const HAS_CLEANUP_FINALIZER: KindsByGroup = &[("apiextensions.k8s.io", "CustomResourceDefinition")];
 const ALLOCATES_IPS_AND_PORTS: KindsByGroup = &[("", "Service")];
+const CACHED_BY_PROXIES: KindsByGroup = &[("", "Service"), ("discovery.k8s.io", "EndpointSlice")];
 const ORPHANS_BY_DEFAULT: KindsByGroup = &[("", "ReplicationController"), ("batch", "Job")];
 /// The kinds whose generation is also incremented by changes to this metadata field.
 const GENERATION_METADATA_FIELDS: [(KindsByGroup, &str); 2] =
@@ -68,6 +69,7 @@ pub(super) fn lifecycle(group: &str, kind: &str) -> Lifecycle {
         returns_deleted: is_in(RETURNS_DELETED_OBJECT),
         spec_finalizers: is_in(SPEC_FINALIZERS),
         allocates_ips_and_ports: is_in(ALLOCATES_IPS_AND_PORTS),
+        is_cached_by_proxies: is_in(CACHED_BY_PROXIES),
         generation_metadata_field: GENERATION_METADATA_FIELDS
             .into_iter()
             .find(|(names, _)| is_in(names))
