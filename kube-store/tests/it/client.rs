@@ -44,6 +44,19 @@ async fn start_servers(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, C
     members
 }
 
+#[tokio::test]
+async fn client_read_does_not_wait_for_reads_that_are_no_longer_polled() {
+    let members = start_servers(&Arc::new(MemoryStore::new()), 1).await;
+    let store = EtcdStore::open(EtcdConfig::new([members[0].0.clone()])).await.unwrap();
+    store.put("a", "1").await.unwrap();
+
+    let mut stalled = Vec::from_fn(8, |_| Box::pin(store.get("a")));
+    for read in &mut stalled {
+        assert!(futures::poll!(read).is_pending());
+    }
+    assert_eq!(with_timeout(store.get("a")).await.unwrap().unwrap().value, "1");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn client_reports_message_above_grpc_limit_as_too_large() {
     let members = start_servers(&Arc::new(MemoryStore::new()), 1).await;

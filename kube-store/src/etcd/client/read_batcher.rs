@@ -6,6 +6,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{MemberRouter, encode_grpc_message, should_fail_over};
@@ -60,10 +61,13 @@ impl ReadBatcher {
             }
         };
         let Some(response) = response else {
-            let _permit = InFlightReadPermit { batcher: Arc::clone(self), router: router.clone() };
-            return range(router, request).await;
+            // The permit is in a task of its own, since a caller that stops polling would keep it from all others. A
+            // watch stream does that when its reader is slow.
+            let permit = InFlightReadPermit { batcher: Arc::clone(self), router: router.clone() };
+            let task = tokio::spawn(async move { permit.read(request).await });
+            return AbortOnDropHandle::new(task).await.unwrap_or_else(|_| Err(closed()));
         };
-        response.await.unwrap_or_else(|_| Err(Status::unavailable("etcd client is closed")))
+        response.await.unwrap_or_else(|_| Err(closed()))
     }
 
     /// Takes the next batch of queued reads. If there is none, releases the permit and returns `None`.
@@ -79,6 +83,12 @@ impl ReadBatcher {
     }
 }
 
+impl InFlightReadPermit {
+    async fn read(self, request: pb::RangeRequest) -> RangeResult {
+        range(&self.router, request).await
+    }
+}
+
 impl Drop for InFlightReadPermit {
     fn drop(&mut self) {
         let Some(reads) = self.batcher.next_batch() else { return };
@@ -88,6 +98,10 @@ impl Drop for InFlightReadPermit {
             runtime.spawn(async move { run_batch(&permit.router, reads).await });
         }
     }
+}
+
+fn closed() -> Status {
+    Status::unavailable("etcd client is closed")
 }
 
 /// Executes a batch of reads and sends each result to its caller.
