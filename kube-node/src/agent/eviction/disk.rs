@@ -101,6 +101,8 @@ impl EvictionManager {
                 tokio::time::sleep(URGENT_CHECK_INTERVAL).await;
                 self.check_thresholds(state).await?;
             }
+            // The pod may have left its logs behind since the first attempt.
+            self.reclaim(starved, state).await?;
             usage = self.readings.disk_usage().await;
         }
 

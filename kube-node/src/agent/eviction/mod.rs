@@ -42,6 +42,7 @@ use crate::{
     Clock, Result,
     api::stats::summary::PodSummary,
     config::{Config, PodFilesMode, eviction::SIGNALS},
+    container::ownership::PodOwnershipRecords,
     host::availability::SignalObservations,
     pod::{
         pressure::is_critical,
@@ -92,6 +93,7 @@ pub(super) struct EvictionManager {
     pub(super) table: PodTable,
     pub(super) images: ImageReclaimer,
     pub(super) volumes: LocalVolumeTracker,
+    pub(super) ownership: PodOwnershipRecords,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
     pub(super) pressures: watch::Sender<[bool; 3]>,
 }
@@ -215,11 +217,12 @@ impl EvictionManager {
         }
     }
 
-    /// Removes dead containers and then unused images. Returns the resource that is
-    /// still starved, if any.
+    /// Removes dead containers, deleted pods' logs and then unused images. Returns the resource that is still starved,
+    /// if any.
     async fn reclaim(&self, starved: StarvedResource, state: &mut EvictionState) -> Option<StarvedResource> {
         if starved.filesystem != EvictionFilesystem::ImagesOnly {
             self.remove_dead_containers().await;
+            self.remove_logs_of_deleted_pods().await;
         }
         if starved.filesystem.holds_images() {
             self.images.delete_unused_images().await;

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::EvictionManager;
 use crate::{
     Result,
+    agent::logs,
     container::instance_files,
     host::blocking::blocking,
     pod::{
@@ -43,6 +44,23 @@ impl EvictionManager {
             .await;
         }
         Ok(())
+    }
+
+    /// Removes the logs that otherwise stay until the next orphan cleanup, so that log agents can finish reading them.
+    pub(super) async fn remove_logs_of_deleted_pods(&self) {
+        let inventory = match self.ownership.inventory().await {
+            Ok(inventory) => inventory,
+            Err(error) => return tracing::warn!(%error, "failed to look for the logs of deleted pods"),
+        };
+
+        let mut dirs = Vec::new();
+        for (uid, dir) in inventory.logs {
+            let exists = inventory.pods.contains(&uid) || self.table.get_stored(&uid).is_some();
+            if inventory.owned.contains(&uid) && !exists {
+                dirs.push(dir);
+            }
+        }
+        logs::remove_orphans(dirs.into_iter());
     }
 
     /// Returns whether any containers, logs or volumes of a pod remain. An error counts as `true`.

@@ -261,6 +261,7 @@ impl Kubelet {
             table,
             images,
             volumes: context.local_volumes.clone(),
+            ownership: context.ownership.clone(),
             requests: evictions_tx,
             pressures,
         }

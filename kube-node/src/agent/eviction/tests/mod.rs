@@ -91,6 +91,7 @@ impl EvictionFixture {
             stages: PodTerminationTracker::default(),
             config: Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() }),
             volumes: LocalVolumeTracker::new(root.path()),
+            ownership: PodOwnershipRecords::default(),
             clock,
             events,
             table: PodTable::default(),
@@ -194,6 +195,29 @@ async fn disk_pressure_from_a_deleted_pod_evicts_nobody_during_its_cleanup() {
         node.fill_disk();
         assert_eq!(node.evicted().await, ["bystander"], "the shortage lasts");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn disk_pressure_removes_only_the_logs_of_own_deleted_pods() {
+    let mut node = EvictionFixture::new();
+    let log_dir = node.root.path().join("logs");
+    let config = Config { log_dir: log_dir.clone(), ..Config::clone(&node.evictor.config) };
+    node.evictor.ownership = PodOwnershipRecords::open(&config, "fake").await.0;
+
+    let own = ["deleted", "running", "unlisted"];
+    node.evictor.ownership.claim(own.map(String::from).into()).await.unwrap();
+    node.add_pod("running", json!({}), 0, 1);
+    std::fs::create_dir_all(config.root_dir.join("pods/unlisted")).unwrap();
+    let dirs = ["deleted", "running", "unlisted", "foreign"].map(|uid| log_dir.join(format!("a_b_{uid}")));
+    for dir in &dirs {
+        std::fs::create_dir_all(dir).unwrap();
+    }
+
+    node.synchronize().await;
+    assert!(dirs[0].exists(), "log agents get their time while the disk has room");
+    node.fill_disk();
+    node.synchronize().await;
+    assert_eq!(dirs.map(|dir| dir.exists()), [false, true, true, true]);
 }
 
 #[tokio::test(start_paused = true)]
