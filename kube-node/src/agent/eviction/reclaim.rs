@@ -46,7 +46,7 @@ impl EvictionManager {
         Ok(())
     }
 
-    /// Removes the logs that otherwise stay until the next orphan cleanup, so that log agents can finish reading them.
+    /// Removes deleted pods' logs at once. Without disk pressure, they stay until the next orphan cleanup.
     pub(super) async fn remove_logs_of_deleted_pods(&self) {
         let inventory = match self.ownership.inventory().await {
             Ok(inventory) => inventory,
