@@ -58,10 +58,6 @@ pub use result::{AddResult, Address, Dns, Interface, Route};
 // Dependencies whose types appear in the API.
 pub use {ipnet, serde_json};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CachedAttachment`")]
-pub type Cached = CachedAttachment;
-
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -12,7 +12,3 @@ pub mod spdy;
 
 pub use forward::{PortForwardStream, forward, forward_over};
 pub use session::{Exit, Session, TerminalSize, open, open_over};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PortForwardStream`")]
-pub type Forwarded = PortForwardStream;

@@ -14,13 +14,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Parser;
-use examples::{Failure, client, roles};
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams};
 use kube::{Client, Resource};
+use kube_cluster::cli::{Failure, client, roles};
 use kube_ctrl::runner::{
     Action, Change, Informer, Informers, Key, Kind, Plan, Reconcile, Wiring, controller_of,
     controller_reference,

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Parser;
-use examples::Failure;
 use k8s_openapi::api::core::v1::Pod;
+use kube_cluster::Failure;
 use kube_netproxy::Protocol;
 use kube_netproxy::policy::{Flow, Policies};
 use serde_json::{Value, from_value};

@@ -11,7 +11,7 @@ mod dump;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use examples::Failure;
+use kube_cluster::Failure;
 use kube_sched::Simulation;
 use kube_sched::simulation::Placement;
 use kube_sched::snapshot::NodeView;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Parser;
-use examples::Failure;
+use kube_cluster::Failure;
 use kube_sched::{Decision, PodInfo, Simulation, Snapshot};
 
 /// Explain why each pending pod in a cluster dump is not scheduled. Each is tried alone.

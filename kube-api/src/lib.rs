@@ -118,7 +118,6 @@ pub mod testing;
 pub use bootstrap::advertise::EndpointReconciler;
 pub use catalog::{discovery, openapi};
 pub use extension::peer::PeerProxyConfig;
-pub use kube_api_clock::Clock;
 pub use kube_api_http::body::Body;
 pub use kube_api_http::config::{Config, Webhooks};
 pub use kube_api_http::request;
@@ -132,8 +131,9 @@ pub use kube_api_schema::{decode, field, patch, schema, selector};
 pub use kube_api_storage::encrypt;
 #[doc(hidden)]
 pub use kube_api_storage::stock::peek;
-pub use kube_api_trace::TracingConfig;
 pub use kube_api_values::quantity;
+pub use kube_shared_base::Clock;
+pub use kube_shared_telemetry::trace::TracingConfig;
 pub use net::{egress, node, serve};
 pub use policy::{admission, audit, auth};
 pub use server::{ApiServer, AsUser, Builder, ResponseFuture};

@@ -28,8 +28,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_schema::object::meta;
-pub use kube_store_contract::Suite;
-use kube_store_contract::suite;
+pub use kube_shared_base::contract::Suite;
+use kube_shared_base::contract::suite;
 use serde_json::Value;
 
 use crate::admission::Lookup;

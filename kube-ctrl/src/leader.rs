@@ -12,9 +12,6 @@ use std::future::Future;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `LeadershipEnd`")]
-pub use self::LeadershipEnd as Ended;
 pub use kube_ctrl_informer::leader::LeadershipEnd;
 
 /// Leader election settings: the Lease, the candidate's identity and the timing.

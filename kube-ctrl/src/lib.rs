@@ -125,8 +125,6 @@ mod objects;
 mod storage;
 mod workloads;
 
-#[expect(deprecated, reason = "programs that name it keep working")]
-pub use config::CONTROLLERS;
 pub use config::Config;
 pub use error::{Error, Result};
 pub use kube_ctrl_informer::Clock;

@@ -23,8 +23,8 @@ use std::time::Duration;
 use ipnet::{IpNet, Ipv4Net};
 use k8s_openapi::api::core::v1::{Node, Service};
 use kube_ctrl_json::from_value;
-pub use kube_store_contract::Suite;
-use kube_store_contract::suite;
+pub use kube_shared_base::contract::Suite;
+use kube_shared_base::contract::suite;
 use serde_json::json;
 
 use crate::cloud::{CloudError, CloudProvider, Route};

@@ -116,12 +116,6 @@ impl Proxy {
         self
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `with_excluded_networks`")]
-    pub fn sparing(self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
-        self.with_excluded_networks(networks)
-    }
-
     /// Serves load balancers at this node's own addresses: the ports that a Service's status lists for one of them
     /// with `ipMode: Proxy`. The `host_ports`, which the host itself uses, are never served. Implies
     /// [`with_node`](Self::with_node).

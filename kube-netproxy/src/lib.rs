@@ -73,9 +73,6 @@ pub mod testing;
 mod trackers;
 mod userspace;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FrontendAction`")]
-pub use self::FrontendAction as Target;
 pub use compile::{Compiler, HealthCheck, compile, compile_service};
 pub use config::Config;
 pub use dataplane::{Dataplane, SyncStats};
@@ -96,22 +93,6 @@ pub use userspace::{Userspace, UserspaceConfig};
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;
 pub use {fastrand, futures, ipnet, k8s_openapi, kube, prometheus_client, tokio_util};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ConntrackSettings`")]
-pub type Tracking = ConntrackSettings;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ProxySyncStatus`")]
-pub type Status = ProxySyncStatus;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SourceRangeFilter`")]
-pub type Guarded = SourceRangeFilter;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SyncStats`")]
-pub type Applied = SyncStats;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -32,10 +32,4 @@ impl ProxySyncStatus {
     pub fn is_healthy(&self, timeout: Duration) -> bool {
         self.pending_since.is_none_or(|since| since.elapsed() < timeout)
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `is_healthy`")]
-    pub fn is_well(&self, timeout: Duration) -> bool {
-        self.is_healthy(timeout)
-    }
 }

@@ -282,8 +282,7 @@ impl Default for Config {
             enforce_allocatable: true,
             cgroup_root: "/".to_owned(),
             pod_pids_limit: None,
-            pod_data_limit: usize::try_from(kube_store_memory_limit::memory_limit() / 16)
-                .unwrap_or(usize::MAX),
+            pod_data_limit: usize::try_from(kube_shared_base::memory_limit() / 16).unwrap_or(usize::MAX),
             single_process_oom_kill: false,
             cpu_cfs_quota_period: Duration::from_millis(100),
             memory_throttling_factor: None,

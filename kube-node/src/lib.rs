@@ -102,9 +102,6 @@ mod state;
 mod storage;
 mod worker;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodFilesMode`")]
-pub use self::PodFilesMode as Files;
 pub use agent::{Kubelet, ShutdownSwitch, stop_pods};
 #[doc(hidden)]
 pub use api::podsapi::ProtobufEncoder;
@@ -120,14 +117,14 @@ pub use config::shutdown_grace::{ShutdownGrace, ShutdownPolicy};
 pub use config::{Capacity, Config, PodFilesMode, PodValidator};
 pub use container::image;
 pub use container::log;
-pub use kube_api_clock::Clock;
-pub use kube_api_trace::TracingConfig;
 #[cfg(feature = "embedded")]
 pub use kube_node_runtime::{network, shim};
 pub use kube_node_seam as seam;
 #[cfg(feature = "testing")]
 pub use kube_node_seam::testing;
 pub use kube_node_seam::{Error, Result};
+pub use kube_shared_base::Clock;
+pub use kube_shared_telemetry::trace::TracingConfig;
 pub use node::VOLUMES_FILL_DISK;
 pub use storage::csi;
 pub use storage::volumes::{LocalVolumes, VolumeFolders, VolumeGuard};
@@ -135,10 +132,6 @@ pub use storage::volumes::{LocalVolumes, VolumeFolders, VolumeGuard};
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;
 pub use {bytes, futures, ipnet, jiff, k8s_openapi, kube, rustls, serde_json, tokio_util};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Kubelet`")]
-pub type Agent = Kubelet;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -103,14 +103,6 @@ pub use waiting::{WaitingPod, WaitingPods};
 pub use kube_sched_core::{async_trait, fastrand, jiff, k8s_openapi, kube, serde_json};
 pub use {futures, prometheus_client, tokio_util};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EquivalenceCache`")]
-pub type Reuse = EquivalenceCache;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FieldError`")]
-pub type Complaint = FieldError;
-
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -5,7 +5,7 @@ mod alpha;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_store_prometheus::SharedHistogram as Histogram;
+use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use parking_lot::RwLock;
 use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::memory_limit;
 
 use crate::{Error, InvalidRequest, Result};
 

@@ -121,14 +121,6 @@ pub use {bytes, futures, tokio_util};
 #[cfg(feature = "server")]
 pub use {rustls, tonic};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CompressedValue`")]
-pub type Packed = CompressedValue;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ValueCompressor`")]
-pub type Packer = ValueCompressor;
-
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct ReadmeDoctests;

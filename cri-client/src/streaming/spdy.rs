@@ -15,9 +15,6 @@ mod frame;
 mod session;
 mod stream;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StreamEnded`")]
-pub use self::StreamEnded as Ended;
 pub use frame::Headers;
 pub use session::Session;
 pub use stream::{Reader, Stream, StreamEnded, Writer};

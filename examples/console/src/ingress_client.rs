@@ -9,7 +9,7 @@ use futures::future::{Either, select};
 use http::{Request, header};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
-use kube_api_dial::Verifier;
+use kube_shared_transport::Verifier;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};

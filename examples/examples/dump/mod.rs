@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use examples::Failure;
+use kube_cluster::Failure;
 use kube_sched::Simulation;
 use kube_sched::simulation::Objects;
 

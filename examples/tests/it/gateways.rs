@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use examples::{machine, rbac};
 use http::{Request, Response, StatusCode, request};
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::Incoming;
@@ -21,6 +20,7 @@ use kube::Client;
 use kube_api::auth::AuthorizationMode;
 use kube_api::pki::Pki;
 use kube_api::{ApiServer, User};
+use kube_cluster::cli::{machine, rbac};
 use kube_netproxy_ingress::{Config, IngressProxy, gateway_class, gateway_definitions};
 use kube_store::MemoryStore;
 use rustls::pki_types::pem::PemObject;
@@ -114,7 +114,7 @@ impl GatewayFixture {
     async fn send_https(&self, ca_pem: &str, request: request::Builder) -> Response<String> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
-        let provider = Arc::new(kube_api_dial::crypto_provider());
+        let provider = Arc::new(kube_shared_transport::crypto_provider());
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
         let stream = TcpStream::connect(self.https).await.unwrap();

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use examples::machine;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod, Secret, ServiceAccount};
 use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::runtime::wait::{await_condition, conditions};
 use kube_api::auth::AuthorizationMode;
 use kube_api::{ApiServer, User, pki::Pki};
+use kube_cluster::cli::machine;
 use kube_ctrl::ControllerManager;
 use kube_netproxy::{Proxy, Userspace, UserspaceConfig};
 use kube_node::runtime::fake::FakeRuntime;

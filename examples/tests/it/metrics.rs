@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use examples::kubelets::{KubeletConnector, measurements};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use kube::api::{Api, PostParams};
 use kube::{Client, Resource};
 use kube_api::node::{Connection, NodeAddress, NodeConnector};
 use kube_api::{ApiServer, User};
+use kube_cluster::cli::kubelets::{KubeletConnector, measurements};
 use kube_ctrl::ControllerManager;
 use kube_ctrl_metrics::MetricsServer;
 use kube_node::runtime::fake::FakeRuntime;

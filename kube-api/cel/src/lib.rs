@@ -39,7 +39,7 @@
 //!   evaluates again. Authorization checks therefore never block a thread.
 //! - The estimated cost is upstream's.
 //! - An expression has at most 100,000 characters, and builds values that nest at most 200 levels deeper than its input.
-//! - Regular expressions are Go's, from `kube-api-compat`.
+//! - Regular expressions are Go's, from `kube-api-values`.
 //!
 //! # Why not the `cel` crate
 //! Expressions are untrusted input and are evaluated while requests wait, so each needs a cost budget and a
@@ -73,9 +73,6 @@ mod values;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ForeignObject`")]
-pub use self::ForeignObject as Foreign;
 pub use error::{CompileError, Failure};
 pub use interpreter::scope::Scope;
 pub use program::environment::{Environment, Program};
@@ -84,22 +81,6 @@ pub use scalars::text::Text;
 pub use type_system::escape::{escape, is_identifier};
 pub use type_system::types::Type;
 pub use values::value::{ForeignObject, ForeignPosition, Value};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizerCheck`")]
-pub type Question = AuthorizerCheck;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizerDecision`")]
-pub type Ruling = AuthorizerDecision;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizerDecisions`")]
-pub type Rulings = AuthorizerDecisions;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ForeignPosition`")]
-pub type Place = ForeignPosition;
 
 /// The cost limit for evaluating one expression (upstream's `PerCallLimit`).
 pub const MAX_COST: u64 = 1_000_000;

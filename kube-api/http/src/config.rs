@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
-use kube_api_clock::Clock;
 use kube_api_kinds::lookup::InProcessWebhook;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::FeatureGates;
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::Clock;
+use kube_shared_base::memory_limit;
 
 /// In-process webhooks, by host name.
 #[derive(Debug, Clone, Default)]

@@ -136,10 +136,6 @@ pub trait InProcessWebhook: Send + Sync + 'static {
     async fn review(&self, path: &str, review: Value) -> Result<Value, String>;
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InProcessWebhook`")]
-pub use self::InProcessWebhook as Webhook;
-
 #[async_trait]
 impl<F, A> InProcessWebhook for F
 where

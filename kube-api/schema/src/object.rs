@@ -47,7 +47,7 @@ pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Resul
 
     // Clients compare a revision's `data` byte by byte with Go's encoding of a template.
     if object["kind"] == "ControllerRevision" && object["apiVersion"] == "apps/v1" {
-        writer.out = kube_api_compat::json::escape_html(&writer.out).into_owned();
+        writer.out = kube_api_values::json::escape_html(&writer.out).into_owned();
     }
 
     // Copy the encoded object into an exact-size buffer, since that stays in memory for the object's lifetime.

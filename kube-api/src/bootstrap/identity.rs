@@ -4,14 +4,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use kube_api_clock::next_poll;
 use kube_api_http::request::DeleteOptions;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate;
 use kube_api_schema::object::{meta, text};
 use kube_api_values::names::label_value;
-use kube_store_diagnostics::Outage;
+use kube_shared_base::Outage;
+use kube_shared_base::next_poll;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;

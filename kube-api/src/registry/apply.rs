@@ -1,6 +1,5 @@
 //! Server-side apply.
 
-use kube_api_compat::yaml::Document;
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply;
 use kube_api_kinds::apply::{
@@ -13,6 +12,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::{CheckError, FieldValidation};
+use kube_api_values::yaml::Document;
 use serde_json::Value;
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};

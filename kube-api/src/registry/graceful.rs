@@ -1,10 +1,10 @@
 //! Pure decision logic for graceful deletion and finalizers.
 
-use kube_api_clock::Clock;
 use kube_api_http::request::DeleteOptions;
 use kube_api_kinds::kinds::{Kind, Lifecycle};
 use kube_api_schema::object::{field_mut, is_deleting, meta, meta_list, set_meta};
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_shared_base::Clock;
 use serde_json::Value;
 
 /// The effect of a delete request on an object.

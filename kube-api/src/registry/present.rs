@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_api_clock::Clock;
 use kube_api_http::body::Body;
 use kube_api_http::config::Config;
 use kube_api_http::format::ResponseFormat;
@@ -16,6 +15,7 @@ use kube_api_schema::nesting;
 use kube_api_storage::cache::SharedWatchEvent;
 use kube_api_storage::encode;
 use kube_api_storage::encode::{ListEnvelope, ProtobufWatchEncoder, WatchFrameCache};
+use kube_shared_base::Clock;
 use kube_store::Revision;
 use serde_json::{Value, json};
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use kube_api_compat::zpages::Flags;
 use kube_api_http::body::Body;
 use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kinds;
@@ -16,7 +15,8 @@ use kube_api_schema::Level;
 use kube_api_schema::error::Result;
 use kube_api_storage::encrypt::Encryption;
 use kube_api_storage::reload::WatchedConfigFile;
-use kube_api_trace::TracingConfig;
+use kube_shared_telemetry::trace::TracingConfig;
+use kube_shared_telemetry::zpages::Flags;
 use kube_store::Store;
 use tokio::sync::watch;
 use tower::Service;

@@ -28,7 +28,7 @@ impl ApiServer {
     /// never use it, and an [`EgressSelector`]'s proxy takes precedence. Only the first call takes effect.
     ///
     /// `tunnel` receives a host and port and returns a connection through the proxy, or `None` to connect
-    /// directly. The `kube-api-dial` crate provides both. For tunneled connections, the proxy resolves host
+    /// directly. For tunneled connections, the proxy resolves host
     /// names and may reject them.
     pub fn set_egress_proxy<S>(
         tunnel: impl Fn(&str, u16) -> Option<BoxFuture<'static, io::Result<S>>> + Send + Sync + 'static,

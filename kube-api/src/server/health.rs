@@ -2,7 +2,7 @@
 
 use http::{Response, StatusCode};
 use kube_api_http::body::Body;
-use kube_store_prometheus::{MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{MetricType, TextEncoder};
 
 use super::call::ApiRequest;
 use super::{ApiServerState, respond};

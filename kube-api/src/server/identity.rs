@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kube_api_schema::error::{Error, Result};
-use kube_api_trace::{Process, Tracer, TracingConfig};
+use kube_shared_telemetry::trace::{Process, Tracer, TracingConfig};
 
 use super::ApiServer;
 use crate::bootstrap::identity::{IdentityLease, server_id};

@@ -18,7 +18,7 @@ use http::{HeaderValue, Method, Response};
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_kinds::kinds::Kinds;
-use kube_store_prometheus::MetricsPage;
+use kube_shared_telemetry::prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;

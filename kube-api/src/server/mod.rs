@@ -39,10 +39,10 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use kube_api_compat::zpages::ZPages;
 use kube_api_http::body::Body;
 use kube_api_http::user::{InProcessUser, User};
-use kube_api_trace::Tracer;
+use kube_shared_telemetry::trace::Tracer;
+use kube_shared_telemetry::zpages::ZPages;
 use tower::Service;
 
 pub use builder::Builder;

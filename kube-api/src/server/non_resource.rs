@@ -1,7 +1,6 @@
 //! Non-resource endpoints: discovery, OpenAPI, version, health, metrics, z-pages and JWKS.
 
 use http::{HeaderValue, Response, StatusCode};
-use kube_api_compat::zpages::ZPage;
 use kube_api_http::body::Body;
 use kube_api_http::format::ResponseFormat;
 use kube_api_http::request::{
@@ -14,6 +13,7 @@ use kube_api_schema::gates::BehaviorGate;
 use kube_api_schema::json_writer::{self, FieldOrder};
 use kube_api_schema::object::map_mut;
 use kube_api_storage::encode;
+use kube_shared_telemetry::zpages::ZPage;
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;

@@ -1,10 +1,10 @@
 //! The `/statusz` and `/flagz` endpoints.
 
 use http::{HeaderValue, Response, StatusCode};
-use kube_api_compat::zpages::{Flags, ZPage, ZPages};
 use kube_api_http::body::Body;
 use kube_api_http::config::Config;
 use kube_api_schema::gates::BehaviorGate;
+use kube_shared_telemetry::zpages::{Flags, ZPage, ZPages};
 
 use super::ApiServerState;
 use super::call::ApiRequest;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use http::uri::PathAndQuery;
-use kube_api_dial::grpc::lazy_unix_channel;
+use kube_shared_transport::grpc::lazy_unix_channel;
 use prost::Message;
 use tonic::Status;
 use tonic::client::Grpc;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use kube_api::{ApiServer, User};
-use kube_api_trace::testing::Collector;
+use kube_shared_telemetry::trace::testing::Collector;
 use kube_store::MemoryStore;
 use serde_json::json;
 use tempfile::TempDir;

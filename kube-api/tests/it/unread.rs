@@ -30,10 +30,11 @@ fn resident_bytes() -> usize {
 pub(crate) fn connector(ca_pem: &str, client: Option<&Identity>, protocol: &[u8]) -> TlsConnector {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
-    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(kube_api_dial::crypto_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots);
+    let builder =
+        rustls::ClientConfig::builder_with_provider(Arc::new(kube_shared_transport::crypto_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots);
     let mut config = match client {
         None => builder.with_no_client_auth(),
         Some(client) => builder

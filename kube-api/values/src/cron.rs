@@ -76,7 +76,7 @@ pub fn parse(text: &str) -> Result<Schedule<'_>, String> {
 fn parse_recurrence(text: &str) -> Result<Recurrence, String> {
     if let Some(interval) = text.strip_prefix("@every ") {
         let invalid = |_| format!("failed to parse duration {text}: time: invalid duration {interval:?}");
-        let interval = kube_api_compat::duration::parse(interval).map_err(invalid)?;
+        let interval = crate::duration::parse(interval).map_err(invalid)?;
         return Ok(Recurrence::EverySeconds(interval.as_secs().max(1)));
     }
     let fields = match text {

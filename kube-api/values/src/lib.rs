@@ -1,4 +1,4 @@
-//! Logic shared by all Kubernetes components: quantities, names, selectors, taints, pod requests and quota usage.
+//! Internal crate, without a stable API: the values and formats that all Kubernetes components read in the same way.
 //!
 //! Pure functions over JSON objects, with no clock, client or Kubernetes API types. Objects are not validated here: a
 //! malformed field is treated as absent.
@@ -22,25 +22,33 @@
 //! | [`taint`] | matching of tolerations |
 //! | [`totals`] | a pod's resources, totalled over its containers |
 //! | [`quota`] | an object's `ResourceQuota` usage, and whether the quota applies to it |
+//! | [`cron`], [`eviction`] | a CronJob's schedule, and the rules of PodDisruptionBudgets |
 //!
-//! `quota` builds on `totals`, and that on `quantity`. For our own components, `cron` parses a CronJob's schedule,
-//! `eviction` applies PodDisruptionBudgets, and `quote` quotes strings as Go does.
+//! Manifests, CRDs and configuration files are written against Go's libraries, and Rust's usual crates differ from
+//! them in details that change their meaning. These modules follow Go:
+//!
+//! | module | counterpart in Go |
+//! |---|---|
+//! | [`regexp`] | `regexp` |
+//! | [`yaml`] | the reader of `sigs.k8s.io/yaml` |
+//! | [`json`] | `null` in `encoding/json` |
+//! | [`base64`](mod@base64) | `StdEncoding` of `encoding/base64` |
+//! | [`duration`] | `time.Duration` |
+//! | [`url`] | the escaping functions of `net/url` |
+//! | [`quote`] | `strconv.Quote` |
 
+pub mod base64;
+pub mod cron;
+pub mod duration;
+pub mod eviction;
+pub mod json;
 pub mod names;
 pub mod quantity;
 pub mod quota;
+pub mod quote;
+pub mod regexp;
 pub mod selector;
 pub mod taint;
 pub mod totals;
-
-// Not a public API: only for the crates that are released together with this one.
-#[doc(hidden)]
-pub mod cron;
-#[doc(hidden)]
-pub mod eviction;
-#[doc(hidden)]
-pub mod quote;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;
+pub mod url;
+pub mod yaml;

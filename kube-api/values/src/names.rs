@@ -37,12 +37,6 @@ impl NameRule {
             Self::PathSegment => check_addressable(name, path_segment(name, prefix)),
         }
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `validate`")]
-    pub fn complaints(self, name: &str, prefix: bool) -> Vec<String> {
-        self.validate(name, prefix)
-    }
 }
 
 /// The maximum length of a name in a URL. Upstream has none; this one lets a fully escaped name fit into a URL.
@@ -66,12 +60,6 @@ pub fn regex_error(message: &str, pattern: &str, examples: &[&str]) -> String {
     }
     let listed: Vec<String> = examples.iter().map(|e| format!("'{e}', ")).collect();
     format!("{message} (e.g. {}regex used for validation is '{pattern}')", listed.join(" or "))
-}
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `regex_error`")]
-pub fn pattern_complaint(message: &str, pattern: &str, examples: &[&str]) -> String {
-    regex_error(message, pattern, examples)
 }
 
 fn check_max_length(name: &str, max: usize, unit: &str, errors: &mut Vec<String>) {

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use kube_api_compat::regexp::Regex;
+use crate::regexp::Regex;
 
 /// Wraps `text` in double quotes, with Go's escape sequences for characters that are not printable.
 pub fn go_quote(text: &str) -> String {

@@ -8,14 +8,7 @@ use serde_json::Value;
 
 use crate::quantity::Quantity;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ResourceRequirement`")]
-pub use self::ResourceRequirement as Need;
 pub use sum::{PodResourceTotal, ResourceRequirement};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodResourceTotal`")]
-pub type Sum<T> = PodResourceTotal<T>;
 
 /// Quantities by resource name.
 #[doc(alias = "ResourceList")]

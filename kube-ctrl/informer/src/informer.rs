@@ -221,7 +221,7 @@ impl<K: Cached> Informer<K> {
 
     /// Returns the revision that the watch has reached, and the time that the handlers took per batch of changes.
     #[doc(hidden)]
-    pub fn metrics(&self) -> (u64, &kube_store_prometheus::Histogram) {
+    pub fn metrics(&self) -> (u64, &kube_shared_telemetry::prometheus::Histogram) {
         (self.cache.state.read().revision, &self.cache.handler_latency)
     }
 

@@ -96,17 +96,14 @@ mod warnings;
 mod watched_map;
 mod wire;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `JsonProjection`")]
-pub use self::JsonProjection as Sieve;
 pub use decode::{ReadError, decode, decode_metadata};
 pub use event::{Event, Versioned};
 pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
-pub use kube_api_clock::Clock;
+pub use kube_shared_base::Clock;
 #[doc(hidden)]
-pub use kube_api_clock::{Pacer, next_poll};
+pub use kube_shared_base::{Pacer, next_poll};
 #[doc(hidden)]
 pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};
@@ -117,22 +114,6 @@ pub use wire::RawObject;
 
 // Dependencies whose types appear in the API.
 pub use {futures, k8s_openapi, kube, serde_json, tokio_util};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ObjectIdentity`")]
-pub type Head<'a> = ObjectIdentity<'a>;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RawObject`")]
-pub type Text = RawObject;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `UndecodableObject`")]
-pub type Unreadable = UndecodableObject;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `WatchedMap`")]
-pub type Known<K, V> = WatchedMap<K, V>;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -2,8 +2,8 @@
 
 use std::error::Error;
 
-pub use kube_store_diagnostics::Outage;
-use kube_store_diagnostics::error_chain;
+pub use kube_shared_base::Outage;
+use kube_shared_base::error_chain;
 
 /// The action under which the clients of a process share an outage of the connection.
 const REACH: &str = "reach the API server";

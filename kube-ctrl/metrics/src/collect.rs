@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use kube::Client;
-use kube_store_diagnostics::Outage;
+use kube_shared_base::Outage;
 
 use crate::route::{MetricsKind, MetricsTarget};
 use crate::server::MetricsServer;

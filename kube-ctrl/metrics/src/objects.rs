@@ -42,7 +42,7 @@ fn format_time(at: i64) -> String {
 
 /// Formats milliseconds as a Go duration, such as `15.02s` or `1m0s`.
 fn format_duration(millis: i64) -> String {
-    kube_api_compat::duration::format(jiff::SignedDuration::from_millis(millis.max(0)))
+    kube_api_values::duration::format(jiff::SignedDuration::from_millis(millis.max(0)))
 }
 
 impl MetricsKind {

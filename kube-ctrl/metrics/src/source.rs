@@ -6,7 +6,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kube::Client;
 use kube::core::Status;
-use kube_api_compat::url;
+use kube_api_values::url;
 use serde::Deserialize;
 
 use crate::route::{MetricsKind, MetricsTarget};

@@ -34,26 +34,6 @@ pub(crate) const DEFAULT_CLEAN_UP_PERIOD: Duration = Duration::from_hours(24 * 3
 /// The default recycler image, which is the same as upstream's.
 const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.4";
 
-/// An incomplete list of thirteen controller names. Use `controllers()` for the full list.
-#[deprecated(
-    note = "its length is part of its type, so that it cannot name those that came later: use `controllers()`"
-)]
-pub const CONTROLLERS: [&str; 13] = [
-    "namespace-controller",
-    "serviceaccount-controller",
-    "root-ca-certificate-publisher-controller",
-    "replicaset-controller",
-    "deployment-controller",
-    "endpointslice-controller",
-    "endpoints-controller",
-    "node-lifecycle-controller",
-    "taint-eviction-controller",
-    "node-ipam-controller",
-    "garbage-collector-controller",
-    "pod-garbage-collector-controller",
-    "resourceclaim-controller",
-];
-
 /// Settings of the [`ControllerManager`](crate::ControllerManager).
 #[derive(Clone, Debug)]
 pub struct Config {

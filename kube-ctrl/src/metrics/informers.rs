@@ -2,7 +2,7 @@
 
 use super::{encode_value, gauge_encoder};
 use kube::api::ApiResource;
-use kube_store_prometheus::Histogram;
+use kube_shared_telemetry::prometheus::Histogram;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use std::fmt;

@@ -65,10 +65,6 @@ pub use samples::MetricSample;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MetricSample`")]
-pub type Tally = MetricSample;
-
 /// The Prometheus metrics of a [`ControllerManager`](crate::ControllerManager). Clones share the values;
 /// [`register`](Metrics::register) exposes them.
 #[derive(Clone, Debug, Default)]

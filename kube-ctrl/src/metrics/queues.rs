@@ -1,7 +1,7 @@
 //! The `workqueue_*` metrics.
 
 use super::{encode_value, gauge_encoder};
-use kube_store_prometheus::SharedHistogram as Histogram;
+use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::Counter;

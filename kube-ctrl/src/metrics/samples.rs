@@ -1,6 +1,6 @@
 //! The counters and histograms in which controllers record samples.
 
-use kube_store_prometheus::SharedHistogram as Histogram;
+use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::{Family, MetricConstructor};

@@ -89,9 +89,7 @@ pub(crate) async fn discover(client: &Client) -> Result<DiscoveryResult> {
                 let top_level = resources.into_iter().filter(|resource| !resource.name.contains('/'));
                 found.extend(top_level.map(|resource| to_discovered(&version, resource)));
             }
-            Err(error) => {
-                failures.push(format!("{version}: {}", kube_store_diagnostics::error_chain(&error)))
-            }
+            Err(error) => failures.push(format!("{version}: {}", kube_shared_base::error_chain(&error))),
         }
     }
     Ok(DiscoveryResult::new(found, failures))

@@ -122,7 +122,7 @@ async fn fetch_document(
     let Some(tag) = tag.filter(|_| is_aggregated && response.status().is_success()) else { return Ok(None) };
     let bytes = response.into_body().collect_bytes().await?;
     let list: GroupDiscoveryList =
-        kube_api_compat::json::from_slice(&bytes).map_err(kube::Error::SerdeError)?;
+        kube_api_values::json::from_slice(&bytes).map_err(kube::Error::SerdeError)?;
     Ok(Some((tag, Arc::new(list.items))))
 }
 

@@ -12,7 +12,7 @@ use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
 use kube_ctrl_informer::ServerVersionCache;
 use kube_ctrl_informer::{ReadError, Source};
-use kube_store_prometheus::Histogram;
+use kube_shared_telemetry::prometheus::Histogram;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::any::{Any, TypeId};

@@ -71,23 +71,3 @@ pub(crate) use object::scoped;
 pub(crate) use pod_status::patch_pod_status;
 pub(crate) use unknown_fields::preserve_in_template;
 pub(crate) use worker::DynWorker;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ActionCounts`")]
-pub type Steps = ActionCounts;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EventToRecord`")]
-pub type Note = EventToRecord;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `OtherKindObject`")]
-pub type Other = OtherKindObject;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ReconcileSummary`")]
-pub type Look<'a> = ReconcileSummary<'a>;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SuccessFailureEvents`")]
-pub type Announce = SuccessFailureEvents;

@@ -15,7 +15,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1 as aggregation;
 use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope};
 use kube::api::{Api, ApiResource};
 use kube::{Client, Resource};
-use kube_api_compat::json::escape_html;
+use kube_api_values::json::escape_html;
 use serde::{Serialize, de::DeserializeOwned};
 use std::any::{Any, TypeId};
 use std::fmt::{self, Debug};

@@ -213,12 +213,6 @@ impl Wiring {
         self.key_sources.lock().push(Box::new(keys));
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `add_key_source`")]
-    pub fn found(&self, keys: impl Fn() -> Keys + Send + Sync + 'static) {
-        self.add_key_source(keys)
-    }
-
     /// Watches the primary kind: every change to an object enqueues its own key. An object whose reconcile keeps
     /// failing gets a `ReconcileFailed` event.
     pub fn primary<K: Kind>(&self) -> Informer<K> {

@@ -33,7 +33,7 @@ impl ScaleSubresourceError {
 }
 
 fn failed(error: impl ToString) -> ScaleSubresourceError {
-    ScaleSubresourceError::Failed(kube_store_diagnostics::plain_message(&error.to_string()).into_owned())
+    ScaleSubresourceError::Failed(kube_shared_base::plain_message(&error.to_string()).into_owned())
 }
 
 impl ScaleClient {

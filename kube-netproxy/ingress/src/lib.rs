@@ -88,10 +88,6 @@ pub use routing::routes::Routes;
 // Dependencies whose types appear in the API.
 pub use {ipnet, k8s_openapi, kube, prometheus_client, rustls, tokio_util};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ServiceWithSlices`")]
-pub type Found = ServiceWithSlices;
-
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

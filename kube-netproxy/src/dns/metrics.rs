@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
-use kube_store_prometheus::SharedHistogram as Histogram;
+use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::exponential_buckets;

@@ -44,9 +44,6 @@ mod snapshot;
 mod upstreams;
 mod watches;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AutopathMode`")]
-pub use self::AutopathMode as Shortcuts;
 pub use config::{AutopathMode, Config};
 pub use driver::Dns;
 pub use metrics::Metrics;

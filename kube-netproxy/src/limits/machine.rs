@@ -1,6 +1,6 @@
 //! The machine's resources, from which the default limits follow.
 
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::memory_limit;
 
 /// Returns one unit for each `bytes_per_unit` of the memory that this process may use.
 pub(crate) fn memory_share(bytes_per_unit: u64) -> usize {

@@ -4,7 +4,7 @@ mod machine;
 mod reporter;
 mod shares;
 
-pub(crate) use kube_api_dial::open_file_limit;
+pub(crate) use kube_shared_transport::open_file_limit;
 pub(crate) use machine::memory_share;
 pub(crate) use reporter::{LimitReporter, Oversized};
 pub(crate) use shares::NamespaceShares;

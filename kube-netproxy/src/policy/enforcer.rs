@@ -312,7 +312,7 @@ struct EnforcerState {
     lists: [ListProgress; 5],
     /// When pods, namespaces and policies were all listed for the first time.
     required_listed_at: Option<Instant>,
-    outage: kube_store_diagnostics::Outage,
+    outage: kube_shared_base::Outage,
 }
 
 #[derive(Default)]

@@ -69,11 +69,3 @@ pub use policies::Policies;
 pub use verdict::{Decision, Verdict};
 
 pub use crate::ruleset::{AllowRule, Flow, IngressProxyRules, Peers, PolicyRules, PortRange};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AllowRule`")]
-pub type Allowance = AllowRule;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodStartGate`")]
-pub type Gate = PodStartGate;

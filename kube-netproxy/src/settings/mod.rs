@@ -11,7 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use kube_api_compat::yaml;
+use kube_api_values::yaml;
 use serde_json::Value;
 
 use crate::{Config, Error, Result};
@@ -175,7 +175,7 @@ impl ValidationErrors {
     }
 
     fn parse_duration(&mut self, field: &str, value: &str) -> Duration {
-        let parsed = kube_api_compat::duration::parse_setting(value);
+        let parsed = kube_api_values::duration::parse_setting(value);
         let parsed =
             parsed.inspect_err(|_| self.invalid(field, value, "invalid duration")).unwrap_or_default();
         if parsed.is_negative() {

@@ -6,5 +6,5 @@ mod fake;
 mod suite;
 
 pub use fake::FakeDataplane;
-pub use kube_store_contract::Suite;
+pub use kube_shared_base::contract::Suite;
 pub use suite::{dataplane_checks, dataplane_suite};

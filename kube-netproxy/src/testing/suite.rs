@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kube_store_contract::{Suite, suite};
+use kube_shared_base::contract::{Suite, suite};
 
 use crate::{
     Backend, Dataplane, Destination, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol, Ruleset,

@@ -22,7 +22,7 @@ pub fn create_private_file(path: &Path) -> io::Result<File> {
 /// Replaces a file atomically: after a crash it has either the old or the new content. Callers must serialize
 /// writes to the same file.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    kube_api_compat::file::replace(path, 0o600, content)
+    kube_shared_base::file::replace(path, 0o600, content)
 }
 
 /// Replaces a file like [`replace`], but without waiting for the disk, so a power loss may leave it empty. Its

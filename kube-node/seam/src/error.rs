@@ -41,7 +41,7 @@ pub enum Error {
     #[error("{0}: deadline exceeded")]
     Deadline(String),
     /// The API server rejected a request or was unreachable.
-    #[error("{}", kube_store_diagnostics::error_chain(&**.0))]
+    #[error("{}", kube_shared_base::error_chain(&**.0))]
     Api(#[source] Box<kube::Error>),
     /// An I/O error from the operating system.
     #[error("{doing}: {source}")]

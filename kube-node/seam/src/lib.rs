@@ -40,9 +40,6 @@ pub mod image_name;
 pub mod progress;
 mod sysctl;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ShutdownEvent`")]
-pub use self::ShutdownEvent as ShutdownNews;
 pub use cgroup::CgroupDriver;
 pub use container::{
     Capabilities, ContainerConfig, ContainerFilter, ContainerId, ContainerLinux, ContainerReason,

@@ -39,12 +39,6 @@ impl Progress {
     pub fn register(&self) {
         let _unobserved = OBSERVER.try_with(|observer| *observer.0.lock() = self.clone());
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `register`")]
-    pub fn announce(&self) {
-        self.register()
-    }
 }
 
 /// Observes the progress of the `ImageStore` pulls that a future performs.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube_api_trace::{Process, Tracer};
+use kube_shared_telemetry::trace::{Process, Tracer};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

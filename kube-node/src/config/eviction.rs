@@ -192,7 +192,7 @@ impl EvictionSoft {
         for part in entries(grace_periods) {
             let read = part.split_once('=').and_then(|(signal, time)| {
                 let signal = SIGNALS.iter().position(|known| *known == signal)?;
-                Some((signal, kube_api_compat::duration::parse_unsigned(time).ok()?))
+                Some((signal, kube_api_values::duration::parse_unsigned(time).ok()?))
             });
             let invalid =
                 || Error::Invalid(format!("eviction grace period {part:?}: needs the form SIGNAL=TIME"));

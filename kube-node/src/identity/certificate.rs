@@ -71,12 +71,6 @@ impl NodeCertificate {
         self.not_after
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `not_after`")]
-    pub fn ends(&self) -> Timestamp {
-        self.not_after()
-    }
-
     pub(super) fn not_before(&self) -> Timestamp {
         self.not_before
     }

@@ -37,15 +37,6 @@ impl ClientIdentity {
         Ok(manager.has_certificate().then_some(Self { manager }))
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `load`")]
-    pub fn kept(
-        config: &IdentityConfig,
-        connect: impl Fn(&NodeCertificate) -> kube::Result<Client> + Send + Sync + 'static,
-    ) -> Result<Option<Self>> {
-        Self::load(config, connect)
-    }
-
     /// Requests a new client certificate and waits until it is issued. `bootstrap_client` authenticates with
     /// a bootstrap token or as the node itself.
     ///

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use kube_store_prometheus::MetricType::{Counter, Gauge};
-use kube_store_prometheus::TextEncoder;
+use kube_shared_telemetry::prometheus::MetricType::{Counter, Gauge};
+use kube_shared_telemetry::prometheus::TextEncoder;
 use parking_lot::Mutex;
 
 use super::request::CertificateKind;

@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kube::Client;
-use kube_api_dial::crypto_provider;
+use kube_shared_transport::crypto_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};

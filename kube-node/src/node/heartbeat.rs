@@ -172,7 +172,7 @@ impl NodeStatusUpdater {
         let mut volumes = self.attached.subscribe_in_use();
         let mut last_report = Instant::now();
         let mut devices_reported_at = None::<Instant>;
-        let mut outage = kube_store_diagnostics::Outage::default();
+        let mut outage = kube_shared_base::Outage::default();
         let mut wait = self.config.status_check.min(Duration::from_millis(200));
         loop {
             let watched = *observed.digest.borrow();

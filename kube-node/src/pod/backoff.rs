@@ -43,5 +43,5 @@ impl Backoff {
 
 /// Formats a delay like a Go duration: `10s`, `1m20s`, `5m0s`.
 pub(crate) fn format_delay(delay: SignedDuration) -> String {
-    kube_api_compat::duration::format(SignedDuration::from_secs(delay.as_secs()))
+    kube_api_values::duration::format(SignedDuration::from_secs(delay.as_secs()))
 }

@@ -31,7 +31,7 @@ pub(crate) struct PodWorkerContext {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
     pub(crate) clock: Clock,
-    pub(crate) tracer: kube_api_trace::Tracer,
+    pub(crate) tracer: kube_shared_telemetry::trace::Tracer,
     pub(crate) events: KubeletEventRecorder,
     pub(crate) objects: ReferencedObjectManager,
     pub(crate) limiter: PodDataLimiter,

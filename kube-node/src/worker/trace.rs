@@ -1,6 +1,6 @@
 //! The spans of pod syncs.
 
-use kube_api_trace::{Span, Tracer};
+use kube_shared_telemetry::trace::{Span, Tracer};
 
 use super::tracked_pod::TrackedPod;
 use crate::pod::plan::SyncKind;

@@ -1,7 +1,7 @@
 //! The `KubeSchedulerConfiguration` types of `kubescheduler.config.k8s.io/v1`.
 
 use jiff::SignedDuration;
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use kube_api_compat::yaml;
+use kube_api_values::yaml;
 use serde_json::Value;
 
 use super::document::{

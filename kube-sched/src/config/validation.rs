@@ -1,6 +1,6 @@
 //! Validates a `KubeSchedulerConfiguration`. The messages match upstream's, because users search for them.
 
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use serde_json::Value;
 
 use super::document::{

@@ -52,7 +52,7 @@ fn error_message(error: &Error) -> String {
     {
         return status.message.clone();
     }
-    kube_store_diagnostics::error_chain(error)
+    kube_shared_base::error_chain(error)
 }
 
 /// Runs the binding cycle for pods of one profile.

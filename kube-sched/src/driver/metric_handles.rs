@@ -1,6 +1,6 @@
 //! Cached metric handles for event handling latency and plugin evaluation counts.
 
-use kube_store_prometheus::SharedHistogram as Histogram;
+use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kube_store_prometheus::Histogram;
+use kube_shared_telemetry::prometheus::Histogram;
 use tokio::time::Instant;
 
 use super::{Batch, DiskRoom, Engine, LoadCallback, ScanCallback};

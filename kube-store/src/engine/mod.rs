@@ -26,24 +26,11 @@ pub use self::memory::{Fault, MemoryEngine};
 #[cfg(feature = "rocksdb")]
 pub use self::rocksdb::RocksDbEngine;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InstrumentedEngine`")]
-#[cfg(feature = "server")]
-pub type Measured<E> = InstrumentedEngine<E>;
-
 /// The callback of [`Engine::scan`], called with each key and value.
 pub type ScanCallback<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ScanCallback`")]
-pub type Visit<'a> = ScanCallback<'a>;
-
 /// The callback of [`Engine::load`], called with each key and owned value.
 pub type LoadCallback<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `LoadCallback`")]
-pub type Keep<'a> = LoadCallback<'a>;
 
 /// A storage engine: an ordered map of byte strings with atomic, durable batches. One thread owns it.
 ///

@@ -217,7 +217,7 @@ pub(super) fn error(status: &Status, requested: Revision, lease: i64) -> Error {
 pub(super) fn describe_status(status: &Status) -> String {
     let message =
         Some(status.message()).filter(|text| !text.is_empty()).unwrap_or(status.code().description());
-    match std::error::Error::source(status).map(kube_store_diagnostics::error_chain) {
+    match std::error::Error::source(status).map(kube_shared_base::error_chain) {
         Some(causes) if causes.contains(message) => causes,
         Some(causes) => format!("{message}: {causes}"),
         None => message.to_owned(),

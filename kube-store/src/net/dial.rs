@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kube_api_dial::Dialer;
+use kube_shared_transport::Dialer;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
@@ -56,7 +56,7 @@ impl DialTarget {
     pub(crate) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
         let stream: Box<dyn AsyncByteStream> = match &self.dialer {
             _ if self.is_unix_socket => Box::new(UnixStream::connect(&self.address).await?),
-            None => Box::new(kube_api_dial::connect(&self.address).await?),
+            None => Box::new(kube_shared_transport::connect(&self.address).await?),
             Some(dialer) => {
                 let (host, port) = self.address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
                 Box::new(dialer.dial(host, port.parse().map_err(io::Error::other)?).await?)

@@ -207,7 +207,8 @@ async fn tls_handshake(
     config: Arc<rustls::ServerConfig>,
     traffic: Arc<TrafficCounters>,
 ) -> Option<AcceptedConnection> {
-    match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, kube_store_jwt::accept_tls(config, stream)).await {
+    match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, kube_shared_transport::accept_tls(config, stream)).await
+    {
         Ok(Ok(stream)) => {
             let client_identity = ClientIdentity::from_connection(stream.get_ref().1);
             Some(AcceptedConnection::new(Box::new(stream), client_identity, traffic))

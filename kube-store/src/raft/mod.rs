@@ -70,9 +70,6 @@ mod transport;
 mod txn_codec;
 mod wire;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BootstrapMode`")]
-pub use self::BootstrapMode as Start;
 pub use self::config::{BootstrapMode, RaftConfig, ReadMode};
 pub use self::force::{force_new_cluster, force_new_cluster_and_bump_revision};
 pub use self::members::{MemberChange, MemberInfo};
@@ -94,16 +91,6 @@ pub(crate) use self::command::{CommandResult, RaftCommand};
 pub(crate) use self::decode::{decode_peer, decode_snapshot};
 #[cfg(all(any(test, feature = "testing"), feature = "server"))]
 pub(crate) use self::decode::{valid_frames, valid_snapshot};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `derive_cluster_ids`")]
-#[cfg(feature = "server")]
-pub fn found(
-    token: &str,
-    members: impl IntoIterator<Item = (String, Vec<String>)>,
-) -> (u64, Vec<MemberInfo>) {
-    derive_cluster_ids(token, members)
-}
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@
 //! Requires the `testing` feature.
 //!
 //! [`Decoder::ALL`] lists them with valid inputs as a seed corpus. A test fuzzes them briefly; for longer runs,
-//! the repository's `examples/fuzz/run.sh` has a target for each.
+//! the repository's `examples/dev/fuzz/run.sh` has a target for each.
 
 use tokio::time::Instant;
 

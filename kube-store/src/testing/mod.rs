@@ -24,8 +24,8 @@ mod watches;
 use std::sync::Arc;
 
 use futures::StreamExt;
-pub use kube_store_contract::Suite;
-use kube_store_contract::suite;
+pub use kube_shared_base::contract::Suite;
+use kube_shared_base::contract::suite;
 
 use crate::{KeyValue, Store, WatchResponse, WatchStream};
 

@@ -159,7 +159,7 @@ pub(crate) fn identity_with_name(name: &str) -> TlsIdentity {
 
 /// Builds a TLS server configuration that presents the certificate of `server` and trusts the CA of `clients`.
 pub(crate) fn config(server: &TlsIdentity, clients: &TlsIdentity) -> Arc<ServerConfig> {
-    let provider = Arc::new(kube_store_jwt::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     let mut roots = RootCertStore::empty();
     roots.add(clients.root.clone()).unwrap();
     let verifier =

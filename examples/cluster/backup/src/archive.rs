@@ -11,7 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use kube_api_compat::bounded;
+use kube_shared_base::bounded;
 use ring::digest::{Context, SHA256, digest};
 
 use super::encryption::AgeIdentity;

@@ -88,7 +88,7 @@ pub(super) fn decrypt<R: BufRead>(
 
 /// Reads the private keys from an `age-keygen` identity file.
 pub(super) fn read_identities(file: &Path) -> Result<Vec<AgeIdentity>> {
-    let text = kube_api_compat::text::read(file).map_err(Error::io_at(file))?;
+    let text = kube_shared_base::text::read(file).map_err(Error::io_at(file))?;
     let identity_file = IdentityFile::from_buffer(text.as_bytes()).map_err(Error::io_at(file))?;
     identity_file.into_identities().map_err(|error| Error::Key(format!("{}: {error}", file.display())))
 }

@@ -40,9 +40,6 @@ mod tests;
 mod write;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `BackupReason`")]
-pub use self::BackupReason as Reason;
-#[doc(hidden)]
 pub use archive::is_backup;
 pub use encryption::Recipient;
 pub use error::{Error, Result};
@@ -56,7 +53,3 @@ pub use schedule::{BackupFileName, BackupReason, Schedule};
 #[doc(hidden)]
 pub use staging_dir::PartialFile;
 pub use write::Backup;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BackupFileName`")]
-pub type Name = BackupFileName;

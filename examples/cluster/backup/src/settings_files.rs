@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kube_api_compat::bounded;
+use kube_shared_base::bounded;
 
 use super::{Error, Result};
 

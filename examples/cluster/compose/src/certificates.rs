@@ -37,7 +37,7 @@ impl CertificateFile {
         let mut paths: Vec<PathBuf> = files.filter(is_certificate).collect();
         paths.sort();
         let read = |path: PathBuf| {
-            let text = kube_api_compat::text::read(data_dir.join(&path)).unwrap_or_default();
+            let text = kube_shared_base::text::read(data_dir.join(&path)).unwrap_or_default();
             Self { certificate: Certificate::parse(&text), path }
         };
         paths.into_iter().map(read).collect()

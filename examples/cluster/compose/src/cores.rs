@@ -13,10 +13,6 @@ pub struct PerCoreRuntimes {
     _shutdown: DropGuard,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PerCoreRuntimes`")]
-pub type Cores = PerCoreRuntimes;
-
 impl PerCoreRuntimes {
     /// Starts the threads, named `NAME-0`, `NAME-1` and so on.
     ///

@@ -59,5 +59,5 @@ impl fmt::Debug for Error {
 
 /// Formats an error and its chain of sources on one line, omitting repeated messages.
 pub fn explained(error: &(dyn std::error::Error + 'static)) -> String {
-    kube_store_diagnostics::error_chain(error)
+    kube_shared_base::error_chain(error)
 }

@@ -39,10 +39,6 @@ pub struct KubeletConnector<C> {
     pub(crate) unreachable: parking_lot::Mutex<HashSet<String>>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `KubeletConnector`")]
-pub type Agents<C> = KubeletConnector<C>;
-
 impl<C: NodeConnector> KubeletConnector<C> {
     /// Creates a connector with no in-process kubelets, and `fallback` for all other connections.
     pub fn new(fallback: C) -> Self {

@@ -63,9 +63,6 @@ mod resolve;
 mod state;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `BuiltinComponent`")]
-pub use self::BuiltinComponent as Part;
-#[doc(hidden)]
 pub use components::health::set_build;
 pub use components::health::{Condition, MachineHealth};
 pub use config::{
@@ -89,8 +86,6 @@ pub use procedures::admin;
 pub use procedures::admin::status::format_table;
 pub use procedures::clean::{clean, force_clean};
 #[doc(hidden)]
-#[expect(deprecated, reason = "a released path")]
-pub use procedures::doctor::doctor;
 pub use procedures::doctor::{DoctorOptions, doctor_with};
 pub use procedures::error::Error;
 pub use state::joined::{has_joined, saved_log_flags};

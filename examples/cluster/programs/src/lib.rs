@@ -99,14 +99,6 @@ pub mod etcd_member {
     };
     #[doc(hidden)]
     pub use crate::storage::etcd_member::{MemberRemovedError, client_tls};
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `BoundListener`")]
-    pub type Place = BoundListener;
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `InitialClusterConfig`")]
-    pub type Origin = InitialClusterConfig;
 }
 #[doc(hidden)]
 pub use system::tls_provider::install_tls_provider;

@@ -153,24 +153,6 @@ pub async fn beside(
     }
 }
 
-/// Calls [`lead_with`] for the lease `name` in `kube-system`, or without a lease if `elect` is false.
-#[doc(hidden)]
-#[deprecated(note = "use `lead_with`")]
-pub async fn lead<F, W>(
-    client: Client,
-    name: &str,
-    elect: bool,
-    shutdown: CancellationToken,
-    role: F,
-) -> Result<(), Failure>
-where
-    F: FnOnce(CancellationToken) -> W + Send,
-    W: Future<Output = Result<(), Failure>> + Send,
-{
-    let config = elect.then(|| LeaderConfig { name: name.into(), ..LeaderConfig::default() });
-    lead_with(client, config, shutdown, role).await
-}
-
 /// Runs `role` while this process holds the lease of `config`, whose identity is replaced by this process's. Runs
 /// immediately if `config` is `None`.
 ///

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{Error, Result};
 use std::path::{Path, PathBuf};
 
-use kube_api_compat::bounded;
+use kube_shared_base::bounded;
 
 /// The path that stands for standard input.
 pub(crate) const STDIN: &str = "-";

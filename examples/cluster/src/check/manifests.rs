@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use kube_api_compat::yaml::AliasBudget;
-use kube_store_memory_limit::memory_limit;
+use kube_api_values::yaml::AliasBudget;
+use kube_shared_base::memory_limit;
 use serde_json::Value;
 
 use super::document::Document;
@@ -66,7 +66,7 @@ impl Manifests {
 
     /// Adds the contents of a file. `file` is its name in findings.
     pub fn add(&mut self, file: &str, contents: impl Into<Vec<u8>>) {
-        let text = match kube_api_compat::text::decode(contents) {
+        let text = match kube_shared_base::text::decode(contents) {
             Ok(text) if text.contains('\n') => text,
             Ok(text) => text.replace('\r', "\n"),
             Err(error) => return self.findings.push(syntax_error(file, 0, &error.to_string())),

@@ -14,13 +14,3 @@ pub use kube_cluster_programs::{
     node_role, pod_validation, progress, reach, role_logs, roles, scheduler, served, serving_flags,
     state_dir, stock_flags, tls_flags, users,
 };
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `authorizers`")]
-pub use self::authorizers as deciders;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `kubelets`")]
-pub use self::kubelets as agents;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `rbac`")]
-pub use self::rbac as rights;

@@ -41,7 +41,8 @@ fn modules_of_every_crate_form_only_the_listed_cycles() {
     let members = manifest.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).unwrap().0;
     let members = members.split('"').skip(1).step_by(2);
     // The fuzz targets include files of other crates by path.
-    let libraries = members.filter(|path| *path != "examples/fuzz" && source(path).join("lib.rs").exists());
+    let libraries =
+        members.filter(|path| *path != "examples/dev/fuzz" && source(path).join("lib.rs").exists());
 
     let cycles = libraries.map(|path| (path, modules_in_cycles(module_edges(path))));
     let found: BTreeMap<_, _> = cycles.filter(|(_, modules)| !modules.is_empty()).collect();

@@ -57,6 +57,6 @@ pub(crate) fn redact(secret: &mut Value) {
 /// A key of an algorithm that rustls lacks may still be right.
 fn is_wrong_key(leaf: CertificateDer<'static>, pem: &[u8]) -> bool {
     let Ok(key) = PrivateKeyDer::from_pem_slice(pem) else { return true };
-    let pair = CertifiedKey::from_der(vec![leaf], key, &kube_api_dial::crypto_provider());
+    let pair = CertifiedKey::from_der(vec![leaf], key, &kube_shared_transport::crypto_provider());
     matches!(pair, Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)))
 }

@@ -98,7 +98,7 @@ async fn program_exits_despite_blocked_thread() {
             });
             Ok(has_started.await?)
         };
-        let code = std::thread::spawn(move || examples::roles::main(role)).join().unwrap();
+        let code = std::thread::spawn(move || kube_cluster::cli::roles::main(role)).join().unwrap();
         assert_eq!(code, std::process::ExitCode::SUCCESS);
         return;
     }

@@ -14,7 +14,7 @@ use super::Measurement;
 use super::memory::{MemoryUsage, processes};
 use crate::watchdog::guard;
 use crate::{Failure, progress};
-use examples::{client, demo_image};
+use kube_cluster::cli::{client, demo_image};
 use process::{ClusterProcess, StartupTimes};
 
 /// The number of starts from which the median is taken.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use examples::client;
+use kube_cluster::cli::client;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::process::{self, ClusterProcess};

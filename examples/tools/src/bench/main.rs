@@ -27,7 +27,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use examples::{Failure, roles};
+use kube_cluster::cli::{Failure, roles};
 
 use measurement::{Measurement, per_second};
 use watchdog::guard;

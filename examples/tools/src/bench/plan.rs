@@ -1,6 +1,6 @@
 //! Compares trying the drain of every node with scheduling all of their pods once.
 
-use examples::Failure;
+use kube_cluster::Failure;
 use kube_sched::simulation::Objects;
 use kube_sched::{PodInfo, Simulation};
 use serde_json::{Value, json};

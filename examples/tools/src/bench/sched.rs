@@ -10,7 +10,7 @@ mod wire;
 
 use std::path::Path;
 
-use examples::Allocator as Inner;
+use kube_cluster::cli::Allocator as Inner;
 use kube_sched::framework::Profile;
 use kube_sched::testing::{BenchWorkload, Replay, SHAPES};
 use tokio::time::Instant;

@@ -14,7 +14,7 @@ pub(crate) fn client(ca: &str, certificate: &str, key: &str) -> Result<ClientCon
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes())?)?;
     let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
-    let provider = Arc::new(kube_api_dial::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_client_auth_cert(chain, key)?)
 }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 // Only tests use this crate, but a dev-dependency cannot be optional.
 #[cfg(feature = "etcd-client")]
 use etcd_client as _;
-use examples::{Allocator, programs};
+use kube_cluster::cli::{Allocator, programs};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

@@ -5,8 +5,8 @@ mod day;
 
 use std::ops::Range;
 
-use examples::Failure;
 use jiff::Timestamp;
+use kube_cluster::Failure;
 
 /// The duration and object counts of the controller simulation.
 #[derive(Clone, Copy, Debug, clap::Args)]

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use examples::Failure;
+use kube_cluster::Failure;
 use kube_store::testing::simulation::Settings;
 
 /// Runs deterministic simulations and reports the seeds that fail.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use examples::Failure;
+use kube_cluster::Failure;
 use kube_store::MemoryStore;
 use kube_store::testing::simulation::{Settings, SingleStoreEnvironment, exercise, run};
 

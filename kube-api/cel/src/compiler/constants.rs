@@ -1,6 +1,6 @@
 //! Finds the constants that make an expression invalid, such as `duration('soon')`.
 
-use kube_api_compat::regexp::Regex;
+use kube_api_values::regexp::Regex;
 
 use crate::error::CompileIssue;
 use crate::interpreter::evaluate::evaluate_constant;

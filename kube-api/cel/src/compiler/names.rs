@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_api_compat::regexp::Regex;
+use kube_api_values::regexp::Regex;
 
 use crate::compiler::lexer::Token;
 use crate::compiler::parser::{ExprWithDepth, Parser, parent_node, wrap_if_optional};

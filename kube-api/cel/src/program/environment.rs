@@ -137,21 +137,9 @@ impl Program {
         self.cost
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `estimated_max_cost`")]
-    pub fn most_cost(&self) -> u64 {
-        self.estimated_max_cost()
-    }
-
     /// Whether the expression references `variable`.
     #[must_use]
     pub fn used_variables(&self, variable: &str) -> bool {
         self.used_variables.iter().any(|name| **name == *variable)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `used_variables`")]
-    pub fn uses(&self, variable: &str) -> bool {
-        self.used_variables(variable)
     }
 }

@@ -21,12 +21,6 @@ impl Environment {
             _ => false,
         })
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `references_field`")]
-    pub fn looks_at(&self, program: &Program, variable: &str, field: &str) -> bool {
-        self.references_field(program, variable, field)
-    }
 }
 
 /// Whether `predicate` holds for an expression or any of its subexpressions.

@@ -192,7 +192,7 @@ impl std::fmt::Display for CelTimestamp {
 
 /// Parses a Go duration such as `1h30m` or `-1.5s` into nanoseconds.
 pub(crate) fn parse_duration(text: &str) -> Option<i64> {
-    kube_api_compat::duration::parse(text).ok()?.as_nanos().try_into().ok()
+    kube_api_values::duration::parse(text).ok()?.as_nanos().try_into().ok()
 }
 
 /// Formats a duration in seconds, such as `61.5s`.

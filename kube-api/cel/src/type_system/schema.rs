@@ -30,12 +30,6 @@ impl Type {
         MAX_REQUEST_BYTES
             / schema_type(schema, is_resource, "object", 0).map_or(1, |(_, min_size)| min_size + 1)
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `max_cardinality`")]
-    pub fn most_in_a_request(schema: &Json, is_resource: bool) -> u64 {
-        Self::max_cardinality(schema, is_resource)
-    }
 }
 
 fn get_u64(schema: &Json, key: &str) -> Option<u64> {

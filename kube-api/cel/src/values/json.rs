@@ -70,7 +70,7 @@ impl<'d> Value<'d> {
 fn parse_formatted_string<'d>(text: &str, kind: &CelTypeKind) -> Option<Value<'d>> {
     match kind {
         CelTypeKind::Bytes => {
-            kube_api_compat::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into()))
+            kube_api_values::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into()))
         }
         CelTypeKind::Duration => parse_duration(text).map(Value::Duration),
         CelTypeKind::Timestamp if text.len() == 10 => {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use kube_api_compat::regexp::Regex;
+use kube_api_values::regexp::Regex;
 
 use crate::scalars::authorizer::{AuthorizerBuilderStage, AuthorizerCheck, AuthorizerDecision};
 use crate::scalars::named_format::NamedFormat;

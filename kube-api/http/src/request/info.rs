@@ -1,9 +1,9 @@
 //! Parses request URLs into a `RequestInfo`.
 
 use http::Method;
-use kube_api_compat::url;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::names::MAX_PATH_SEGMENT_BYTES;
+use kube_api_values::url;
 
 use super::query::QueryParams;
 

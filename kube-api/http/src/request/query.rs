@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::num::{IntErrorKind, ParseIntError};
 use std::time::Duration;
 
-use kube_api_compat::url;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
+use kube_api_values::url;
 use kube_store::Revision;
 
 /// The percent-decoded query parameters of a URL.
@@ -56,7 +56,7 @@ impl<'q> QueryParams<'q> {
                 "invalid timeout specified in the request URL - time: invalid duration {text:?}"
             ))
         };
-        let timeout = kube_api_compat::duration::parse_setting(text).map_err(to_error)?;
+        let timeout = kube_api_values::duration::parse_setting(text).map_err(to_error)?;
         Ok(timeout.is_positive().then(|| timeout.unsigned_abs()))
     }
 

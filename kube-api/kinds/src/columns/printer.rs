@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::spec::{AGE, CellSource, ColumnSpec, MissingCellValue, NAME};
 use super::{cells, pod, since, versioned};
 use crate::json_path::JsonPath;
-use kube_api_compat::json::escape_html;
+use kube_api_values::json::escape_html;
 
 /// A column definition of a `Table`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use kube_api_compat::regexp::{Error, Regex};
+use kube_api_values::regexp::{Error, Regex};
 
 /// A schema's `pattern`, compiled lazily on first use.
 #[derive(Debug)]

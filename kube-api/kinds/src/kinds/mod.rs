@@ -38,9 +38,6 @@ mod round_trip;
 mod tests;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `DefaultStrategy`")]
-pub use self::DefaultStrategy as Plain;
-#[doc(hidden)]
 pub use kind::CowStr;
 pub use kind::{Kind, Scope, SelectableField, StorageKey, Subresource};
 pub use kube_api_schema::names;

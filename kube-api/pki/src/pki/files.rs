@@ -16,7 +16,7 @@ pub(super) fn make_dir(dir: &Path) -> Result<(), PkiError> {
 
 /// Reads a file as text, or returns `None` if it does not exist.
 pub(super) fn read(path: &Path) -> Result<Option<String>, PkiError> {
-    match kube_api_compat::text::read(path) {
+    match kube_shared_base::text::read(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(file_error(path)(error)),
@@ -63,5 +63,5 @@ pub(super) fn write_secret(path: &Path, text: &str) -> Result<(), PkiError> {
 }
 
 fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), PkiError> {
-    kube_api_compat::file::replace_durably(path, mode, text.as_bytes()).map_err(file_error(path))
+    kube_shared_base::file::replace_durably(path, mode, text.as_bytes()).map_err(file_error(path))
 }

@@ -99,7 +99,7 @@ pub fn kubeconfig_yaml(config: &impl Serialize) -> Result<String, KubeconfigErro
 fn parse(existing: &str) -> Result<KubeconfigFile, KubeconfigError> {
     let file: KubeconfigFile = match existing.trim() {
         "" => KubeconfigFile::default(),
-        text => kube_api_compat::yaml::from_str(text).map_err(|error| KubeconfigError(error.into()))?,
+        text => kube_api_values::yaml::from_str(text).map_err(|error| KubeconfigError(error.into()))?,
     };
     file.foreign_content().map_or(Ok(file), |cause| Err(KubeconfigError(cause.into())))
 }

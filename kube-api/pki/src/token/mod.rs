@@ -14,7 +14,7 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kube_store_jwt::SigningKey;
+use kube_shared_transport::jwt::SigningKey;
 use serde::Serialize;
 use serde_json::json;
 
@@ -23,14 +23,6 @@ pub use claims::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
 pub use key::PublicKey;
 #[doc(hidden)]
 pub use signed::UnverifiedToken;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BoundObjectRef`")]
-pub type Bound = BoundObjectRef;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `KubernetesClaim`")]
-pub type Kubernetes = KubernetesClaim;
 
 /// An error from verifying or signing a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! Loads token verification keys from PEM.
 
-use kube_store_jwt::SigningKey;
+use kube_shared_transport::jwt::SigningKey;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 use x509_parser::prelude::{FromDer, X509Certificate};

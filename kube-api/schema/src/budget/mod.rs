@@ -15,7 +15,7 @@ use std::cell::Cell;
 use std::mem::DropGuard;
 use std::thread::LocalKey;
 
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::memory_limit;
 
 pub use cost::MemoryCost;
 

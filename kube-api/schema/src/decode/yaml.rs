@@ -1,6 +1,6 @@
 //! Decodes YAML with the same visitor and memory budget as JSON.
 
-use kube_api_compat::yaml::{Document, Error};
+use kube_api_values::yaml::{Document, Error};
 
 use super::{DecodeError, Decoded};
 use crate::json_reader::JsonDecodeState;

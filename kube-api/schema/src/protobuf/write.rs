@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_compat::json::escape_html;
+use kube_api_values::json::escape_html;
 use serde_json::{Map, Value};
 
 use super::special;

@@ -76,7 +76,7 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> SchemaCheckResul
 pub(super) fn canonical_bytes(text: &mut String) -> SchemaCheckResult {
     if STANDARD.decode(&*text).is_err() {
         let bytes =
-            kube_api_compat::base64::decode(text).map_err(|error| CheckError::Type(error.to_string()))?;
+            kube_api_values::base64::decode(text).map_err(|error| CheckError::Type(error.to_string()))?;
         *text = STANDARD.encode(bytes);
     }
     Ok(())

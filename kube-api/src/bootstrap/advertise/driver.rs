@@ -4,14 +4,14 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kube_api_clock::next_poll;
 use kube_api_http::config::Config;
 use kube_api_http::request::DeleteOptions;
 use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
+use kube_shared_base::Outage;
+use kube_shared_base::next_poll;
 use kube_store::Store;
-use kube_store_diagnostics::Outage;
 use serde_json::Value;
 use tokio::sync::Mutex;
 

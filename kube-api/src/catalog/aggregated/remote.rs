@@ -165,9 +165,10 @@ impl RemoteBackend {
     async fn dial(&self, target: &NodeAddress) -> Result<BackendConnection, String> {
         let (address, addresses) = self.resolve().await?;
         let connector = &*self.dial_context.connector;
-        let stream = kube_api_dial::connect_with(addresses, |address| connector.dial(address, false)).await;
+        let stream =
+            kube_shared_transport::connect_with(addresses, |address| connector.dial(address, false)).await;
         let stream = stream.map_err(|error| format!("dial tcp {address}: connect: {error}"))?;
-        let stream = kube_api_dial::TlsStream::connect(stream, &target.host, self.tls.clone()?).await;
+        let stream = kube_shared_transport::TlsStream::connect(stream, &target.host, self.tls.clone()?).await;
         let stream = stream.map_err(|error| format!("tls: {error}"))?;
         let (sender, driver) =
             http1_builder().handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
+use kube_shared_transport::Verifier;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

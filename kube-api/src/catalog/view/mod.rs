@@ -19,11 +19,11 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
-use kube_api_clock::Pacer;
 use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_storage::cache::{ObjectFilter, WatchCache};
+use kube_shared_base::Pacer;
 use serde_json::Value;
 use tokio::sync::watch;
 

@@ -5,13 +5,13 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures::future::join_all;
-use kube_api_clock::Pacer;
 use kube_api_http::request::DeleteOptions;
 use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
+use kube_shared_base::Pacer;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::Instant;

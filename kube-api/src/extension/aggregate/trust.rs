@@ -5,10 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube_api_clock::next_poll;
 use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_storage::reload::POLL_INTERVAL;
+use kube_shared_base::next_poll;
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 use x509_parser::pem::Pem;

@@ -17,8 +17,8 @@ use kube_api_schema::object::meta;
 use kube_api_storage::cache::{
     CacheEntry, CacheWatcher, CachedList, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart,
 };
+use kube_shared_base::Outage;
 use kube_store::Revision;
-use kube_store_diagnostics::Outage;
 use serde_json::Value;
 
 use super::cached::CachedCrd;

@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kube_api_clock::next_poll;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::protobuf;
+use kube_shared_base::next_poll;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

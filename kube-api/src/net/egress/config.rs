@@ -136,7 +136,7 @@ impl TlsConfig {
     fn load(&self, host: &str, path: &str) -> Result<ProxyTls, FieldError> {
         let read = |field: &str, file: &str| match file {
             "" => Err(FieldError::required(format!("{path}.{field}"), "")),
-            file => kube_api_compat::text::read(Path::new(file))
+            file => kube_shared_base::text::read(Path::new(file))
                 .map_err(|error| FieldError::invalid(format!("{path}.{field}"), file, error.to_string())),
         };
         let ca = (!self.ca_bundle.is_empty()).then(|| read("caBundle", &self.ca_bundle)).transpose()?;

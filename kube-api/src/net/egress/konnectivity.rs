@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use futures::{SinkExt, StreamExt};
-use kube_api_dial::Stream;
 use kube_api_storage::grpc::{GrpcError, UnixGrpcClient};
+use kube_shared_transport::Stream;
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 

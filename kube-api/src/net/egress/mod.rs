@@ -8,7 +8,7 @@ mod konnectivity;
 mod proxy;
 mod selector;
 
-pub use kube_api_dial::Dialer;
+pub use kube_shared_transport::Dialer;
 pub use selector::{AlreadyInstalled, EgressSelector, EgressType};
 
 pub(crate) use config::EgressSelectorFile;

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use kube_api_dial::{Dialer, Stream};
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
+use kube_shared_transport::{Dialer, Stream};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -76,7 +76,7 @@ impl EgressProxy {
                 Stream::connect(host, *port).await?.secure(&tls.server_name, Arc::clone(&tls.config)).await?
             }
         };
-        kube_api_dial::http_connect(&mut stream, address, None).await?;
+        kube_shared_transport::http_connect(&mut stream, address, None).await?;
         Ok(stream)
     }
 }

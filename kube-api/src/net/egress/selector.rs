@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kube_api_dial::Dialer;
+use kube_shared_transport::Dialer;
 use parking_lot::RwLock;
 
 /// The selector belongs to the process, like the proxy from `HTTPS_PROXY`. Webhook clients and node connectors are

@@ -100,7 +100,7 @@ fn kubelet_request<B>(
 ) -> Request<B> {
     let (mut parts, body) = request.into_parts();
     strip_identity_headers(&mut parts.headers);
-    kube_api_trace::Span::current().inject(&mut parts.headers);
+    kube_shared_telemetry::trace::Span::current().inject(&mut parts.headers);
     for name in [COOKIE, CONNECTION] {
         parts.headers.remove(name);
     }

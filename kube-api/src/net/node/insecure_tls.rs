@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use kube_api_dial::{Stream, Verifier};
+use kube_shared_transport::{Stream, Verifier};
 
 use crate::net::outbound::client_config_with_verifier;
 

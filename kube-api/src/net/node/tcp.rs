@@ -2,7 +2,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kube_api_dial::Stream;
+use kube_shared_transport::Stream;
 
 use super::{Connection, NodeAddress, NodeConnector, insecure_tls};
 use crate::net::egress::EgressType;
@@ -19,7 +19,7 @@ impl TcpConnector {
     pub(super) async fn open(&self, host: &str, port: u16) -> std::io::Result<Stream> {
         match self.0.dialer() {
             Some(dialer) => dialer.dial(host, port).await,
-            None => kube_api_dial::connect((host, port)).await.map(Stream::new),
+            None => kube_shared_transport::connect((host, port)).await.map(Stream::new),
         }
     }
 }

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -194,7 +194,7 @@ impl OutboundClient {
         let mut stream = self.open_stream(&host, port).await?;
         if let Some(tls) = &self.target.tls {
             let connected =
-                kube_api_dial::TlsStream::connect(stream, &self.target.host, Arc::clone(tls)).await;
+                kube_shared_transport::TlsStream::connect(stream, &self.target.host, Arc::clone(tls)).await;
             let connected = connected.inspect_err(metrics::record_tls_error);
             stream = Box::new(connected.map_err(|error| format!("tls: {error}"))?);
         }
@@ -225,7 +225,7 @@ impl OutboundClient {
         {
             return tunnel.await.map_err(text);
         }
-        let addresses = kube_api_dial::host_network::lookup(host, port).await.map_err(text)?;
+        let addresses = kube_shared_transport::host_network::lookup(host, port).await.map_err(text)?;
         let stream = self.connect(addresses).await?;
         Ok(Box::new(stream))
     }
@@ -239,7 +239,7 @@ impl OutboundClient {
         let refusal = addresses.iter().find_map(blocked);
         addresses.retain(|address| blocked(address).is_none());
         let first = *addresses.first().ok_or_else(|| refusal.unwrap_or_else(|| "no such host".to_owned()))?;
-        let connected = kube_api_dial::host_network::connect(addresses).await;
+        let connected = kube_shared_transport::host_network::connect(addresses).await;
         connected.map_err(|error| format!("dial tcp {first}: connect: {error}"))
     }
 

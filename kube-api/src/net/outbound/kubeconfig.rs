@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_compat::yaml::{self, Document};
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
+use kube_api_values::yaml::{self, Document};
 use rustls::ClientConfig;
 use serde_json::Value;
 
@@ -39,7 +39,7 @@ impl OutboundTarget {
     /// Loads the server and the user credentials of a kubeconfig's current context.
     pub(crate) fn from_kubeconfig(path: &Path, mode: KubeconfigMode) -> Result<Self, String> {
         let failed = |error: String| format!("{}: {error}", path.display());
-        let text = kube_api_compat::text::read(path).map_err(|error| failed(error.to_string()))?;
+        let text = kube_shared_base::text::read(path).map_err(|error| failed(error.to_string()))?;
         let config: Result<Value, _> = match mode {
             KubeconfigMode::Strict => yaml::from_str(&text),
             KubeconfigMode::Lenient => Document::parse(&text).and_then(|document| document.decode()),
@@ -122,9 +122,9 @@ impl KubeconfigEntry<'_> {
     /// outside the PEM blocks need not be UTF-8.
     fn pem(&self, name: &str) -> Result<Option<String>, String> {
         let bytes = match self.text(&format!("{name}-data")) {
-            "" => self.read_file(name, kube_api_compat::text::read_bytes)?,
+            "" => self.read_file(name, kube_shared_base::text::read_bytes)?,
             data => {
-                let decoded = kube_api_compat::base64::decode(data);
+                let decoded = kube_api_values::base64::decode(data);
                 Some(decoded.map_err(|_| format!("{name}-data is no text in base64"))?)
             }
         };
@@ -135,7 +135,7 @@ impl KubeconfigEntry<'_> {
     fn authorization(&self) -> Result<Option<String>, String> {
         Ok(match (self.text("username"), self.text("token")) {
             ("", "") => {
-                let token = self.read_file("tokenFile", kube_api_compat::text::read)?;
+                let token = self.read_file("tokenFile", kube_shared_base::text::read)?;
                 token.map(|token| format!("Bearer {}", token.trim()))
             }
             ("", token) => Some(format!("Bearer {token}")),

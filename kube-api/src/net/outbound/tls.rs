@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use kube_api_compat::base64;
-use kube_api_dial::{Verifier, crypto_provider};
 use kube_api_pki::pki::Identity;
+use kube_api_values::base64;
+use kube_shared_transport::{Verifier, crypto_provider};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

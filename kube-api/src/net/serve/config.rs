@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::memory_limit;
 use tokio::sync::watch;
 
 use super::FrontProxies;

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kube_api_clock::next_poll;
 use kube_api_pki::pki::Identity;
 use kube_api_storage::reload::POLL_INTERVAL;
+use kube_shared_base::next_poll;
 use tokio::sync::watch;
 
 use super::{FrontProxies, ServeConfig, TlsError, TlsLimits};
@@ -38,7 +38,7 @@ type TlsReloadSenders = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender
 type LoadedTls = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
+    kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn client_ca_pem([_, _, client_ca, _]: &TlsFileContents) -> Arc<str> {

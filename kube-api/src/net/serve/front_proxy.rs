@@ -1,8 +1,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
+use kube_shared_transport::Verifier;
 use parking_lot::RwLock;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};

@@ -84,7 +84,7 @@ fn load([certificate, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, String> 
     let chain = chain.map_err(|error| failed(certificate, &error))?;
     let private = PrivateKeyDer::from_pem_slice(super::files::read(key)?.as_bytes());
     let private = private.map_err(|error| failed(key, &error))?;
-    let certified = CertifiedKey::from_der(chain, private, &kube_api_dial::crypto_provider());
+    let certified = CertifiedKey::from_der(chain, private, &kube_shared_transport::crypto_provider());
     certified.map(Arc::new).map_err(|error| failed(certificate, &error))
 }
 

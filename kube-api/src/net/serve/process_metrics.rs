@@ -1,6 +1,6 @@
 //! The metrics that describe the whole process. Every component serves them beside its own.
 
-use kube_store_prometheus::{MetricType, TextEncoder, encode_process_metrics};
+use kube_shared_telemetry::prometheus::{MetricType, TextEncoder, encode_process_metrics};
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound::RestClientCollector;

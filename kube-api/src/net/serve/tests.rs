@@ -49,7 +49,7 @@ async fn connect(
 ) -> TestResult<TlsStream<TcpStream>> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes())?)?;
-    let provider = Arc::new(kube_api_dial::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots);

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use kube_api_dial::{Verifier, crypto_provider};
 use kube_api_pki::pki::Identity;
+use kube_shared_transport::{Verifier, crypto_provider};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};

@@ -4,11 +4,11 @@
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_clock::Clock;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_shared_base::Clock;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;

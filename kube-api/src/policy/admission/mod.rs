@@ -61,9 +61,6 @@ use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InProcessWebhook`")]
-pub use self::InProcessWebhook as Webhook;
 pub(crate) use chain::AdmissionChain;
 pub(crate) use chain_builder::AdmissionChainBuilder;
 pub use config::AdmissionConfig;

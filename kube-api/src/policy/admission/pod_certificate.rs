@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use jiff::{SignedDuration, Timestamp};
-use kube_api_clock::Clock;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use kube_shared_base::Clock;
 use serde_json::Value;
 
 use super::{Admission, Review, signer};

@@ -1,10 +1,10 @@
 //! Defaults `timeAdded` on device taints, the time from which `tolerationSeconds` is counted.
 
 use async_trait::async_trait;
-use kube_api_clock::Clock;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::Level;
 use kube_api_schema::error::Result;
+use kube_shared_base::Clock;
 use serde_json::Value;
 
 use super::{Admission, Review};

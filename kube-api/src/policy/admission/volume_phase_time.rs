@@ -1,10 +1,10 @@
 //! Sets `lastPhaseTransitionTime` when the phase of a PersistentVolume changes.
 
 use async_trait::async_trait;
-use kube_api_clock::Clock;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::field_mut;
+use kube_shared_base::Clock;
 use serde_json::Value;
 
 use super::{Admission, Review};

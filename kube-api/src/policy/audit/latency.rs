@@ -77,7 +77,7 @@ impl LatencyTracker {
         }
         let annotation = |(name, time): (&str, Duration)| {
             let time = SignedDuration::try_from(time).unwrap_or(SignedDuration::MAX);
-            (format!("apiserver.latency.k8s.io/{name}"), kube_api_compat::duration::format(time))
+            (format!("apiserver.latency.k8s.io/{name}"), kube_api_values::duration::format(time))
         };
         let layers = NAMES.into_iter().zip(*self.layers.lock()).filter(|(_, time)| !time.is_zero());
         layers.chain([("total", total)]).map(annotation).collect()

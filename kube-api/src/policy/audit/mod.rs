@@ -65,7 +65,3 @@ pub use webhook::{WebhookConfig, webhook};
 
 pub(crate) use latency::{LatencyTracker, Layer};
 pub(crate) use trail::{AuditContext, Auditor, SubmittedIdentity};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuditDeliveryConfig`")]
-pub type Delivery = AuditDeliveryConfig;

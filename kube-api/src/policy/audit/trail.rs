@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use kube_api_clock::Clock;
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_kinds::admission_context::PATCH_ANNOTATION_PREFIX;
 use kube_api_schema::error::{Error, Result};
+use kube_shared_base::Clock;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 

@@ -1,8 +1,8 @@
 //! Parses configuration files of the API groups `apiserver.config.k8s.io` and `apiserver.k8s.io`.
 
-use kube_api_compat::yaml::Document;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use kube_api_values::yaml::Document;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

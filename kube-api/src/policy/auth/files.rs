@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api_clock::Clock;
 use kube_api_http::user::User;
 use kube_api_pki::token::TokenError;
 use kube_api_storage::reload::{ConfigReloadMetrics, WatchedConfigFile};
+use kube_shared_base::Clock;
 use parking_lot::RwLock;
 
 use super::chain::UnionAuthorizer;

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName};
-use kube_api_compat::url;
 use kube_api_http::user::{AUTHENTICATED, User};
+use kube_api_values::url;
 
 /// The headers in which front proxies pass the user's identity, and the proxies that are trusted to set them.
 #[derive(Debug, Clone)]

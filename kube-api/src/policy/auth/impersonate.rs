@@ -5,10 +5,10 @@ mod constrained;
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
-use kube_api_compat::url;
 use kube_api_http::user::{AUTHENTICATED, User};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::names;
+use kube_api_values::url;
 
 use super::{AuthorizationRequest, Authorizer};
 

@@ -63,9 +63,6 @@ mod start;
 mod step;
 mod webhook;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizationResult`")]
-pub use self::AuthorizationResult as Verdict;
 pub use abac::AbacAuthorizer;
 pub use authorize::{Attributes, Authorizer, Decision, SystemAuthorizer};
 pub use bearer::{StaticTokens, StaticTokensError, TokenAuthenticator, TokenOwner};
@@ -92,7 +89,3 @@ pub(crate) use node::{VertexType, node_identity, visit_pod_references};
 pub(crate) use oidc::JwtMetricsCollector;
 pub(crate) use start::start;
 pub(crate) use step::has_mode;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizationRequest`")]
-pub type Question = AuthorizationRequest;

@@ -4,11 +4,11 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api_clock::next_poll;
 use kube_api_http::config::Config;
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
+use kube_shared_base::next_poll;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::level::PriorityLevels;

@@ -10,7 +10,7 @@ use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::selector::FieldSelector;
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 

@@ -24,7 +24,7 @@ use kube_api_http::body::Body;
 use kube_api_http::request::{NegotiatedEncoding, QueryParams, RequestInfo, SupportedEncodings};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 
 use super::{ApiServerState, ResponseFuture};
 use crate::policy::audit::{LatencyTracker, Layer};

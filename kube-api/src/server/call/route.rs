@@ -149,7 +149,7 @@ impl ApiServerState {
 
 /// Passes the audit ID and the trace context on, so that both servers' records can be correlated.
 fn forward_correlation_ids(call: &mut ApiRequest, id: &str) {
-    kube_api_trace::Span::current().inject(&mut call.parts.headers);
+    kube_shared_telemetry::trace::Span::current().inject(&mut call.parts.headers);
     if let Ok(id) = HeaderValue::from_str(id) {
         call.parts.headers.insert("audit-id", id);
     }

@@ -6,7 +6,7 @@ use http::HeaderName;
 use http::header::{ACCEPT, USER_AGENT};
 use http::request::Parts;
 use kube_api_http::request::{RequestInfo, Verb};
-use kube_api_trace::{Caller, Span};
+use kube_shared_telemetry::trace::{Caller, Span};
 
 use super::{ApiRequest, ApiServerState, IncomingRequest};
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use async_trait::async_trait;
 use bytes::Bytes;
 use kube_api_storage::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE, REQUEST_DURATION_BUCKETS};
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 use kube_store::{
     KeyRange, LeaseRequest, LeaseResponse, Op, RangeRequest, RangeResponse, Result, Revision, Store,
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,

@@ -1,11 +1,11 @@
 //! Maps pod subresource requests to kubelet API paths.
 
-use kube_api_compat::url;
 use kube_api_http::request::{QueryParams, RequestInfo};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::url;
 use serde_json::Value;
 
 /// Returns the kubelet path and query for a request.

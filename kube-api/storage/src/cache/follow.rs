@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use kube_api_schema::error::{Error, Result};
+use kube_shared_base::Outage;
 use kube_store::{
     KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse, WatchStream,
 };
-use kube_store_diagnostics::Outage;
 use tokio::time::Instant;
 
 use super::bookmarks::BookmarkBatchTimer;

@@ -32,8 +32,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kube_api_clock::next_poll;
 use kube_api_schema::error::{Error, Result};
+use kube_shared_base::next_poll;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube_api_compat::base64;
+use kube_api_values::base64;
 
 use super::chain::{EncryptionProvider, NamedCipher, ProviderChain, StaticKeyProvider, aggregate_errors};
 use super::config::{self, EncryptionConfiguration};

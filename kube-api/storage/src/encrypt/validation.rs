@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kube_api_compat::base64;
 use kube_api_schema::field::FieldError;
+use kube_api_values::base64;
 use serde_json::json;
 
 use super::config::{
@@ -192,5 +192,5 @@ fn validate_kms(service: &KmsConfiguration, path: &str, used_names: &BTreeSet<&s
 
 /// Parses a KMS provider's timeout. Returns `None` unless it is a positive duration.
 pub(super) fn kms_timeout(service: &KmsConfiguration) -> Option<Duration> {
-    kube_api_compat::duration::parse_unsigned(&service.timeout).ok().filter(|time| !time.is_zero())
+    kube_api_values::duration::parse_unsigned(&service.timeout).ok().filter(|time| !time.is_zero())
 }

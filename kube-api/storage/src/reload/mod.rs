@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kube_api_clock::next_poll;
+use kube_shared_base::next_poll;
 
 pub use metrics::{ConfigReloadMetrics, register};
 
@@ -29,7 +29,7 @@ impl WatchedConfigFile {
     /// Reads a configuration file. `subject` names the configuration in logs and metrics.
     pub fn open(path: PathBuf, subject: &'static str) -> Result<Self, String> {
         let text =
-            kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+            kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let reloads = Arc::new(ConfigReloadMetrics::new(subject, text.as_bytes()));
         Ok(Self { path, text, reloads })
     }
@@ -57,7 +57,7 @@ impl WatchedConfigFile {
         loop {
             tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
             let Some(target) = target.upgrade() else { return };
-            match read_file(&self.path).await.and_then(kube_api_compat::text::decode) {
+            match read_file(&self.path).await.and_then(kube_shared_base::text::decode) {
                 Ok(text) if text == self.text => is_missing = false,
                 Ok(text) => {
                     self.record_reload(apply(&target, &text), &text);
@@ -89,7 +89,7 @@ impl WatchedConfigFile {
 /// Reads a configuration file on a blocking thread.
 pub(crate) async fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     let path = path.to_owned();
-    tokio::task::spawn_blocking(move || kube_api_compat::text::read_bytes(path)).await?
+    tokio::task::spawn_blocking(move || kube_shared_base::text::read_bytes(path)).await?
 }
 
 #[cfg(test)]

@@ -11,8 +11,8 @@ use kube_api::auth::{AuthenticationConfiguration, ConfigurationError, TokenAuthe
 use kube_api::egress::{EgressSelector, EgressType};
 use kube_api::node::{NodeAddress, NodeConnector, TlsConnector};
 use kube_api::pki::{Pki, Subject};
-use kube_api_trace::testing::Collector;
-use kube_api_trace::{Process, Tracer};
+use kube_shared_telemetry::trace::testing::Collector;
+use kube_shared_telemetry::trace::{Process, Tracer};
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, Store};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

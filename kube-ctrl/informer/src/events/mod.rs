@@ -49,10 +49,6 @@ pub struct EventRecord {
     pub at: Option<Instant>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EventRecord`")]
-pub type Happening = EventRecord;
-
 /// The type of a Kubernetes Event.
 #[doc(alias = "EventType")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -88,7 +84,7 @@ impl EventRecord {
             severity,
             reason: reason.into(),
             action: Cow::Borrowed(""),
-            message: kube_store_diagnostics::plain_message(&message.into()).into_owned(),
+            message: kube_shared_base::plain_message(&message.into()).into_owned(),
             component: component.into(),
             instance: Cow::Borrowed(""),
             at: None,

@@ -59,7 +59,7 @@ impl Recorder {
     /// Creates a recorder and the writer that must run to send its events, as core `v1` events like
     /// [`EventLog::counted`].
     pub fn new(client: Client, clock: Clock) -> (Self, EventWriter) {
-        let (sender, receiver) = mpsc::channel(queue_capacity(kube_store_memory_limit::memory_limit()));
+        let (sender, receiver) = mpsc::channel(queue_capacity(kube_shared_base::memory_limit()));
         (
             Self { sender },
             EventWriter { log: EventLog::counted(client, clock), receiver, has_overflowed: false },

@@ -1,6 +1,6 @@
 //! The type-erased state that all clones of an informer share.
 
-use kube_store_prometheus::Histogram;
+use kube_shared_telemetry::prometheus::Histogram;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -48,18 +48,10 @@ pub struct ElectionConfig {
     pub clock: Clock,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ElectionConfig`")]
-pub type Candidate = ElectionConfig;
-
 /// The error for an invalid leader election configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InvalidElectionConfig(pub &'static str);
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InvalidElectionConfig`")]
-pub use self::InvalidElectionConfig as Invalid;
 
 impl fmt::Display for InvalidElectionConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -115,10 +107,6 @@ pub enum LeadershipEnd {
     /// exit or run for election again.
     Lost,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `LeadershipEnd`")]
-pub use self::LeadershipEnd as Ended;
 
 /// Acquires the Lease, then runs `lead` for as long as it is held.
 ///

@@ -22,10 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 pub use view::GarbageCollectorReconcileInput;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `GarbageCollectorReconcileInput`")]
-pub type View = GarbageCollectorReconcileInput;
-
 /// The interval between API discovery runs.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// The retry interval of API discovery until its first success.

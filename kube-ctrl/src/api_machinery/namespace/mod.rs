@@ -42,10 +42,6 @@ pub struct NamespaceReconcileInput {
     list_failures: Vec<String>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NamespaceReconcileInput`")]
-pub type View = NamespaceReconcileInput;
-
 /// The remaining objects of one resource in a terminating namespace.
 #[derive(Debug)]
 struct RemainingResourceObjects {

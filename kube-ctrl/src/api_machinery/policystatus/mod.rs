@@ -38,10 +38,6 @@ pub struct PolicyStatusReconcileInput {
     warnings: Vec<ExpressionWarning>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PolicyStatusReconcileInput`")]
-pub type View = PolicyStatusReconcileInput;
-
 /// A kind that a policy matches, with its CEL type.
 #[derive(Debug)]
 struct MatchedKind {

@@ -62,10 +62,6 @@ pub struct ResourceQuotaReconcileInput {
     used: Amounts,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ResourceQuotaReconcileInput`")]
-pub type View = ResourceQuotaReconcileInput;
-
 impl ResourceQuotaController {
     /// Creates the controller from shared informers. Other kinds that a quota counts are watched on demand,
     /// by tasks in `tasks` that run until `shutdown`.

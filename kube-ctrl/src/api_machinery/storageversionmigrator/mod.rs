@@ -44,10 +44,6 @@ pub struct MigrationReconcileInput {
     crd: Option<Box<CustomResourceDefinition>>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MigrationReconcileInput`")]
-pub type View = MigrationReconcileInput;
-
 #[derive(Debug)]
 enum MigratedResourceState {
     NotServed,

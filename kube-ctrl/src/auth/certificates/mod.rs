@@ -60,10 +60,6 @@ pub struct CsrUpdate {
     status: Value,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CsrUpdate`")]
-pub type Answer = CsrUpdate;
-
 /// Whether a CSR has a condition of this type with status `True`.
 fn has_condition(request: &Csr, type_: &str) -> bool {
     let conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());

@@ -55,10 +55,6 @@ pub enum TokenSecretReconcileInput {
     Gone(String, Vec<Arc<ServiceAccount>>),
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `TokenSecretReconcileInput`")]
-pub use self::TokenSecretReconcileInput as View;
-
 fn is_token(secret: &Secret) -> bool {
     secret.type_.as_deref() == Some(TOKEN_SECRET_TYPE)
 }

@@ -5,9 +5,6 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ServiceEndpointsReconcileInput`")]
-pub use self::ServiceEndpointsReconcileInput as View;
 pub use full_pods::{EndpointsController, ServiceEndpointsReconcileInput};
 
 use crate::error::Result;

@@ -60,10 +60,6 @@ pub struct EndpointSliceReconcileInput {
     max_endpoints_per_slice: usize,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EndpointSliceReconcileInput`")]
-pub type View = EndpointSliceReconcileInput;
-
 impl EndpointSliceController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

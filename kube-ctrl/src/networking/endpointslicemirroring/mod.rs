@@ -37,10 +37,6 @@ pub struct MirroringReconcileInput {
     slices: Vec<Arc<EndpointSlice>>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MirroringReconcileInput`")]
-pub type View = MirroringReconcileInput;
-
 impl EndpointSliceMirroringController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

@@ -38,10 +38,6 @@ pub struct ServiceCidrReconcileInput {
     needed: bool,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ServiceCidrReconcileInput`")]
-pub type View = ServiceCidrReconcileInput;
-
 impl ServiceCidrController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

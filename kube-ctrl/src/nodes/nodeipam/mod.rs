@@ -49,10 +49,6 @@ pub struct NodeIpamReconcileInput {
     free: Vec<Option<FreeSubnet>>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeIpamReconcileInput`")]
-pub type View = NodeIpamReconcileInput;
-
 impl NodeIpamController {
     /// Creates a controller that allocates pod CIDRs from a pool.
     pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {

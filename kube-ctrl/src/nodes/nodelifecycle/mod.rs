@@ -69,10 +69,6 @@ enum Registration {
     Removed,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeLifecycleReconcileInput`")]
-pub type View = NodeLifecycleReconcileInput;
-
 impl NodeLifecycleController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {

@@ -45,10 +45,6 @@ pub struct TaintEvictionReconcileInput {
     is_cancelled: bool,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `TaintEvictionReconcileInput`")]
-pub type View = TaintEvictionReconcileInput;
-
 impl TaintEvictionController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {

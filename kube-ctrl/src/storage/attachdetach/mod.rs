@@ -78,10 +78,6 @@ pub struct AttachDetachReconcileInput {
     force_detach_timeout: Option<Duration>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AttachDetachReconcileInput`")]
-pub type View = AttachDetachReconcileInput;
-
 /// A volume that pods on the node need attached.
 #[derive(Debug)]
 struct DesiredAttachment {

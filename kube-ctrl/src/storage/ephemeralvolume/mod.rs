@@ -32,10 +32,6 @@ pub struct EphemeralVolumeReconcileInput {
     claims: Vec<(Volume, Option<Arc<PersistentVolumeClaim>>)>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EphemeralVolumeReconcileInput`")]
-pub type View = EphemeralVolumeReconcileInput;
-
 impl EphemeralVolumeController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

@@ -26,9 +26,6 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `VolumeDirectories`")]
-pub use self::VolumeDirectories as Folders;
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
 
 use crate::error::{Error, Result};
@@ -41,10 +38,6 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::Api;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ProvisionRequest`")]
-pub type Provision = ProvisionRequest;
 
 /// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";
@@ -89,10 +82,6 @@ pub enum LocalPathReconcileInput {
     /// A PV was deleted, and its directory is retained.
     Parted(Arc<PersistentVolume>),
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `LocalPathReconcileInput`")]
-pub use self::LocalPathReconcileInput as View;
 
 impl LocalPathProvisioner {
     /// Creates a provisioner for the named nodes, which creates volumes in `directories`.

@@ -60,10 +60,6 @@ pub struct ProtectedObject<K> {
     used: bool,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ProtectedObject`")]
-pub type Protected<K> = ProtectedObject<K>;
-
 impl ClaimProtectionController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

@@ -41,10 +41,6 @@ pub struct CronJobReconcileInput {
     is_rescheduled: bool,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CronJobReconcileInput`")]
-pub type View = CronJobReconcileInput;
-
 impl CronJobController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

@@ -51,10 +51,6 @@ pub struct DaemonSetReconcileInput {
     remaining_backoff: HashMap<String, Duration>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DaemonSetReconcileInput`")]
-pub type View = DaemonSetReconcileInput;
-
 impl DaemonSetController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

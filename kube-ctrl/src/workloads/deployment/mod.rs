@@ -44,10 +44,6 @@ pub struct DeploymentReconcileInput {
     sets_with_running_pods: Vec<String>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DeploymentReconcileInput`")]
-pub type View = DeploymentReconcileInput;
-
 impl DeploymentController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

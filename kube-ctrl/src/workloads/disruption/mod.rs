@@ -32,10 +32,6 @@ pub struct DisruptionController {
 #[derive(Debug)]
 pub struct DisruptionBudgetReconcileInput(PdbOrDisruptedPod);
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DisruptionBudgetReconcileInput`")]
-pub type View = DisruptionBudgetReconcileInput;
-
 #[derive(Debug)]
 enum PdbOrDisruptedPod {
     /// A PDB, its pods, and the total scale of their controllers or the error from looking it up.

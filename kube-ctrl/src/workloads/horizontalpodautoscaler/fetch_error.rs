@@ -22,7 +22,7 @@ impl MetricsFetchError {
     pub(super) fn from_kube_error(error: Error) -> Self {
         let status = match error {
             Error::Api(status) => status,
-            other => return Self::Other(kube_store_diagnostics::error_chain(&other)),
+            other => return Self::Other(kube_shared_base::error_chain(&other)),
         };
         let lacks_status = status.reason == UNPARSED_REASON || status.message.is_empty();
         match status.code {

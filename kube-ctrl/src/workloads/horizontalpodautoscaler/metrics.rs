@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::Client;
 use kube::api::{ListParams, Request};
 use kube::core::{ApiResource, GroupVersionKind, Selector};
-use kube_api_compat::url;
+use kube_api_values::url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -113,7 +113,7 @@ impl MetricsClient<'_> {
     async fn list<T: DeserializeOwned>(&self, request: http::Request<Vec<u8>>) -> kube::Result<Vec<T>> {
         let text = self.client.request_text(request).await?;
         let list: MetricList<T> =
-            kube_api_compat::json::from_slice(text.as_bytes()).map_err(kube::Error::SerdeError)?;
+            kube_api_values::json::from_slice(text.as_bytes()).map_err(kube::Error::SerdeError)?;
         Ok(list.items)
     }
 

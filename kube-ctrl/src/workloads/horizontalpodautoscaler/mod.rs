@@ -72,10 +72,6 @@ pub struct AutoscalerReconcileInput {
     config: AutoscalingConfig,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AutoscalerReconcileInput`")]
-pub type View = AutoscalerReconcileInput;
-
 /// An HPA's scale target, as read from its `scale` subresource.
 #[derive(Clone, Debug)]
 struct ScaleTarget {

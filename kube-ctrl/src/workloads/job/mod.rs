@@ -66,10 +66,6 @@ pub struct JobReconcileInput {
     backoff_end: Option<Timestamp>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `JobReconcileInput`")]
-pub type View = JobReconcileInput;
-
 fn is_managed_externally(job: &Job) -> bool {
     let manager = job.spec.as_ref().and_then(|spec| spec.managed_by.as_deref());
     manager.is_some_and(|manager| manager != CONTROLLER_NAME)

@@ -43,10 +43,6 @@ pub struct PodGcReconcileInput {
     out_of_service: BTreeSet<String>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodGcReconcileInput`")]
-pub type View = PodGcReconcileInput;
-
 impl PodGcController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {

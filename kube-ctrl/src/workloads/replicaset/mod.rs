@@ -40,10 +40,6 @@ pub struct ReplicaSetReconcileInput<S = ReplicaSet> {
     pods_per_node: HashMap<String, usize>,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ReplicaSetReconcileInput`")]
-pub type View<S = ReplicaSet> = ReplicaSetReconcileInput<S>;
-
 /// Plans the creations of a set that has `active` pods, without informers. It has no names to delete a surplus by.
 pub(crate) fn dry_run<S: replicating::ReplicaSetLike>(set: &Arc<S>, active: usize, now: Timestamp) -> Plan {
     let claim = ClaimedObjects::all_owned(vec![Arc::default(); active]);

@@ -55,10 +55,6 @@ pub struct StatefulSetReconcileInput {
     ignores_lower_ordinals: bool,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StatefulSetReconcileInput`")]
-pub type View = StatefulSetReconcileInput;
-
 impl StatefulSetController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use http::{HeaderMap, Method, Request, Uri};
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
-use kube_api_compat::url;
+use kube_api_values::url;
 
 use self::parser::{IngressName, Part};
 use crate::backends::backend::Backend;

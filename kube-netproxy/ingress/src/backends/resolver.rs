@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kube_api_dial::host_network;
+use kube_shared_transport::host_network;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! The default limits, which follow from the machine's memory and its limit on open files.
 
-use kube_api_dial::open_file_limit;
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::memory_limit;
+use kube_shared_transport::open_file_limit;
 
 /// The memory that is left to the API server, the store and the other components of a small machine.
 const RESERVED_BYTES: u64 = 384 << 20;

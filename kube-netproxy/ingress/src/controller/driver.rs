@@ -123,24 +123,12 @@ impl IngressProxy {
         self
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `with_runtimes`")]
-    pub fn on(self, runtimes: Vec<Handle>) -> Self {
-        self.with_runtimes(runtimes)
-    }
-
     /// Runs this proxy as one of several replicas, one per node. Only the leader writes to the API server,
     /// apart from Events about [`Config::namespace_bytes`], and it publishes the addresses of all replicas instead of [`Config::addresses`].
     #[must_use]
     pub fn with_peers(mut self, peers: watch::Receiver<Peers>) -> Self {
         self.peers = Some(peers);
         self
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `with_peers`")]
-    pub fn among(self, peers: watch::Receiver<Peers>) -> Self {
-        self.with_peers(peers)
     }
 
     /// Makes a Gateway wait to be `Programmed` until `ports` shows that this node forwards its dedicated address.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kube_api_dial::{accept_tls, crypto_provider};
+use kube_shared_transport::{accept_tls, crypto_provider};
 use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -36,7 +36,7 @@ async fn echo(request: Request<Incoming>, port: u16) -> Result<Response<Full<Byt
 fn tls_acceptor() -> tokio_rustls::TlsAcceptor {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec!["pod".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der()).into();
-    let tls = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into());
+    let tls = rustls::ServerConfig::builder_with_provider(kube_shared_transport::crypto_provider().into());
     let tls = tls
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -225,7 +225,7 @@ async fn websocket_upgrade_is_proxied() {
 async fn https_get(https: SocketAddr, host: &'static str, trusted: &[u8]) -> Option<(Version, String)> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.to_vec().into()).unwrap();
-    let provider = Arc::new(kube_api_dial::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = builder.with_root_certificates(roots).with_no_client_auth();

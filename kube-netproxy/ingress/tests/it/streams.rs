@@ -1,6 +1,6 @@
 //! Tests of TLSRoutes, TCPRoutes, UDPRoutes and BackendTLSPolicies, with real clients and servers.
 
-use kube_api_dial::Verifier;
+use kube_shared_transport::Verifier;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::UdpSocket;
@@ -84,7 +84,7 @@ async fn start_tls_backend() -> (SocketAddr, rcgen::Certificate) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["backend.test".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap();
-    let builder = ServerConfig::builder_with_provider(Arc::new(kube_api_dial::crypto_provider()));
+    let builder = ServerConfig::builder_with_provider(Arc::new(kube_shared_transport::crypto_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let acceptor =
         TlsAcceptor::from(Arc::new(builder.with_single_cert(vec![cert.der().clone()], key).unwrap()));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kube_store_memory_limit::cgroup_memory_limit;
+use kube_shared_base::cgroup_memory_limit;
 use rustix::process::{Resource, getrlimit};
 
 use super::CgroupHierarchies;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kube_api_compat::bounded;
+use kube_shared_base::bounded;
 
 use super::spec_file::{CdiDevice, CdiSpec, ContainerEdits};
 
@@ -108,11 +108,11 @@ fn list_spec_files(dir: &Path) -> Vec<PathBuf> {
 
 fn read_spec(path: &Path) -> Result<CdiSpec, String> {
     let bytes = bounded::read_regular(path, MAX_SPEC_BYTES).map_err(|error| error.to_string())?;
-    let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
+    let text = kube_shared_base::text::decode(bytes).map_err(|error| error.to_string())?;
     if path.extension().is_some_and(|extension| extension == "json") {
-        return kube_api_compat::json::from_slice(text.as_bytes()).map_err(|error| error.to_string());
+        return kube_api_values::json::from_slice(text.as_bytes()).map_err(|error| error.to_string());
     }
     let documents: Vec<CdiSpec> =
-        kube_api_compat::yaml::documents(&text).map_err(|error| error.to_string())?;
+        kube_api_values::yaml::documents(&text).map_err(|error| error.to_string())?;
     documents.into_iter().next().ok_or_else(|| "it is empty".to_owned())
 }

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kube_api_clock::Clock;
 use kube_node_seam::NetworkPlugin;
 use kube_node_seam::{Error, Result};
+use kube_shared_base::Clock;
 
 /// Configuration for [`EmbeddedRuntime`](super::EmbeddedRuntime).
 #[derive(Clone)]

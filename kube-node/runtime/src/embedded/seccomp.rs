@@ -4,10 +4,10 @@
 
 use std::path::Path;
 
-use kube_api_compat::bounded;
 use kube_node_host::kernel::KernelVersion;
 use kube_node_host::oci::{Seccomp, SeccompAction, SeccompArg, Syscall};
 use kube_node_seam::SecurityProfile;
+use kube_shared_base::bounded;
 use serde::{Deserialize, Deserializer};
 
 /// The `RuntimeDefault` profile. As in other runtimes, it allows all syscalls that ordinary programs need.
@@ -97,7 +97,7 @@ pub(super) fn filter(profile: &SecurityProfile, capabilities: &[String]) -> Resu
 fn read_profile(path: &Path) -> Result<String, String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot load seccomp profile {path:?}: {error}");
     let bytes = bounded::read_regular(path, MAX_PROFILE_BYTES).map_err(|error| failed(&error))?;
-    kube_api_compat::text::decode(bytes).map_err(|error| failed(&error))
+    kube_shared_base::text::decode(bytes).map_err(|error| failed(&error))
 }
 
 impl SeccompProfile {

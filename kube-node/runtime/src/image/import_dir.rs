@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kube_api_clock::next_poll;
 use kube_node_seam::{Error, Result};
+use kube_shared_base::next_poll;
 
 use super::import::source_fingerprint;
 use super::store::ImageStore;

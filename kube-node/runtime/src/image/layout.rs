@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use kube_api_compat::bounded;
 use kube_node_seam::image_name::{digest_name, normalize, repository};
+use kube_shared_base::bounded;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};

@@ -36,7 +36,7 @@ impl MemoryLimits {
 
 impl Default for MemoryLimits {
     fn default() -> Self {
-        Self::for_machine(kube_store_memory_limit::memory_limit())
+        Self::for_machine(kube_shared_base::memory_limit())
     }
 }
 

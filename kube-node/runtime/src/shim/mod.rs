@@ -72,11 +72,3 @@ pub use protocol::{
     Event, Exit, Frame, Overlay, Reply, Request, ShimConfig, ShimContainerStatus, ShimStatus, StartContainer,
     StartExec, Streams,
 };
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ShimContainerStatus`")]
-pub type ContainerReport = ShimContainerStatus;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ShimStatus`")]
-pub type Report = ShimStatus;

@@ -50,7 +50,7 @@ mod storage;
 pub use fake_network::FakeNetwork;
 pub use fake_storage::FakeStorage;
 pub use image::{ABSENT_IMAGE, image_suite};
-pub use kube_store_contract::Suite;
+pub use kube_shared_base::contract::Suite;
 pub use network::{NetworkHarness, network_checks, network_suite};
 pub use runtime::{MachineHarness, RuntimeHarness, Workload, machine_checks, runtime_checks, runtime_suite};
 pub use storage::{StorageHarness, storage_checks, storage_suite};

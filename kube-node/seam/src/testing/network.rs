@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use kube_store_contract::{Suite, suite};
+use kube_shared_base::contract::{Suite, suite};
 
 use crate::Error;
 use crate::{NetworkPlugin, PodNetwork, PodRef, SandboxId};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kube_store_contract::{Suite, suite};
+use kube_shared_base::contract::{Suite, suite};
 
 use crate::{PodRef, PublishVolume, StageVolume, StoragePlugin, VolumeRef};
 

@@ -35,12 +35,6 @@ impl RuntimeDirs {
         Ok(Self::parse(status.info.get("config").map_or("", String::as_str)))
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `query`")]
-    pub async fn ask(socket: &Path) -> Result<Self> {
-        Self::query(socket).await
-    }
-
     fn parse(config: &str) -> Self {
         let config: Value = serde_json::from_str(config).unwrap_or_default();
         let cni = &config["cni"];

@@ -69,12 +69,6 @@ impl CriRuntime {
         Box::pin(Self::list_and_watch(client))
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `from_client`")]
-    pub fn over(client: Client) -> BoxFuture<'static, Result<Self>> {
-        Self::from_client(client)
-    }
-
     async fn list_and_watch(client: Client) -> Result<Self> {
         let client = client.with_default_observer(super::trace::observe);
         // Take the initial list before any subscriber exists, so that every later change is delivered as an event.

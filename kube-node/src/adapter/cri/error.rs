@@ -19,7 +19,7 @@ pub(super) fn object_error(kind: &'static str, name: &str) -> impl FnOnce(CriErr
         CriError::Unavailable { message, .. } => Error::Unavailable { what: RUNTIME, reason: message },
         // Map connection failures, broken streaming sessions and future error variants to `Unavailable`,
         // since the RPC is not known to have had any effect.
-        other => Error::Unavailable { what: RUNTIME, reason: kube_store_diagnostics::error_chain(&other) },
+        other => Error::Unavailable { what: RUNTIME, reason: kube_shared_base::error_chain(&other) },
     }
 }
 

@@ -86,7 +86,7 @@ async fn dial(url: &str) -> Result<(TcpStream, DisconnectOnDrop)> {
     let address =
         address.ok_or_else(|| Error::Failed(format!("the runtime streams over {url}, not http")))?;
     let io_error = || Error::io(format!("connect to the runtime's streaming server at {address}"));
-    let stream = kube_api_dial::connect(address).await.map_err(io_error())?;
+    let stream = kube_shared_transport::connect(address).await.map_err(io_error())?;
     let stream = stream.into_std().map_err(io_error())?;
     let disconnect = DisconnectOnDrop(stream.try_clone().map_err(io_error())?);
     Ok((TcpStream::from_std(stream).map_err(io_error())?, disconnect))

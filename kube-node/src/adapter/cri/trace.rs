@@ -2,7 +2,7 @@
 
 use cri_client::CallObserver;
 use cri_client::tonic::Code;
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 
 struct CallSpan(Span);
 
@@ -23,8 +23,8 @@ impl CallObserver for CallSpan {
 
 #[cfg(test)]
 mod tests {
-    use kube_api_trace::testing::Collector;
-    use kube_api_trace::{Process, Tracer};
+    use kube_shared_telemetry::trace::testing::Collector;
+    use kube_shared_telemetry::trace::{Process, Tracer};
 
     use crate::Clock;
     use crate::adapter::cri::CriRuntime;

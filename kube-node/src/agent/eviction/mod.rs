@@ -21,7 +21,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
-use kube_api_clock::next_poll;
+use kube_shared_base::next_poll;
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,

@@ -7,7 +7,7 @@ mod tests;
 use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
-use kube_api_trace::Tracer;
+use kube_shared_telemetry::trace::Tracer;
 use tokio::sync::{mpsc, oneshot};
 
 use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};

@@ -14,7 +14,7 @@ mod tests;
 use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
-use kube_api_clock::next_poll;
+use kube_shared_base::next_poll;
 use tokio::time::Instant;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Converts a manifest to a static pod on this node. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration};
-use kube_api_compat::yaml::Document;
+use kube_api_values::yaml::Document;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 

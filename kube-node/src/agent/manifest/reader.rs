@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kube_api_compat::bounded;
+use kube_shared_base::bounded;
 
 /// The maximum size of a manifest in bytes.
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
@@ -49,6 +49,6 @@ pub(super) fn has_manifest_extension(path: &Path) -> bool {
 
 fn read_text(path: &Path) -> Result<String, String> {
     let bytes = bounded::read(path, MAX_MANIFEST_BYTES).map_err(|error| error.to_string())?;
-    let text = kube_api_compat::text::decode(bytes).map_err(|error| error.to_string())?;
+    let text = kube_shared_base::text::decode(bytes).map_err(|error| error.to_string())?;
     Ok(text.replace("\r\n", "\n"))
 }

@@ -1,5 +1,5 @@
 use http::Request;
-use kube_api_trace::testing::Collector;
+use kube_shared_telemetry::trace::testing::Collector;
 use tower::ServiceExt;
 
 use super::*;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use kube_api_compat::zpages::{ZPage, ZPages};
-use kube_store_prometheus::TextEncoder;
+use kube_shared_telemetry::prometheus::TextEncoder;
+use kube_shared_telemetry::zpages::{ZPage, ZPages};
 
 use super::{Body, KubeletServer, json, text};
 

@@ -88,7 +88,7 @@ use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
-use kube_api_trace::Tracer;
+use kube_shared_telemetry::trace::Tracer;
 use tower::Service;
 
 use crate::{
@@ -125,10 +125,6 @@ pub struct AllowedClients {
     /// The allowed groups. Default: `system:masters`.
     pub groups: Vec<String>,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AllowedClients`")]
-pub type Allowed = AllowedClients;
 
 impl Default for AllowedClients {
     fn default() -> Self {

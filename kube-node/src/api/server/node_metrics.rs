@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use kube_store_prometheus::MetricType::Gauge;
-use kube_store_prometheus::TextEncoder;
+use kube_shared_telemetry::prometheus::MetricType::Gauge;
+use kube_shared_telemetry::prometheus::TextEncoder;
 
 use super::KubeletServer;
 use super::stats::StatsEndpoint;

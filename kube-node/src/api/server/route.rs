@@ -1,6 +1,6 @@
 use http::{Method, StatusCode, Uri};
-use kube_api_compat::url;
-use kube_api_compat::zpages::ZPage;
+use kube_api_values::url;
+use kube_shared_telemetry::zpages::ZPage;
 
 use super::stats::StatsEndpoint;
 use super::volumes::VolumeRequest;

@@ -1,7 +1,7 @@
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Response};
 use http_body_util::{BodyExt, Full};
-use kube_store_prometheus::{MetricsPage, TextEncoder};
+use kube_shared_telemetry::prometheus::{MetricsPage, TextEncoder};
 
 use super::{Body, KubeletServer};
 use crate::{

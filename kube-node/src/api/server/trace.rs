@@ -1,7 +1,7 @@
 //! The spans of requests to the kubelet's API.
 
 use http::request::Parts;
-use kube_api_trace::{Caller, Span, Tracer};
+use kube_shared_telemetry::trace::{Caller, Span, Tracer};
 
 /// Starts the span of an authorized request, named after its route.
 pub(super) fn start(tracer: &Tracer, request: &Parts) -> Span {

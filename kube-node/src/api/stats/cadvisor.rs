@@ -4,8 +4,8 @@
 //! dashboards filter out, are omitted.
 
 use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, PsiData};
-use kube_store_prometheus::MetricType::{Counter, Gauge};
-use kube_store_prometheus::TextEncoder;
+use kube_shared_telemetry::prometheus::MetricType::{Counter, Gauge};
+use kube_shared_telemetry::prometheus::TextEncoder;
 
 use super::prometheus::{
     CONTAINER, MetricDef, MetricLabels, MetricSample, labeled_containers, seconds, untimed_sample,

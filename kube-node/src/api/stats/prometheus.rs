@@ -1,8 +1,8 @@
 //! The metrics that the kubelet serves, under upstream's names.
 
 use jiff::Timestamp;
-use kube_store_prometheus::MetricType::{self, Counter, Gauge};
-use kube_store_prometheus::TextEncoder;
+use kube_shared_telemetry::prometheus::MetricType::{self, Counter, Gauge};
+use kube_shared_telemetry::prometheus::TextEncoder;
 
 use super::summary::{ContainerSummary, CpuMemoryStats, FsStats, Summary};
 use crate::seam::{ContainerState, ContainerStatus};

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use jiff::Timestamp;
 use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, CgroupUsage, Pressure, PsiStats, SwapUsage};
 use kube_node_host::usage::DirUsage;
-use kube_store_prometheus::TextEncoder;
+use kube_shared_telemetry::prometheus::TextEncoder;
 use serde_json::json;
 
 use super::assemble::{DiskStats, SummaryInputs};

@@ -158,7 +158,7 @@ pub(super) struct CrashLoopBackOffConfig {
 /// A duration in Go's notation. An absent or zero value selects the default.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(transparent)]
-pub(super) struct DurationField(#[serde(with = "kube_api_compat::duration")] SignedDuration);
+pub(super) struct DurationField(#[serde(with = "kube_api_values::duration")] SignedDuration);
 
 impl DurationField {
     /// Returns the duration, or `None` if it is zero. `name` is the field name for the error message.

@@ -13,7 +13,7 @@ use std::{
     path::PathBuf,
 };
 
-use kube_api_compat::yaml;
+use kube_api_values::yaml;
 use serde_json::Value;
 
 use self::document::{API_VERSION, KIND, KubeletConfiguration};

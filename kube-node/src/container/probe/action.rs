@@ -230,7 +230,7 @@ pub(super) async fn with_deadline<T>(deadline: Instant, call: impl Future<Output
 }
 
 pub(super) async fn connect(host: &str, port: u16) -> Result<TcpStream> {
-    kube_api_dial::connect((host.trim_matches(['[', ']']), port)).await.map_err(|error| {
+    kube_shared_transport::connect((host.trim_matches(['[', ']']), port)).await.map_err(|error| {
         let text = error.to_string().to_lowercase();
         let cause = text.split(" (os error").next().unwrap_or_default();
         Error::Failed(format!("dial tcp {host}:{port}: connect: {cause}"))

@@ -14,7 +14,7 @@ const UNIMPLEMENTED: &str = "12";
 pub(super) async fn check(host: String, port: u16, service: &str) -> Result<()> {
     let failed = |e: &dyn std::fmt::Display| Error::Failed(format!("error: health rpc probe failed: {e}"));
     let bare = host.trim_matches(['[', ']']).to_owned();
-    let stream = kube_api_dial::connect((bare, port)).await;
+    let stream = kube_shared_transport::connect((bare, port)).await;
     let stream =
         stream.map_err(|e| Error::Failed(format!("failed to connect service {host}:{port}: {e}")))?;
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
@@ -44,7 +44,7 @@ pub(super) async fn check(host: String, port: u16, service: &str) -> Result<()> 
 
 fn check_rpc_status(headers: &HeaderMap) -> Result<()> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let message = text("grpc-message").and_then(kube_api_compat::url::path_unescape).unwrap_or_default();
+    let message = text("grpc-message").and_then(kube_api_values::url::path_unescape).unwrap_or_default();
     let problem = match text("grpc-status") {
         None | Some("0") => return Ok(()),
         Some(UNIMPLEMENTED) => {

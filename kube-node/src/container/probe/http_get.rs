@@ -7,7 +7,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::HTTPHeader;
-use kube_api_dial::Stream;
+use kube_shared_transport::Stream;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -121,7 +121,7 @@ async fn get(
 }
 
 fn http_error(error: hyper::Error) -> Error {
-    Error::Failed(kube_store_diagnostics::error_chain(&error))
+    Error::Failed(kube_shared_base::error_chain(&error))
 }
 
 fn get_error(url: &ProbeUrl, reason: &dyn std::fmt::Display) -> Error {

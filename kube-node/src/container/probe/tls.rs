@@ -1,7 +1,7 @@
 //! TLS for HTTPS probes, without certificate verification: a probe checks that the server responds, not its
 //! identity.
 
-use kube_api_dial::{Stream, Verifier};
+use kube_shared_transport::{Stream, Verifier};
 use rustls::InvalidMessage::InvalidContentType;
 
 use crate::{Error, Result};

@@ -67,7 +67,7 @@ pub(super) struct GoDuration(pub(super) Duration);
 impl<'de> Deserialize<'de> for GoDuration {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
-        let duration = kube_api_compat::duration::parse_unsigned(&text);
+        let duration = kube_api_values::duration::parse_unsigned(&text);
         duration.map(Self).map_err(|_| serde::de::Error::custom(format!("invalid duration {text:?}")))
     }
 }
@@ -78,7 +78,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<CredentialProviderSpec>, String> {
     for file in config_files(path).map_err(|error| format!("{}: {error}", path.display()))? {
         let with_path = |cause: String| format!("{}: {cause}", file.display());
         for provider in
-            parse(&kube_api_compat::text::read(&file).map_err(|error| with_path(error.to_string()))?)
+            parse(&kube_shared_base::text::read(&file).map_err(|error| with_path(error.to_string()))?)
                 .map_err(with_path)?
         {
             if providers.iter().any(|other| other.name == provider.name) {
@@ -112,7 +112,7 @@ fn config_files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 
 fn parse(text: &str) -> Result<Vec<CredentialProviderSpec>, String> {
     let document: CredentialProviderConfig =
-        kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
+        kube_api_values::yaml::from_str(text).map_err(|error| error.to_string())?;
     if document.kind != "CredentialProviderConfig"
         || !is_supported_version(&document.api_version, "kubelet.config.k8s.io/")
     {

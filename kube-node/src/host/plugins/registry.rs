@@ -7,8 +7,8 @@ use std::{
     time::Duration,
 };
 
-use kube_api_clock::next_poll;
 use kube_node_host::sys::InotifyEvents;
+use kube_shared_base::next_poll;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{

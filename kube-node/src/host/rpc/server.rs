@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use hyper::{body::Incoming, server::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kube_api_dial::AuthorityRewriter;
+use kube_shared_transport::AuthorityRewriter;
 use tokio::{net::UnixListener, task::JoinSet};
 use tonic::{
     Request, Response, Status,

@@ -147,7 +147,7 @@ pub(crate) fn memory_ceiling(config: &Config) -> Option<u64> {
     let hierarchies = CgroupHierarchies::detect().ok()?;
     if !hierarchies.enforces("memory") {
         // Pods then stay in the cgroup of this process.
-        return Some(kube_store_memory_limit::memory_limit());
+        return Some(kube_shared_base::memory_limit());
     }
     let root = find_cgroup(&hierarchies, &config.cgroup_root);
     hierarchies.memory_ceiling(root.as_deref().unwrap_or(&config.cgroup_root))

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_store_prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

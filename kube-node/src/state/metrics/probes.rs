@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kube_store_prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 
 /// Identifies one probe of one container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

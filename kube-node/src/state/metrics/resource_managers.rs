@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kube_store_prometheus::{
+use kube_shared_telemetry::prometheus::{
     Histogram,
     MetricType::{self, Counter, Gauge},
     TextEncoder,

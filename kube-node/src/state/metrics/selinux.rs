@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kube_store_prometheus::{MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{MetricType, TextEncoder};
 
 /// A volume, as the SELinux metrics identify it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

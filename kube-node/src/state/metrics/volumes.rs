@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Volume;
-use kube_store_prometheus::{Histogram, MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{Histogram, MetricType, TextEncoder};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
 

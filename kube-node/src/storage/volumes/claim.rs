@@ -66,9 +66,9 @@ impl BoundClaim {
 
         blocking(move || match path.exists() {
             true => Ok(false),
-            false => {
-                kube_api_compat::file::replace(&path, 0o600, &text).map(|()| true).map_err(io("write", &path))
-            }
+            false => kube_shared_base::file::replace(&path, 0o600, &text)
+                .map(|()| true)
+                .map_err(io("write", &path)),
         })
         .await
     }

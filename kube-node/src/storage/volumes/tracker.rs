@@ -141,7 +141,7 @@ impl LocalVolumeTracker {
             return Ok(());
         }
         make_private(&self.root_dir.join(RECORDS_DIR))
-            .and_then(|()| kube_api_compat::file::replace(&path, 0o600, &text))
+            .and_then(|()| kube_shared_base::file::replace(&path, 0o600, &text))
             .map_err(io("write", &path))
     }
 

@@ -138,7 +138,7 @@ impl CsiVolumeRecord {
         make_private(dir).map_err(io("create", dir))?;
         let path = dir.join(FILE_NAME);
         let text = serde_json::to_vec(self).map_err(|error| Error::Invalid(error.to_string()))?;
-        kube_api_compat::file::replace(&path, 0o666, &text).map_err(io("write", &path))
+        kube_shared_base::file::replace(&path, 0o666, &text).map_err(io("write", &path))
     }
 
     /// Reads `vol_data.json` in `dir`, or returns `None` if it does not exist. An unreadable file is an

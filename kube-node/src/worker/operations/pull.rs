@@ -113,7 +113,7 @@ async fn pull(
         Ok(status) => {
             snapshot.context.pulls.forget_failures(image).await;
             let millis = i64::try_from(start.elapsed().as_millis()).unwrap_or(i64::MAX);
-            let took = kube_api_compat::duration::format(jiff::SignedDuration::from_millis(millis));
+            let took = kube_api_values::duration::format(jiff::SignedDuration::from_millis(millis));
             let text = format!(
                 "Successfully pulled image {image:?} in {took} ({took} including waiting). Image size: {} bytes.",
                 status.size

@@ -34,15 +34,6 @@ mod registry;
 mod score;
 mod status;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CycleExtensionPoint`")]
-pub use self::CycleExtensionPoint as Point;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FeasibleNodes`")]
-pub use self::FeasibleNodes as Feasible;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ResultDependencies`")]
-pub use self::ResultDependencies as Reach;
 #[cfg(not(feature = "client"))]
 pub use bind_markers::{Bind, PreBind};
 #[cfg(feature = "client")]
@@ -67,7 +58,3 @@ pub use queueing::{Hint, PreEnqueue, QueueSort, QueueingHints};
 pub use registry::{PluginArgs, Registry};
 pub use score::{MAX_NODE_SCORE, NodeScore, Score, normalize};
 pub use status::{Code, Reason, Reasons, Status};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PluginCache`")]
-pub type Memo = PluginCache;

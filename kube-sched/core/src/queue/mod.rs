@@ -19,7 +19,3 @@ pub use config::QueueConfig;
 pub use hints::HintMetrics;
 pub use rejections::Rejection;
 pub use scheduling_queue::{QueueSizes, SchedulingQueue};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueueArrival`")]
-pub type Arrival = QueueArrival;

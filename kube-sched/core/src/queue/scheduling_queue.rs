@@ -150,12 +150,6 @@ impl SchedulingQueue {
         self.view = view;
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `set_gate_view`")]
-    pub fn show(&mut self, view: GateView) {
-        self.set_gate_view(view)
-    }
-
     /// Adds or updates a pending pod; returns whether it is new.
     pub fn upsert(&mut self, pod: Arc<PodInfo>, now: Instant) -> bool {
         if let Some(flight) = self.in_flight.get_mut(&pod.key) {

@@ -22,7 +22,3 @@ pub(crate) use decision::count_reasons;
 #[doc(hidden)]
 pub use engine::{Engine, PermitTimeouts, ProfileWithCache, ReserveEvent};
 pub(crate) use filters::CompiledFilters;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EquivalenceCache`")]
-pub type Reuse = EquivalenceCache;

@@ -1,6 +1,7 @@
 //! Reads objects from YAML and JSON files.
 
-use kube_api_compat::{text, yaml};
+use kube_api_values::yaml;
+use kube_shared_base::text;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

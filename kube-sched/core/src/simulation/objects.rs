@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube_api_compat::yaml::AliasBudget;
+use kube_api_values::yaml::AliasBudget;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

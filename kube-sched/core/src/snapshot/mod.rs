@@ -52,12 +52,6 @@ use label_index::PodLabelIndex;
 pub(crate) use map::CowMap;
 use tallies::TopologyDomainPodCounts;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DeviceAttributeValue`")]
-pub use self::DeviceAttributeValue as Fact;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DeviceNodeAccess`")]
-pub use self::DeviceNodeAccess as Reachable;
 pub use budgets::DisruptionBudget;
 pub use default_selectors::SelectingKind;
 pub(crate) use devices::{
@@ -77,18 +71,6 @@ pub(crate) use storage::{BIND_COMPLETED, SELECTED_NODE};
 pub use storage::{Claim, PodVolumeBindings, Storage, Volume};
 pub(crate) use tallies::{TopologyPodCounts, WeightedDomainSums};
 pub use view::{LabelKey, LabelValue, NodeView};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DeviceAttributeMap`")]
-pub type Facts = DeviceAttributeMap;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DisruptionBudget`")]
-pub type Budget = DisruptionBudget;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PodVolumeBindings`")]
-pub type VolumePlan = PodVolumeBindings;
 
 /// A node's index in a snapshot; valid until the node is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -5,12 +5,6 @@ mod label_query;
 mod pod_query;
 mod pod_terms;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeInclusionPolicy`")]
-pub use self::NodeInclusionPolicy as Inclusion;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `TopologyCountKind`")]
-pub use self::TopologyCountKind as Role;
 pub use label_query::LabelQuery;
 pub(crate) use pod_query::NamespacedLabel;
 pub use pod_query::{NamespacedPodSelector, PodQuery};
@@ -19,14 +13,6 @@ pub(crate) use pod_terms::spread_query;
 pub use pod_terms::{
     AffinityTerm, NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind, WeightedTerm,
 };
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AffinityTerm`")]
-pub type Term = AffinityTerm;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NamespacedPodSelector`")]
-pub type PodTerm = NamespacedPodSelector;
 
 /// The topology key for which each node is its own domain; no label can have this key.
 pub const PER_NODE: &str = "";

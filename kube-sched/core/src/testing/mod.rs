@@ -10,11 +10,3 @@ mod replay;
 pub use bench_workload::{BenchWorkload, HIGH_PRIORITY, SHAPES};
 pub use objects::{merge, node, outcome, parse, pod};
 pub use replay::{Replay, ReplayStats};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BenchWorkload`")]
-pub type Shape = BenchWorkload;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ReplayStats`")]
-pub type Replayed = ReplayStats;

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use h2::{RecvStream, SendStream};
 use http_body::Frame;
 use http_body_util::BodyExt;
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 use prost::Message;
 use tonic::Status;
 use tonic::body::Body;

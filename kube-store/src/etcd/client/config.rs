@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api_dial::Verifier;
+use kube_shared_transport::Verifier;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -27,7 +27,7 @@ pub struct EtcdConfig {
     /// Timeout for connecting to a member before the next one is tried. Default: 3 s.
     pub connect_timeout: Duration,
     /// Opens the TCP connections, for example through a proxy. Default: they are direct.
-    pub dialer: Option<kube_api_dial::Dialer>,
+    pub dialer: Option<kube_shared_transport::Dialer>,
 }
 
 impl EtcdConfig {
@@ -99,12 +99,13 @@ mod tests {
         let certificate = params.self_signed(&key).unwrap();
 
         let config = EtcdConfig { ca_pem: Some(certificate.pem()), ..EtcdConfig::new(["https://etcd.test"]) };
-        let server = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.into()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))
-            .unwrap();
+        let server =
+            rustls::ServerConfig::builder_with_provider(kube_shared_transport::crypto_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(vec![certificate.into()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))
+                .unwrap();
 
         let (near, far) = tokio::io::duplex(64 << 10);
         let connect =

@@ -66,7 +66,9 @@ pub(super) async fn serve_endpoint(server: &EtcdServer, uri: &http::Uri) -> Http
     match uri.path() {
         "/health" => health(server, &query).await,
         "/version" => json(200, format!("{{\"etcdserver\":\"{VERSION}\",\"etcdcluster\":\"3.5.0\"}}")),
-        "/metrics" => respond(200, kube_store_prometheus::CONTENT_TYPE, server.render_metrics().await),
+        "/metrics" => {
+            respond(200, kube_shared_telemetry::prometheus::CONTENT_TYPE, server.render_metrics().await)
+        }
         path => match checks_for_path(path) {
             Some(checks) => probe(server, &checks, &query).await,
             None => not_found(),

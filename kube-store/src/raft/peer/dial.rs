@@ -40,7 +40,7 @@ pub(super) async fn dial(url: &str, tls: Option<&PeerTls>) -> Result<Channel> {
 }
 
 fn unavailable_error(error: impl std::error::Error + 'static) -> Error {
-    Error::Unavailable { reason: kube_store_diagnostics::error_chain(&error) }
+    Error::Unavailable { reason: kube_shared_base::error_chain(&error) }
 }
 
 /// A tonic connector that opens connections to one peer.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kube_store_prometheus::Histogram;
+use kube_shared_telemetry::prometheus::Histogram;
 use parking_lot::Mutex;
 
 use crate::metric_types::Counter;

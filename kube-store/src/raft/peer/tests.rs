@@ -108,7 +108,7 @@ impl TlsConfigs {
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(trusted_ca.clone()).unwrap();
-        let provider = Arc::new(kube_store_jwt::crypto_provider());
+        let provider = Arc::new(kube_shared_transport::crypto_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone().into(), provider.clone());
         let server = rustls::ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()

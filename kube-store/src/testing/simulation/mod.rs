@@ -40,21 +40,6 @@ mod watcher;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Invariant`")]
-pub use self::Invariant as Rule;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ModelTestEnvironment`")]
-pub use self::ModelTestEnvironment as Stage;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RecordedWatchResponse`")]
-pub use self::RecordedWatchResponse as Told;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SingleStoreEnvironment`")]
-pub use self::SingleStoreEnvironment as Immediate;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StoreFault`")]
-pub use self::StoreFault as Lie;
 pub use self::faulty_store::{FaultyStore, StoreFault};
 pub use self::installs::InstallStep;
 pub use self::model_test::{ModelTestEnvironment, ModelTestReport, SingleStoreEnvironment, exercise};
@@ -62,26 +47,6 @@ pub use self::rule::{Invariant, InvariantResult, InvariantViolation};
 pub use self::scenario::Scenario;
 pub use self::watch_check::{History, RecordedWatch, RecordedWatchResponse};
 pub use crate::raft::mutation::Mutation;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FaultyStore`")]
-pub type Liar = FaultyStore;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InvariantResult`")]
-pub type Checked<T = ()> = InvariantResult<T>;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InvariantViolation`")]
-pub type Broken = InvariantViolation;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ModelTestReport`")]
-pub type Exercised = ModelTestReport;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RecordedWatch`")]
-pub type Watched = RecordedWatch;
 
 /// The parameters of a simulation run.
 #[derive(Debug, Clone)]
@@ -117,10 +82,6 @@ pub enum OperationMix {
     /// Includes all operations and faults.
     Wide,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `OperationMix`")]
-pub use self::OperationMix as Variety;
 
 impl Default for Settings {
     fn default() -> Self {

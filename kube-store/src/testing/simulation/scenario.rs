@@ -68,10 +68,6 @@ pub enum InjectedBug {
     Store(StoreFault),
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `InjectedBug`")]
-pub use self::InjectedBug as Planted;
-
 const fn group(
     name: &'static str,
     etcd: u32,

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
-use kube_api_compat::bounded;
-use kube_api_compat::yaml::{self, AliasBudget};
+use kube_api_values::yaml::{self, AliasBudget};
+use kube_shared_base::bounded;
 use serde_json::Value;
 
 use super::TestCluster;
@@ -91,7 +91,7 @@ pub(super) fn read_manifests(root: &Path) -> Result<Vec<(PathBuf, Value)>> {
     let mut aliases = AliasBudget::default();
     for path in files.map_err(|error| in_file(root, &error))? {
         bounded::ensure_regular(&path).map_err(|error| in_file(&path, &error))?;
-        let text = kube_api_compat::text::read(&path).map_err(|error| in_file(&path, &error))?;
+        let text = kube_shared_base::text::read(&path).map_err(|error| in_file(&path, &error))?;
         let parsed = parse(&text, &mut aliases).map_err(|error| in_file(&path, &error))?;
         objects.extend(parsed.into_iter().map(|object| (path.clone(), object)));
     }

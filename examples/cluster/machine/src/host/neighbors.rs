@@ -11,12 +11,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
 use kube_cluster_programs::shell;
 use kube_cluster_programs::state_dir::{holder, is_other_file_for};
 use kube_node::shim;
+use kube_shared_transport::host_network;
 
 use super::refusal::Refusal;
 use super::rootless::processes::processes;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kube_api_dial::host_network;
 use kube_cluster_programs::node_role::CniFlags;
 use kube_node::network::mesh::Mode;
 use kube_node::seam::NetworkPlugin;
+use kube_shared_transport::host_network;
 
 use super::local_node::LocalNode;
 use crate::config::backends::CustomizeFnChain;

@@ -3,9 +3,9 @@
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::systemd;
+use kube_shared_transport::host_network;
 use tokio_util::sync::CancellationToken;
 
 use super::handle::{Machine, enter_rootless};

@@ -4,9 +4,9 @@ use std::fmt::Write;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use kube::api::{DynamicObject, ListParams, ObjectList};
 use kube::{Client, ResourceExt};
-use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{host, kubeconfig};
+use kube_shared_transport::host_network;
 
 use crate::config::store_spec::StoreSpec;
 use crate::config::{RuntimeKind, Store};

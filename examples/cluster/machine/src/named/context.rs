@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_api::pki::{KubeconfigContext, kubeconfig_yaml};
-use kube_api_compat::yaml;
+use kube_api_values::yaml;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::kubeconfig;
 use serde_json::Value;
@@ -179,7 +179,7 @@ mod tests {
     }
 
     fn parse(text: &str) -> Value {
-        kube_api_compat::yaml::from_str(text).unwrap()
+        kube_api_values::yaml::from_str(text).unwrap()
     }
 
     #[test]

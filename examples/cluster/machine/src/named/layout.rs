@@ -92,7 +92,7 @@ struct ProcessRecord<T> {
 pub(super) fn write_process(dir: &Path, name: &str, process: &impl Serialize) -> Result<(), Failure> {
     let record = serde_json::to_vec(&ProcessRecord { directory: identity(dir)?, process })?;
     let file = process_file(dir, name);
-    kube_api_compat::file::replace(&file, 0o600, &record)
+    kube_shared_base::file::replace(&file, 0o600, &record)
         .map_err(|error| format!("{}: {error}", file.display()).into())
 }
 

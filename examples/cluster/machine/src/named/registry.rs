@@ -59,15 +59,15 @@ pub(super) fn add_mirrors(data_dir: &Path, mirrors: &BTreeMap<String, Vec<String
     }
 
     let path = data_dir.join("registries.yaml");
-    let mut file: RegistriesFile = match kube_api_compat::text::read(&path) {
+    let mut file: RegistriesFile = match kube_shared_base::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => RegistriesFile::default(),
-        text => kube_api_compat::yaml::from_str(&text?)?,
+        text => kube_api_values::yaml::from_str(&text?)?,
     };
 
     for (registry, endpoints) in mirrors {
         file.mirrors.insert(registry.clone(), json!({"endpoint": endpoints}));
     }
-    Ok(kube_api_compat::file::replace(&path, 0o600, serde_saphyr::to_string(&file)?.as_bytes())?)
+    Ok(kube_shared_base::file::replace(&path, 0o600, serde_saphyr::to_string(&file)?.as_bytes())?)
 }
 
 /// Tells tools such as Tilt where to push images (KEP-1755).

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
@@ -16,6 +15,7 @@ use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter, SandboxStatus};
 use kube_node::{LocalVolumes, VolumeFolders};
+use kube_shared_transport::host_network;
 
 use crate::components::node::mesh;
 use crate::components::{dns, host_setup};

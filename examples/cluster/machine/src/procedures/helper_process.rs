@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::{host, roles};
 use kube_node::shim::node;
 use kube_node_host::safe_dir::SafeDir;
+use kube_shared_transport::host_network;
 
 use super::trial_pod;
 use crate::host::rootless::hold;

@@ -1,7 +1,7 @@
 //! Decides whether a machine can be a member of an HA control plane.
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
+use kube_shared_transport::host_network;
 
 use crate::config::{ControlPlaneConfig, MachineConfig, RuntimeKind, Store};
 use crate::host::local_node::LocalNode;

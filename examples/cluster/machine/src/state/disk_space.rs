@@ -78,7 +78,7 @@ pub(crate) async fn keep_reserve(dir: &Path) -> Infallible {
     loop {
         if !path.exists()
             && free_bytes(&dir.join("store")) >= AMPLE_BYTES
-            && let Err(error) = kube_api_compat::file::replace_with(&path, 0o600, allocate)
+            && let Err(error) = kube_shared_base::file::replace_with(&path, 0o600, allocate)
         {
             tracing::debug!(%error, "failed to reserve disk space");
         }

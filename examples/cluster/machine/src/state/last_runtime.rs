@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDirRecord, generated_names, is_disk_full};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::host;
+use kube_shared_transport::host_network;
 
 use super::history::DataDirState;
 use crate::config::backends::OpenedRuntime;

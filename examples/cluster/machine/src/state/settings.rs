@@ -166,7 +166,7 @@ impl PublishedSettings {
     pub(crate) fn read(cluster: &DynamicObject, kubelet: &DynamicObject) -> Result<Self, Failure> {
         let content = |map: &DynamicObject, (name, key): (&str, &str)| {
             let text = map.data["data"][key].as_str().unwrap_or_default();
-            kube_api_compat::yaml::from_str::<Value>(text)
+            kube_api_values::yaml::from_str::<Value>(text)
                 .map_err(|error| format!("kube-system/{name}: {error}"))
         };
 

@@ -9,15 +9,11 @@ use kube_api::audit::{
     AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation,
     VersionedLogDefaults, WebhookConfig, log, webhook,
 };
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
 /// An audit policy and the sink that receives its events.
 pub type AuditPolicyAndSink = (Policy, Arc<dyn AuditSink>);
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuditPolicyAndSink`")]
-pub type Told = AuditPolicyAndSink;
 
 /// Flags for the audit policy and the audit log and webhook backends.
 #[derive(Debug, Args)]
@@ -144,7 +140,7 @@ impl AuditFlags {
         let Some(path) = &self.audit_policy_file else { return Ok(None) };
         let policy_error =
             |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());
-        let text = kube_api_compat::text::read(path).map_err(|error| policy_error(&error))?;
+        let text = kube_shared_base::text::read(path).map_err(|error| policy_error(&error))?;
         let policy = Policy::from_yaml(&text).map_err(|error| policy_error(&error))?;
         let mut sinks: Vec<Arc<dyn AuditSink>> = Vec::new();
         if let Some(path) = &self.audit_log_path {

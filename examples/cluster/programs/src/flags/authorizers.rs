@@ -10,7 +10,7 @@ use kube_api::auth::{
     AbacAuthorizer, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer, ReviewVersion,
     WebhookAuthorizer, WebhookSettings,
 };
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
 /// Flags that configure the API server's authorizers.
@@ -38,10 +38,6 @@ pub struct AuthorizationFlags {
     #[arg(long, default_value = "30s", value_parser = duration::parse_setting, value_name = "DURATION")]
     authorization_webhook_cache_unauthorized_ttl: SignedDuration,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AuthorizationFlags`")]
-pub type DeciderFlags = AuthorizationFlags;
 
 impl AuthorizationFlags {
     /// Configures the authorizers on `builder`, and returns it with the authorizer chain.
@@ -83,7 +79,7 @@ impl AuthorizationFlags {
         let path = self.authorization_policy_file.as_ref();
         let path = path.ok_or("authorization-mode ABAC's authorization policy file not passed")?;
         let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        let lines = kube_api_compat::text::read(path).map_err(|error| with_path(&error))?;
+        let lines = kube_shared_base::text::read(path).map_err(|error| with_path(&error))?;
         let policy: Arc<dyn Authorizer> =
             Arc::new(AbacAuthorizer::from_lines(&lines).map_err(|error| with_path(&error))?);
         Ok(policy.into())

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use kube_api::Builder;
 use kube_api::encrypt::Encryption;
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
 /// The flags that configure encryption at rest.

@@ -104,7 +104,7 @@ impl ServingFlags {
         };
         let client_ca = match &self.client_ca_file {
             Some(path) => Some(
-                kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?,
+                kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?,
             ),
             None => fetch_client_ca(&authn_client).await,
         };

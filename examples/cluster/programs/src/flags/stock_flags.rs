@@ -14,10 +14,6 @@ use crate::system::process_state::note;
 /// unchanged.
 pub type IgnoredFlag = (&'static str, &'static str);
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `IgnoredFlag`")]
-pub type Ignored = IgnoredFlag;
-
 /// The logging flags common to all upstream binaries.
 const LOGGING_FLAGS: [&str; 7] = [
     "log-flush-frequency",
@@ -97,7 +93,7 @@ pub fn gates(
 ) -> Result<BTreeMap<String, bool>, kube_cluster_compose::Failure> {
     let mut gates = parse_gates(list)?;
     for (name, _) in gates.extract_if(.., |name, _| !known.contains(&name.as_str())) {
-        if kube_api_compat::zpages::ZPage::of_gate(&name).is_none() {
+        if kube_shared_telemetry::zpages::ZPage::of_gate(&name).is_none() {
             note(&format!("the feature gate {name} has no effect"));
         }
     }

@@ -11,7 +11,7 @@ use kube_api::auth::{
     Anonymous, Authentication, AuthenticationFile, AuthorizationMode, AuthorizationStep, ClassicProvider,
     OidcUsers, ReviewVersion, StaticTokens, TokenWebhook,
 };
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
 use crate::flags::authorizers;
@@ -99,7 +99,7 @@ struct OidcFlags {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    kube_api_compat::text::read(path).map_err(|error| in_file(path, &error))
+    kube_shared_base::text::read(path).map_err(|error| in_file(path, &error))
 }
 
 fn in_file(path: &Path, error: &dyn std::fmt::Display) -> Failure {

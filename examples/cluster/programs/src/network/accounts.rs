@@ -28,10 +28,6 @@ pub struct ServiceAccountClients {
     anonymous: Client,
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ServiceAccountClients`")]
-pub type Accounts = ServiceAccountClients;
-
 impl std::fmt::Debug for ServiceAccountClients {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ServiceAccountClients").finish_non_exhaustive()

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
-use kube_api_compat::{text, yaml};
+use kube_api_values::yaml;
 use kube_cluster_compose::Failure;
+use kube_shared_base::text;
 
 use crate::network::reach;
 

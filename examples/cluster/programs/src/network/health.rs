@@ -17,8 +17,8 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use kube_api::pki::{Identity, Pki};
 use kube_api::serve::{ServeConfig, TlsLimits, serve};
-use kube_api_compat::zpages::ZPages;
 use kube_cluster_compose::Failure;
+use kube_shared_telemetry::zpages::ZPages;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -26,10 +26,6 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 pub use delegated_auth::DelegatedAuth;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DelegatedAuth`")]
-pub type Gate = DelegatedAuth;
 
 /// Registers the `leader_election_master_status` gauge for the lease `name`. The metric exists only with
 /// leader election.
@@ -238,7 +234,7 @@ impl Endpoint {
     pub(crate) fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
             let read = |path: &PathBuf| {
-                kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
+                kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
             };
             let identity = Identity { cert_pem: read(cert)?, key_pem: read(key)? };
             let ca = identity.cert_pem.clone();

@@ -92,34 +92,6 @@ pub fn pod_network_with(dir: &Path, cluster_cidrs: &[IpNet], mtu: u32) -> Result
     Ok(RoutedNetwork::open(config)?)
 }
 
-/// Calls [`serve_kubelet_at`] with a fixed certificate, on all addresses.
-#[doc(hidden)]
-#[deprecated(note = "use `serve_kubelet_at`")]
-pub async fn serve_kubelet(
-    agent: &Kubelet,
-    identity: &Identity,
-    ca_pem: &str,
-    port: u16,
-    shutdown: CancellationToken,
-) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    serve_kubelet_at(agent, ServingCertSource::Always(identity), ca_pem, wildcard_address(port), shutdown)
-        .await
-}
-
-/// Calls [`serve_kubelet_at`] with a certificate that is rotated at runtime, on all addresses.
-#[doc(hidden)]
-#[deprecated(note = "use `serve_kubelet_at`")]
-pub async fn serve_kubelet_as(
-    agent: &Kubelet,
-    identity: &ServingIdentity,
-    ca_pem: &str,
-    port: u16,
-    shutdown: CancellationToken,
-) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    serve_kubelet_at(agent, ServingCertSource::Newest(identity), ca_pem, wildcard_address(port), shutdown)
-        .await
-}
-
 /// Returns the wildcard address for `port`, using IPv6 if the host supports it.
 #[doc(hidden)]
 pub fn wildcard_address(port: u16) -> SocketAddr {
@@ -135,10 +107,6 @@ pub enum ServingCertSource<'i> {
     /// The latest certificate issued through rotation.
     Newest(&'i ServingIdentity),
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ServingCertSource`")]
-pub use self::ServingCertSource as Shown;
 
 /// Listens on `address` and returns a future that serves the kubelet API (logs, exec, port forwarding) to
 /// clients with a certificate signed by `ca_pem`.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kube_store_diagnostics::{error_chain, plain_message};
+use kube_shared_base::{error_chain, plain_message};
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::SignedDuration;
-use kube_api_compat::duration;
-use kube_api_dial::Dialer;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
+use kube_shared_base::Outage;
+use kube_shared_transport::Dialer;
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store, StoreExt};
-use kube_store_diagnostics::Outage;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -75,7 +75,7 @@ impl PartialEq for EtcdFlags {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    kube_api_compat::text::read(path)
+    kube_shared_base::text::read(path)
         .map_err(|error| format!("{}: {error}", path.display()))
         .with_kind(ErrorKind::InvalidConfig)
 }

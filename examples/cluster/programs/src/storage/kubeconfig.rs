@@ -58,7 +58,7 @@ pub fn change_server_name(
 ) -> Result<(), Failure> {
     const FIELD: &str = "tls-server-name";
     edit(path, |existing| {
-        let before: Value = kube_api_compat::yaml::from_str(existing)?;
+        let before: Value = kube_api_values::yaml::from_str(existing)?;
         let mut config = before.clone();
         let entries = config.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
         for cluster in entries.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
@@ -96,7 +96,7 @@ pub fn read(path: &Path) -> Result<String, Failure> {
         return Err(format!("{}: not a regular file", path.display()).into());
     }
 
-    match kube_api_compat::text::read(path) {
+    match kube_shared_base::text::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         text => text.map_err(|error| format!("{}: {error}", path.display()).into()),
     }
@@ -127,7 +127,7 @@ pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure
 
 /// Returns whether two YAML documents differ at most in their formatting.
 fn has_same_values(left: &str, right: &str) -> bool {
-    let parse = |text: &str| kube_api_compat::yaml::from_str::<Value>(text).ok();
+    let parse = |text: &str| kube_api_values::yaml::from_str::<Value>(text).ok();
     parse(left).is_some_and(|left| Some(left) == parse(right))
 }
 
@@ -155,7 +155,7 @@ fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> 
 /// content. An unchanged file is not written.
 #[doc(hidden)]
 pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    if kube_api_compat::file::is_current(path, 0o600, text.as_bytes()) {
+    if kube_shared_base::file::is_current(path, 0o600, text.as_bytes()) {
         return Ok(());
     }
     replace_as(path, text, None)
@@ -165,7 +165,7 @@ pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
 /// sudo does not lock the user out.
 fn replace_as(path: &Path, text: &str, owner: Option<FileOwner>) -> std::io::Result<()> {
     let owner = fs::metadata(path).ok().as_ref().map(FileOwner::from_metadata).or(owner);
-    kube_api_compat::file::replace_with(path, 0o600, |file| {
+    kube_shared_base::file::replace_with(path, 0o600, |file| {
         if let Some(FileOwner { uid, gid }) = owner {
             // A user cannot give a file to a foreign group, which the mode excludes anyway.
             fchown(&*file, Some(uid), Some(gid)).or_else(|_| fchown(&*file, Some(uid), None))?;

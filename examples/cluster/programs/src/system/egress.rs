@@ -14,7 +14,7 @@ pub fn install_egress_selector(file: Option<&Path>) -> Result<Option<Dialer>, Fa
     let Some(file) = file else { return Ok(None) };
     let in_file = |error: &dyn Display| format!("{}: {error}", file.display());
 
-    let text = kube_api_compat::text::read(file).map_err(|error| in_file(&error))?;
+    let text = kube_shared_base::text::read(file).map_err(|error| in_file(&error))?;
     let selector = EgressSelector::from_yaml(&text).map_err(|error| in_file(&error))?;
     selector.install().map_err(|error| in_file(&error))?;
     IS_FROM_FILE.store(true, Ordering::Relaxed);

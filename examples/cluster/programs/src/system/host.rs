@@ -104,7 +104,7 @@ pub fn networks_within(ranges: Vec<IpNet>) -> watch::Receiver<Vec<IpNet>> {
 
 /// Returns the default data directory: `/var/lib/kube` for root, otherwise `~/.local/share/kube`.
 pub fn default_data_dir() -> PathBuf {
-    match (is_root() && !kube_api_dial::host_network::is_separate(), std::env::var_os("HOME")) {
+    match (is_root() && !kube_shared_transport::host_network::is_separate(), std::env::var_os("HOME")) {
         (false, Some(home)) => PathBuf::from(home).join(".local/share/kube"),
         _ => PathBuf::from("/var/lib/kube"),
     }

@@ -8,7 +8,7 @@ use rustls::crypto::CryptoProvider;
 /// ring's provider prefers P-384, which costs a server several times the CPU when all nodes reconnect.
 #[doc(hidden)]
 pub fn install_tls_provider() {
-    let _ = with_p384_last(kube_api_dial::crypto_provider()).install_default();
+    let _ = with_p384_last(kube_shared_transport::crypto_provider()).install_default();
 }
 
 fn with_p384_last(mut provider: CryptoProvider) -> CryptoProvider {
@@ -22,7 +22,7 @@ mod tests {
 
     #[test]
     fn tls_provider_prefers_x25519_and_keeps_p384() {
-        let groups = with_p384_last(kube_api_dial::crypto_provider()).kx_groups;
+        let groups = with_p384_last(kube_shared_transport::crypto_provider()).kx_groups;
         let names: Vec<_> = groups.iter().map(|group| group.name()).collect();
         assert_eq!(names, [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1]);
     }

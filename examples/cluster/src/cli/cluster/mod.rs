@@ -25,9 +25,6 @@ use kube_cluster_machine::{self as machine, CustomBackends};
 use kube_cluster_programs::stdio;
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `BuiltinComponent`")]
-pub use self::BuiltinComponent as Part;
 pub use command::Command;
 pub use flags::{
     BuiltinComponent, Features, Flags, KubeletFlags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use examples::served;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use http::{Method, Request};
 use hyper::body::Incoming;
 use kube::Client;
 use kube_api::{ApiServer, User};
+use kube_cluster::cli::served;
 use kube_store::MemoryStore;
 use serde_json::Value;
 use tempfile::TempDir;

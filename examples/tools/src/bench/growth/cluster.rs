@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use examples::client;
 use kube::Client;
+use kube_cluster::cli::client;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 

@@ -26,7 +26,7 @@ impl ServerCertificate {
     pub(super) fn client_config(&self, alpn: &str) -> Result<Arc<ClientConfig>, Failure> {
         let mut roots = RootCertStore::empty();
         roots.add(self.der.clone())?;
-        let builder = ClientConfig::builder_with_provider(Arc::new(kube_api_dial::crypto_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(kube_shared_transport::crypto_provider()));
         let builder = builder.with_protocol_versions(&[&rustls::version::TLS13])?;
         let mut config = builder.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![alpn.into()];

@@ -4,13 +4,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use examples::cores::PerCoreRuntimes;
 use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::api::PostParams;
 use kube::{Api, Client};
 use kube_api::{ApiServer, User};
+use kube_cluster::cli::cores::PerCoreRuntimes;
 use kube_netproxy_ingress::{Config, IngressProxy};
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};

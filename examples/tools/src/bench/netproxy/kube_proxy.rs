@@ -9,12 +9,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use examples::served;
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use kube_api::{ApiServer, User};
+use kube_cluster::cli::served;
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};
 use tempfile::TempDir;

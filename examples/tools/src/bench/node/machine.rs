@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use examples::machine;
+use kube_cluster::cli::machine;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 

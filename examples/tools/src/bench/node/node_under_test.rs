@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use examples::client;
 use k8s_openapi::api::core::v1::{Node, ServiceAccount};
 use kube::{Api, Client};
+use kube_cluster::cli::client;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::process::Command;

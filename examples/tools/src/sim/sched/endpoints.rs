@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use examples::Failure;
+use kube_cluster::Failure;
 
 use super::harness::SchedulerHarness;
 

@@ -6,11 +6,11 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use examples::{Failure, served};
 use futures::{Stream, StreamExt};
 use kube::Client;
 use kube::api::WatchEvent;
 use kube_api::{ApiServer, User};
+use kube_cluster::cli::{Failure, served};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -13,8 +13,8 @@ mod volumes;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use examples::Failure;
 use futures::{StreamExt, stream};
+use kube_cluster::Failure;
 use kube_sched::framework::Profile;
 use serde_json::{Value, json};
 

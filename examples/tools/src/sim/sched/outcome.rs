@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use examples::Failure;
 use futures::StreamExt;
+use kube_cluster::Failure;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 

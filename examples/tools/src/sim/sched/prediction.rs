@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use examples::Failure;
 use fastrand::Rng;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube_cluster::Failure;
 use kube_sched::framework::{Cycle, Profile, Registry};
 use kube_sched::snapshot::{DisruptionBudget, SelectingKind};
 use kube_sched::{NodeInfo, PodInfo, Settings, Snapshot, schedule};

@@ -1,6 +1,6 @@
 //! A minimal fake PV controller and provisioner, covering only the steps that a scheduler waits for.
 
-use examples::Failure;
+use kube_cluster::Failure;
 use serde_json::{Value, json};
 
 use super::harness::RawApiClient;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_api_compat::regexp::Regex;
+use kube_api_values::regexp::Regex;
 
 use super::{BuiltinFunction, FunctionCallResult};
 use crate::error::Failure;

@@ -1,9 +1,9 @@
 //! Validates that a schema is structural: every value has a type, and `allOf`, `anyOf`, `oneOf` and `not`
 //! hold only value validations.
 
-use kube_api_compat::regexp::Regex;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
+use kube_api_values::regexp::Regex;
 use serde_json::{Value, json};
 
 use super::schema::has_keyword;

@@ -41,7 +41,7 @@ fn kubeconfigs_embed_sec1_key_and_renewal_converts_pkcs8() {
     let leaf = admin(dir.path(), 0);
     let pki = open_pki(dir.path(), now());
     let embedded_key = |text: &str| {
-        let config: serde_json::Value = kube_api_compat::yaml::from_str(text).unwrap();
+        let config: serde_json::Value = kube_api_values::yaml::from_str(text).unwrap();
         config["users"][0]["user"]["client-key-data"].as_str().unwrap().to_owned()
     };
     let json = kubeconfig("https://one", pki.ca_pem(), &leaf, "admin");

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use kube_api_compat::json::escape_html;
+use kube_api_values::json::escape_html;
 
 use super::JsonScanner;
 use crate::protobuf::table::ProtobufFieldType;

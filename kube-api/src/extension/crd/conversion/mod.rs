@@ -108,7 +108,7 @@ impl WebhookConverter {
         let client = self.client.as_ref().map_err(Clone::clone)?;
         let uid = uuid::Uuid::new_v4().to_string();
         let request = review::encode_request(review, &uid, version, objects);
-        let span = kube_api_trace::Span::child("Call conversion webhook")
+        let span = kube_shared_telemetry::trace::Span::child("Call conversion webhook")
             .with("custom-resource-definition", &self.crd_name)
             .with("desired-api-version", version)
             .with_number("object-count", objects.len().try_into().unwrap_or_default())

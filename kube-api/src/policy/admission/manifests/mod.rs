@@ -148,5 +148,5 @@ async fn read_file(path: &Path, remaining: &mut u64) -> io::Result<Option<String
     }
     let too_large = || io::Error::other(format!("the manifests exceed {MAX_BYTES} bytes"));
     *remaining = remaining.checked_sub(metadata.len()).ok_or_else(too_large)?;
-    tokio::fs::read(path).await.and_then(kube_api_compat::text::decode).map(Some)
+    tokio::fs::read(path).await.and_then(kube_shared_base::text::decode).map(Some)
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kube_api_compat::yaml::Document;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{list, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::FieldValidation;
+use kube_api_values::yaml::Document;
 use serde_json::Value;
 
 use super::super::registration::expression_errors;

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use kube_api_kinds::admission_context;
 use kube_api_schema::error::Error;
-use kube_api_trace::Span;
+use kube_shared_telemetry::trace::Span;
 use serde_json::Value;
 
 use super::super::expression::admission_request;

@@ -1,7 +1,7 @@
 //! Builds `AdmissionReview` requests and validates the webhook's responses.
 
-use kube_api_compat::base64;
 use kube_api_schema::nesting;
+use kube_api_values::base64;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -9,7 +9,7 @@ use std::sync::mpsc::{Sender, channel};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::{SignedDuration, Timestamp};
-use kube_api_clock::Clock;
+use kube_shared_base::Clock;
 
 use super::LogConfig;
 

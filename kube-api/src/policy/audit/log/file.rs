@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-use kube_api_clock::Clock;
+use kube_shared_base::Clock;
 
 use super::LogConfig;
 use super::backups::LogBackups;

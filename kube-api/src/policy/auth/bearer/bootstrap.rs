@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 
 use async_trait::async_trait;
 use jiff::Timestamp;
-use kube_api_clock::Clock;
 use kube_api_http::user::User;
 use kube_api_pki::token::TokenError;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{is_deleting, meta, text};
+use kube_shared_base::Clock;
 use ring::hmac::Tag;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kube_api_clock::Clock;
+use kube_shared_base::Clock;
 
 use super::file::{
     AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, JwtAuthenticatorConfig, JwtIssuerConfig,

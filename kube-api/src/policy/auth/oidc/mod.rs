@@ -17,9 +17,9 @@ mod tests;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api_clock::Clock;
 use kube_api_http::user::User;
 use kube_api_pki::token::{Audiences, TokenError, UnverifiedToken};
+use kube_shared_base::Clock;
 use serde_json::{Map, Value};
 
 pub use classic::ClassicProvider;

@@ -128,7 +128,7 @@ impl WebhookAuthorizer {
         }
         let review = build_review(&spec, self.settings.version);
         let status = send_review(&self.client, &review, self.settings.timeout).await?;
-        let status: SubjectAccessReviewStatus = kube_api_compat::json::from_value(status)
+        let status: SubjectAccessReviewStatus = kube_api_values::json::from_value(status)
             .map_err(|_| "the response is not a review".to_owned())?;
         let verdict = AuthorizationResult::from(status);
         if text.len() < MAX_CACHED_REQUEST_BYTES {

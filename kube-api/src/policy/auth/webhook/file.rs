@@ -165,7 +165,7 @@ impl WebhookAuthorizerConfig {
             let found = if text.is_empty() {
                 Some(default)
             } else {
-                kube_api_compat::duration::parse_unsigned(text).ok()
+                kube_api_values::duration::parse_unsigned(text).ok()
             };
             let is_valid = found.is_some_and(|found| !found.is_zero() && found <= max);
             if !is_valid {

@@ -98,7 +98,7 @@ impl TokenAuthenticator for TokenWebhook {
         let status = send_review(&self.client, &review, TIMEOUT).await.map_err(TokenError::Unavailable)?;
         let size = status.to_string().len();
         let status: Option<TokenReviewStatus> =
-            kube_api_compat::json::from_value(status).map_err(|_| malformed_response())?;
+            kube_api_values::json::from_value(status).map_err(|_| malformed_response())?;
         let owner = status.unwrap_or_default().into_owner()?;
         self.cache.put(cache_key.as_bytes(), owner.clone(), size, self.cache_ttl);
         Ok(owner)

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kube_api_dial::Verifier;
+use kube_shared_transport::Verifier;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

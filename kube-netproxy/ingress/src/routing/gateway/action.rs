@@ -184,6 +184,6 @@ impl MirrorBackend {
 
 /// Parses a Gateway API duration, such as `1h30m` or `500ms`.
 fn parse_duration(text: &str) -> Result<Duration, RuleError> {
-    let parsed = kube_api_compat::duration::parse(text).ok().and_then(|duration| duration.try_into().ok());
+    let parsed = kube_api_values::duration::parse(text).ok().and_then(|duration| duration.try_into().ok());
     parsed.ok_or_else(|| format!("invalid duration {text:?}"))
 }

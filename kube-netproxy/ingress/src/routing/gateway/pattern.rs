@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube_api_compat::regexp;
+use kube_api_values::regexp;
 
 use super::filter::RuleError;
 

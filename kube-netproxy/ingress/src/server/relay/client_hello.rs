@@ -44,7 +44,7 @@ fn parse_server_name(mut received: &[u8]) -> Result<Option<String>, BoxError> {
 
 #[cfg(test)]
 mod tests {
-    use kube_api_dial::Verifier;
+    use kube_shared_transport::Verifier;
     use rustls::ClientConnection;
 
     use super::*;

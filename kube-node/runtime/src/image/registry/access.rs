@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kube_api_compat::{bounded, text};
-use kube_api_dial::Proxies;
 use kube_node_seam::RegistryAuth;
 use kube_node_seam::{Error, Result};
+use kube_shared_base::{bounded, text};
+use kube_shared_transport::Proxies;
 
 use super::config::RegistriesConfig;
 use super::connect::TlsSettings;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, StatusCode, Uri};
-use kube_api_compat::url;
+use kube_api_values::url;
 use kube_node_seam::RegistryAuth;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use kube_api_compat::regexp::Regex;
-use kube_api_compat::yaml;
+use kube_api_values::regexp::Regex;
+use kube_api_values::yaml;
 use kube_node_seam::RegistryAuth;
 use serde::Deserialize;
 

@@ -11,7 +11,7 @@ use std::{
 use futures::future::BoxFuture;
 use http::{HeaderValue, Uri, uri::Scheme};
 use hyper_util::rt::TokioIo;
-use kube_api_dial::{Proxies, Stream, Verifier};
+use kube_shared_transport::{Proxies, Stream, Verifier};
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -63,7 +63,7 @@ impl TlsSettings {
 }
 
 fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
-    kube_api_compat::text::read_bytes(path).map_err(|error| format!("{}: {error}", path.display()))
+    kube_shared_base::text::read_bytes(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -75,7 +75,8 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedKey, String>
     let parsed = PrivateKeyDer::from_pem_slice(&read_pem(key)?)
         .map_err(|_| format!("{}: no unencrypted PEM key", key.display()))?;
     let bad = |error: rustls::Error| format!("{} with {}: {error}", certificate.display(), key.display());
-    let signer = kube_api_dial::crypto_provider().key_provider.load_private_key(parsed).map_err(bad)?;
+    let signer =
+        kube_shared_transport::crypto_provider().key_provider.load_private_key(parsed).map_err(bad)?;
     let identity = CertifiedKey::new(read_certificates(certificate)?, signer);
     match identity.keys_match() {
         Err(error @ rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => {

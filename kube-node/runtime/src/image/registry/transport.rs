@@ -12,7 +12,7 @@ use hyper_util::{
     client::legacy::Client,
     rt::{TokioExecutor, TokioTimer},
 };
-use kube_api_dial::Proxies;
+use kube_shared_transport::Proxies;
 
 use super::{
     RegistryError, RetryPolicy,

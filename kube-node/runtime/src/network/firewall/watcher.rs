@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::DynamicObject;
 use kube::{Client, Resource};
-use kube_api_clock::next_poll;
 use kube_ctrl_informer::{Event, Key, Source, Versioned, decode, seed_for};
+use kube_shared_base::next_poll;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 

@@ -16,10 +16,6 @@ use ipnet::IpNet;
 pub use fallbacks::LoopbackFallbacks;
 pub(super) use read::all_addresses;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `LoopbackFallbacks`")]
-pub type Fallbacks = LoopbackFallbacks;
-
 /// The name prefixes of pod network interfaces, whether built-in or from a CNI plugin.
 const POD_INTERFACE_PREFIXES: [&str; 8] = ["kube", "cni", "veth", "flannel", "cali", "cilium", "lxc", "tunl"];
 /// The name prefixes of host-local bridges for containers and VMs.

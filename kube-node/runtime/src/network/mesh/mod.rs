@@ -97,14 +97,6 @@ pub use machine::MeshNode;
 pub(super) use machine::node_ips;
 pub use router::{RouteSyncResult, Router};
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MeshNode`")]
-pub type Machine = MeshNode;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RouteSyncResult`")]
-pub type Applied = RouteSyncResult;
-
 /// The Node annotation with the comma-separated addresses at which WireGuard also tries to reach the node. An
 /// `ExternalIP` alone is not used, because a cloud provider's would move traffic off the private network.
 pub const EXTERNAL_IPS_ANNOTATION: &str = "cluster.local/external-ips";

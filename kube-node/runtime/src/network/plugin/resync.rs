@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
-use kube_api_clock::next_poll;
 use kube_node_seam::Result;
-use kube_store_diagnostics::Outage;
+use kube_shared_base::Outage;
+use kube_shared_base::next_poll;
 
 use super::{RoutedNetworkInner, RoutedNetworkState};
 use crate::network::filter;

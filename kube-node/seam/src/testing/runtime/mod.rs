@@ -8,7 +8,7 @@ mod machine;
 mod sandboxes;
 mod streams;
 
-use kube_store_contract::{Suite, suite};
+use kube_shared_base::contract::{Suite, suite};
 
 pub use harness::{RuntimeHarness, Workload};
 pub use machine::{MachineHarness, machine_checks};

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use jiff::Timestamp;
-use kube_api_compat::regexp::Regex;
+use kube_api_values::regexp::Regex;
 
 use crate::{Error, Result};
 

@@ -108,7 +108,8 @@ async fn selinux_metrics_count_warnings_until_labels_are_enforced() {
         {
             assert_eq!(mount(volumes, &labelled_pod(name, level, None)).await.is_ok(), is_ok);
         }
-        let page = kube_store_prometheus::TextEncoder::render(|text| volumes.metrics.render(text));
+        let page =
+            kube_shared_telemetry::prometheus::TextEncoder::render(|text| volumes.metrics.render(text));
         let samples = page.lines().filter_map(|line| line.strip_prefix("volume_manager_selinux_"));
         let counted_once =
             samples.map(|line| line.strip_suffix(" 1")?.split_once("_total{access_mode=\"RWO\""));

@@ -38,7 +38,8 @@ fn search_path(root_dir: &Path, homes: &[PathBuf]) -> Vec<PathBuf> {
 
 fn read_entries(file: &Path) -> Option<Map<String, Value>> {
     file.metadata().ok().filter(|meta| meta.is_file() && meta.len() <= MAX_FILE_BYTES)?;
-    let parsed = kube_api_compat::text::read(file).and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
+    let parsed =
+        kube_shared_base::text::read(file).and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
     let warn = |error: &std::io::Error| tracing::warn!(file = %file.display(), %error, "skipped a Docker configuration");
     let json = parsed.inspect_err(warn).ok()?;
     let entries = if file.ends_with("config.json") { &json["auths"] } else { &json };

@@ -81,7 +81,7 @@ fn consists_of(text: &str, is_allowed: fn(char) -> bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kube_api_compat::regexp::Regex;
+    use kube_api_values::regexp::Regex;
 
     use super::{is_reference, validate};
 

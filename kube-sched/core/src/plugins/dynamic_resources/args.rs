@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use serde::Deserialize;
 
 use super::DynamicResources;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_store_prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
+use kube_shared_telemetry::prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 

@@ -1,7 +1,7 @@
 //! Renders the server's `/metrics` page.
 
-use kube_store_prometheus::MetricType::{self, Counter, Gauge};
-use kube_store_prometheus::{Histogram, TextEncoder, encode_process_metrics, open_fds};
+use kube_shared_telemetry::prometheus::MetricType::{self, Counter, Gauge};
+use kube_shared_telemetry::prometheus::{Histogram, TextEncoder, encode_process_metrics, open_fds};
 use rustix::process::{Resource, getrlimit};
 
 use super::super::etcd_server::{EtcdServer, VERSION};

@@ -6,7 +6,7 @@ mod exposition;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kube_store_prometheus::Histogram;
+use kube_shared_telemetry::prometheus::Histogram;
 
 pub(super) use self::calls::{GrpcMetrics, InFlightCall, MessageCounters, code_of};
 use crate::metric_types::{Counter, Gauge};

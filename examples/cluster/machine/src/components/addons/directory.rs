@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::SystemTime;
 use std::{fs, io};
 
-use kube_api_compat::{bounded, text};
 use kube_cluster_compose::Failure;
+use kube_shared_base::{bounded, text};
 use serde_json::Value;
 
 /// The maximum size of a manifest file, in bytes.
@@ -76,7 +76,7 @@ fn parse(text: &str) -> Result<Option<Vec<Value>>, Failure> {
 
     // JSON objects may follow each other without a separator, which is not YAML.
     let json: Result<Vec<Value>, _> = serde_json::Deserializer::from_str(text).into_iter().collect();
-    let mut documents = json.or_else(|_| kube_api_compat::yaml::documents(text))?;
+    let mut documents = json.or_else(|_| kube_api_values::yaml::documents(text))?;
     documents.retain(|document| !super::manifest::is_blank(document));
     if documents.is_empty() {
         return Ok(None);

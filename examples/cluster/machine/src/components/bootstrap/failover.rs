@@ -260,7 +260,8 @@ mod tests {
         let certificate = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).unwrap();
 
-        let builder = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into());
+        let builder =
+            rustls::ServerConfig::builder_with_provider(kube_shared_transport::crypto_provider().into());
         let config = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         Arc::new(config.with_single_cert(vec![certificate], key).unwrap()).into()
     }

@@ -55,7 +55,7 @@ pub(super) async fn start(dir: &Path, assembly: &ComponentAssembler) {
 
 async fn import_file(dir: PathBuf, admin: Client) -> Result<(), Failure> {
     let path = dir.join(FILE);
-    let prepared: PreparedTokens = serde_json::from_str(&kube_api_compat::text::read(&path)?)?;
+    let prepared: PreparedTokens = serde_json::from_str(&kube_shared_base::text::read(&path)?)?;
     let expires = prepared.expires;
 
     if let Some(reason) = skip_reason(&dir, expires, Timestamp::now())? {

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::host::{self, POLL};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::next_poll;
 use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
+use kube_shared_transport::host_network;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 

@@ -9,7 +9,6 @@ mod rootless_ports;
 use std::path::Path;
 use std::sync::Arc;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::systemd;
@@ -17,6 +16,7 @@ use kube_node::Kubelet;
 use kube_node::adapter::logind::Logind;
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::user_namespace;
+use kube_shared_transport::host_network;
 
 use super::node::pod_network;
 use super::{disabled, storage};

@@ -1,9 +1,9 @@
 //! Connects a rootless node to the host's network and DNS.
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_node_host::user_namespace::UserNamespace;
+use kube_shared_transport::host_network;
 
 use super::rootless_ports;
 use crate::config::BuiltinComponent;
@@ -42,5 +42,5 @@ pub(crate) fn configure(config: &mut kube_node::Config, spec: &KubeletSpec) -> R
     let searches = kube_node_host::resolv::read(&config.resolv_conf).searches.join(" ");
     config.resolv_conf = resolv_conf(&spec.node.data_dir);
     let text = format!("nameserver {server}\nsearch {searches}\n");
-    Ok(kube_api_compat::file::replace(&config.resolv_conf, 0o666, text.as_bytes())?)
+    Ok(kube_shared_base::file::replace(&config.resolv_conf, 0o666, text.as_bytes())?)
 }

@@ -3,10 +3,10 @@
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::failure::about;
 use kube_cluster_programs::progress::Progress;
+use kube_shared_transport::host_network;
 use tokio::net::TcpListener;
 
 use crate::host::tcp_relay;

@@ -114,7 +114,7 @@ pub(super) fn put(dir: &Path, role: &str, text: &str) -> Result<(), Failure> {
 
 /// Replaces a manifest atomically, so that the kubelet never reads a partial file.
 fn replace_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Failure> {
-    Ok(kube_api_compat::file::replace(&dir.join(name), 0o666, text.as_bytes())?)
+    Ok(kube_shared_base::file::replace(&dir.join(name), 0o666, text.as_bytes())?)
 }
 
 /// Returns the components whose manifest an earlier start has written. A user's own can have the same name.

@@ -192,5 +192,5 @@ pub(super) fn parse_managed(text: &str) -> Option<Value> {
             && (annotations.is_object() || annotations.is_null())
     };
 
-    kube_api_compat::yaml::from_str::<Value>(text).ok().filter(is_managed)
+    kube_api_values::yaml::from_str::<Value>(text).ok().filter(is_managed)
 }

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_node::network::host::{HostNetwork, Network};
+use kube_shared_transport::host_network;
 use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spaces};
 
 use super::cgroup;

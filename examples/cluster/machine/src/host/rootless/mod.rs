@@ -2,7 +2,7 @@
 //!
 //! A small *holder* process creates the namespaces and outlives the machine's process, as pods do. The machine's
 //! process re-executes itself, because only a single-threaded process can enter a user namespace, and leaves one
-//! thread in the host's network for listeners and outbound connections ([`kube_api_dial::host_network`]).
+//! thread in the host's network for listeners and outbound connections ([`kube_shared_transport::host_network`]).
 //!
 //! | module | runs | purpose |
 //! |---|---|---|

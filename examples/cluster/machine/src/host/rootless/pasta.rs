@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kube_api_dial::host_network;
 use kube_cluster_compose::TaskSupervisor;
 use kube_node::network::host::LoopbackFallbacks;
 use kube_node_host::daemon::close_inherited_files;
+use kube_shared_transport::host_network;
 use rustix::mount::{UnmountFlags, mount_bind, unmount};
 
 use super::process::{find_program, runtime_dir};

@@ -2,11 +2,11 @@
 
 use std::convert::Infallible;
 
-use kube_api_dial::host_network::is_separate as is_inside;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
+use kube_shared_transport::host_network::is_separate as is_inside;
 
 use super::entry;
 use super::holder::Holder;

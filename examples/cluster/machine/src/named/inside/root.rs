@@ -129,7 +129,7 @@ fn populate(files: &[(&str, String)]) -> io::Result<()> {
     }
     files
         .iter()
-        .try_for_each(|(path, text)| kube_api_compat::file::replace(path.as_ref(), 0o644, text.as_bytes()))
+        .try_for_each(|(path, text)| kube_shared_base::file::replace(path.as_ref(), 0o644, text.as_bytes()))
 }
 
 /// Writes `registries.yaml`, unless the node has one, which the user may have edited.

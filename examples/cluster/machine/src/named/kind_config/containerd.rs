@@ -76,7 +76,7 @@ fn apply(spec: &mut ClusterSpec, assignment: &Assignment) -> Result<(), Failure>
 
     let registry = key.strip_circumfix("mirrors.", ".endpoint").ok_or(UNSUPPORTED)?;
     // An array of strings is written alike in TOML and YAML.
-    add_mirror(spec, registry, kube_api_compat::yaml::from_str(&assignment.value)?)
+    add_mirror(spec, registry, kube_api_values::yaml::from_str(&assignment.value)?)
 }
 
 fn add_mirror(spec: &mut ClusterSpec, registry: &str, endpoints: Vec<String>) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! Converts kind's patches of the kubeadm configuration to node settings and component arguments.
 
-use kube_api_compat::yaml::{self, AliasBudget, Document};
+use kube_api_values::yaml::{self, AliasBudget, Document};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::kubelet::KubeletOptions;
 use kube_cluster_programs::role_arguments::{

@@ -10,9 +10,9 @@ mod tests;
 use std::io;
 use std::path::Path;
 
-use kube_api_compat::bounded;
-use kube_api_compat::yaml::Document;
+use kube_api_values::yaml::Document;
 use kube_cluster_compose::Failure;
+use kube_shared_base::bounded;
 use serde_json::Value;
 
 use self::conversion::Conversion;
@@ -84,5 +84,5 @@ fn read_text(path: &Path) -> io::Result<String> {
     } else {
         bounded::read(path, MAX_FILE_BYTES)?
     };
-    kube_api_compat::text::decode(bytes)
+    kube_shared_base::text::decode(bytes)
 }

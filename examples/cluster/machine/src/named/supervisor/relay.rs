@@ -207,7 +207,7 @@ async fn resolve(route: &Route, query: &[u8]) -> io::Result<Vec<u8>> {
         server.send(query).await?;
         Ok(receive(&server).await?.0)
     };
-    timeout(DNS_TIMEOUT, kube_api_dial::connect_with(route.addresses.clone(), ask)).await?
+    timeout(DNS_TIMEOUT, kube_shared_transport::connect_with(route.addresses.clone(), ask)).await?
 }
 
 /// Receives a datagram, without holding a buffer while it waits.

@@ -79,8 +79,11 @@ impl Route {
             let socket = self.open(if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 })?;
             socket.connect(address).await
         };
-        tokio::time::timeout(CONNECT_TIMEOUT, kube_api_dial::connect_with(self.addresses.clone(), dial))
-            .await?
+        tokio::time::timeout(
+            CONNECT_TIMEOUT,
+            kube_shared_transport::connect_with(self.addresses.clone(), dial),
+        )
+        .await?
     }
 
     pub(super) fn connect_udp(&self, address: SocketAddr) -> io::Result<UdpSocket> {

@@ -49,36 +49,6 @@ pub async fn take_backup_with(
     Ok(take_and_upload(dir, target, file, backends, &Progress::logged()).await?)
 }
 
-/// Takes a backup without custom backends.
-#[doc(hidden)]
-#[deprecated(note = "use `take_backup_with`")]
-pub async fn take_backup(
-    dir: &Path,
-    target: BackupTarget,
-    file: Option<PathBuf>,
-) -> Result<TakenBackup, Error> {
-    take_backup_with(dir, target, file, CustomBackends::default()).await
-}
-
-/// Takes a backup without custom backends, and prints its progress.
-#[doc(hidden)]
-#[deprecated(note = "use `take_backup_with`")]
-pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
-    take_and_upload(dir, target, file, CustomBackends::default(), &Progress::new()).await.map(drop)
-}
-
-/// Takes a backup, and prints its progress.
-#[doc(hidden)]
-#[deprecated(note = "use `take_backup_with`")]
-pub async fn backup_with(
-    dir: &Path,
-    target: BackupTarget,
-    file: Option<PathBuf>,
-    backends: CustomBackends,
-) -> Result<(), Failure> {
-    take_and_upload(dir, target, file, backends, &Progress::new()).await.map(drop)
-}
-
 /// Like [`take_backup_with`], and reports each step to `progress`.
 #[doc(hidden)]
 pub async fn take_and_upload(

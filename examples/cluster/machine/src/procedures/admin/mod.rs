@@ -36,13 +36,3 @@ pub use status::{
 pub use token::{ClusterAdminAccess, IssuedToken, JoinRole, TokenInfo, TokenOutputFormat};
 pub use user::UserKubeconfig;
 pub use volume::{VolumeInfo, VolumeMove, VolumeSelection};
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SettingSource`")]
-pub use self::SettingSource as Origin;
-#[doc(hidden)]
-#[expect(deprecated, reason = "released paths")]
-pub use self::{
-    backup::{backup, backup_with, take_backup},
-    status::status,
-};

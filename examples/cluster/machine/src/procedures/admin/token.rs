@@ -128,15 +128,6 @@ impl ClusterAdminAccess {
         Ok(())
     }
 
-    /// Deletes a bootstrap token, and prints its ID.
-    #[doc(hidden)]
-    #[deprecated(note = "use `revoke_token`")]
-    pub async fn delete_token(&self, token: &str) -> Result<(), Failure> {
-        let id = self.delete_secret(token).await?;
-        Progress::new().say(&format!("the token {id} is deleted"));
-        Ok(())
-    }
-
     /// Like [`create_token`](Self::create_token), but returns the token and prints nothing.
     pub async fn issue_token(
         &self,
@@ -259,7 +250,7 @@ async fn wait_for_live_address(client: &Client) -> Result<(), Failure> {
         let data = maps.get("cluster-info").await?.data["data"].take();
         let info = ClusterInfo::read(&serde_json::from_value(data)?)?;
         let address = info.server.trim_start_matches("https://");
-        Ok(tokio::time::timeout(CONNECT_TIMEOUT, kube_api_dial::connect(address)).await??)
+        Ok(tokio::time::timeout(CONNECT_TIMEOUT, kube_shared_transport::connect(address)).await??)
     };
 
     // Other machines may reach an address that this one cannot, as behind a NAT.

@@ -93,13 +93,6 @@ async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
     }
 }
 
-/// Runs the checks with the default options.
-#[doc(hidden)]
-#[deprecated(note = "use `doctor_with`")]
-pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
-    doctor_with(machine, DoctorOptions::default()).await
-}
-
 /// Checks whether this host can run a node with the given configuration, and prints each result with a
 /// suggested fix. Changes nothing.
 ///

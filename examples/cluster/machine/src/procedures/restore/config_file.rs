@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kube_api_compat::{text, yaml};
+use kube_api_values::yaml;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::kubeconfig;
+use kube_shared_base::text;
 use serde_json::{Map, Value};
 
 use super::facts::is_local;

@@ -205,7 +205,7 @@ async fn api_addresses(store: &dyn Store) -> Result<Vec<SocketAddr>, Failure> {
 
     let map = store::peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
     let text = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
-    let configuration: Value = kube_api_compat::yaml::from_str(text).unwrap_or_default();
+    let configuration: Value = kube_api_values::yaml::from_str(text).unwrap_or_default();
     let first = configuration["controlPlaneEndpoint"].as_str().and_then(|address| address.parse().ok());
 
     Ok(subset["addresses"].as_array().into_iter().flatten().filter_map(address).chain(first).collect())

@@ -59,19 +59,6 @@ pub enum CaRotationPhase {
 }
 
 impl CaRotationProcedure {
-    /// Generates new keys and writes them to `file`, which must not exist.
-    #[doc(hidden)]
-    #[deprecated(note = "use `write_keys` or `write_service_account_key`")]
-    pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
-        let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
-        Self::generate_keys(file, authorities)?;
-
-        let file = file.display();
-        Reporter::printing()
-            .say(&format!("{file} holds the new keys; keep it secret, and delete it after `trust`"));
-        Ok(())
-    }
-
     /// Writes new CAs and a new service account key to `file`, which must not exist. Prints nothing.
     pub fn write_keys(file: &Path) -> Result<(), Error> {
         Ok(Self::generate_keys(file, &AUTHORITIES)?)

@@ -40,7 +40,7 @@ pub(super) fn mark(dir: &Path, data_dir: &Path) {
 
     if dir.is_dir()
         && !fs::read(&marker).is_ok_and(|marked| marked == owner)
-        && let Err(error) = kube_api_compat::file::replace(&marker, 0o600, owner)
+        && let Err(error) = kube_shared_base::file::replace(&marker, 0o600, owner)
     {
         tracing::warn!(%error, "failed to write {}", marker.display());
     }

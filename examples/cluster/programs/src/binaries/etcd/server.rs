@@ -142,7 +142,7 @@ fn json_web_tokens(flags: &JwtFlags) -> Result<Arc<JsonWebTokens>, Failure> {
         tracing::warn!(keys = ?unknown, "unknown JWT options");
     }
     let read = |file: &PathBuf| {
-        kube_api_compat::text::read_bytes(file).map_err(|error| format!("{}: {error}", file.display()))
+        kube_shared_base::text::read_bytes(file).map_err(|error| format!("{}: {error}", file.display()))
     };
     let private = flags.private_key.as_ref().map(read).transpose()?;
     let public = flags.public_key.as_ref().map(read).transpose()?;

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use kube_api_dial::{ClientVerifier, Verifier};
 use kube_cluster_compose::Failure;
+use kube_shared_transport::{ClientVerifier, Verifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
@@ -116,7 +116,7 @@ fn load_crls(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<
 }
 
 fn read(file: &std::path::Path) -> Result<Vec<u8>, Failure> {
-    kube_api_compat::text::read_bytes(file).map_err(|e| file_error(file, &e))
+    kube_shared_base::text::read_bytes(file).map_err(|e| file_error(file, &e))
 }
 
 fn file_error(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {

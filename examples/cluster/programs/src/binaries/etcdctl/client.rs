@@ -115,7 +115,7 @@ impl EndpointClient {
 
     async fn connect(&self) -> Result<Box<dyn AsyncByteStream>, Failure> {
         let stream: Box<dyn AsyncByteStream> = match &self.address {
-            DialAddress::Tcp(address) => Box::new(kube_api_dial::connect(address).await?),
+            DialAddress::Tcp(address) => Box::new(kube_shared_transport::connect(address).await?),
             DialAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
         };
         Ok(match &self.tls {

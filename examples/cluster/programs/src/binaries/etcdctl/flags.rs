@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use jiff::SignedDuration;
 use kube_api::pki::Identity;
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use rustls::ClientConfig;
 
@@ -175,7 +175,7 @@ fn env_var(name: &str) -> Option<String> {
 fn read(path: &Path) -> Result<String, Failure> {
     let fallback = || Some(Path::new(&env_var(PKI_VARIABLE)?).join(path.strip_prefix(PKI).ok()?));
     let path = if path.exists() { path.to_owned() } else { fallback().unwrap_or_else(|| path.to_owned()) };
-    kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()).into())
+    kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl EtcdctlFlags {

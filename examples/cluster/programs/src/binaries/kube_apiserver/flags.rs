@@ -12,7 +12,7 @@ use kube_api::node::TlsConnector;
 use kube_api::pki::{Identity, Pki};
 use kube_api::serve::{IdentityFiles, ServeConfig, TlsFiles};
 use kube_api::{Builder, Config};
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use kube_store::{MemoryStore, Store};
 
@@ -111,7 +111,7 @@ pub(crate) struct ApiServerFlags {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
+    kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
 impl ApiServerFlags {

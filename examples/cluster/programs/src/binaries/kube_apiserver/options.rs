@@ -10,7 +10,7 @@ use jiff::SignedDuration;
 use kube_api::audit::AuditSink;
 use kube_api::auth::AuthorizationStep;
 use kube_api::{ApiServer, Builder, Config};
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
 use super::admission::AdmissionFlags;

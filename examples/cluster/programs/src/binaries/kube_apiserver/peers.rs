@@ -25,7 +25,7 @@ impl PeerFlags {
     pub(super) fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
         let Some(path) = &self.ca_file else { return Ok(builder) };
         let ca_pem =
-            kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+            kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let mut config = PeerProxyConfig::new(ca_pem);
         config.advertise_address = self.peer_advertise_ip.zip(self.peer_advertise_port).map(SocketAddr::from);
         Ok(builder.peer_proxy(config))

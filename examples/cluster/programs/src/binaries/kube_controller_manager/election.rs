@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ArgAction;
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_ctrl::leader::LeaderConfig;
 
 #[derive(clap::Args)]

@@ -98,7 +98,7 @@ impl ControllerManagerFlags {
         }
 
         if let Some(path) = &self.root_ca_file {
-            config.root_ca = kube_api_compat::text::read(path)?;
+            config.root_ca = kube_shared_base::text::read(path)?;
         }
         if config.root_ca.is_empty() {
             tracing::warn!(

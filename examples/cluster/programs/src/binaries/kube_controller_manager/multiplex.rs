@@ -85,7 +85,7 @@ impl MultiplexedClient {
 
 async fn connect(config: &Config) -> Result<SendRequest<Body>, BoxError> {
     let host = config.cluster_url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let stream = kube_api_dial::connect((host, config.cluster_url.port_u16().unwrap_or(443))).await?;
+    let stream = kube_shared_transport::connect((host, config.cluster_url.port_u16().unwrap_or(443))).await?;
     let mut tls = config.rustls_client_config()?;
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let name = config.tls_server_name.as_deref().unwrap_or(host).to_owned().try_into()?;

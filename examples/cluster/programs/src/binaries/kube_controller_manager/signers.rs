@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::certificates::Authority;
@@ -83,7 +83,8 @@ impl SignerFlags {
     }
 
     fn load_ca(&self, flag: &str, files: CertKeyFlags<'_>) -> Result<Option<Authority>, Failure> {
-        let read = |path: &str| kube_api_compat::text::read(path).map_err(|error| format!("{path}: {error}"));
+        let read =
+            |path: &str| kube_shared_base::text::read(path).map_err(|error| format!("{path}: {error}"));
         match files.map(|path| path.as_deref().filter(|path| !path.is_empty())) {
             [None, None] => Ok(None),
             [Some(cert), Some(key)] => Ok(Some(

@@ -37,7 +37,7 @@ impl VolumeFlags {
 
 fn read_pod_template(path: &Path) -> Result<Pod, Failure> {
     let read = || -> Result<Pod, Failure> {
-        Ok(kube_api_compat::yaml::Document::parse(&kube_api_compat::text::read(path)?)?.decode_as_json()?)
+        Ok(kube_api_values::yaml::Document::parse(&kube_shared_base::text::read(path)?)?.decode_as_json()?)
     };
     read().map_err(|error| format!("{}: {error}", path.display()).into())
 }

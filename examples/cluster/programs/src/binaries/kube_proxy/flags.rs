@@ -117,7 +117,7 @@ impl KubeProxyFlags {
     /// Returns the settings from `--config`, or from the flags if there is no config file.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let text = match &self.config {
-            Some(path) => kube_api_compat::text::read(path)
+            Some(path) => kube_shared_base::text::read(path)
                 .map_err(|error| format!("open {}: {error}", path.display()))?,
             None => self.document.to_json(),
         };
@@ -144,7 +144,7 @@ impl KubeProxyFlags {
     }
 
     fn with_stock_defaults(&self, text: &str) -> Result<String, Failure> {
-        let mut document: Value = kube_api_compat::yaml::from_str(text)?;
+        let mut document: Value = kube_api_values::yaml::from_str(text)?;
         // In a file, such as kubeadm's, a zero period stands for the default.
         for section in ["iptables", "nftables"] {
             if self.config.is_some()

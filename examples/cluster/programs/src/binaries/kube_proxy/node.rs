@@ -24,7 +24,7 @@ pub(crate) async fn complete_config(
     let needs_node =
         settings.node_ports == NodePorts::Primary || settings.local_traffic == LocalTraffic::NodeCidr;
     let nodes = Api::<Node>::all(client.clone());
-    let mut outage = kube_store_diagnostics::Outage::default();
+    let mut outage = kube_shared_base::Outage::default();
     let node = loop {
         match nodes.get_opt(&config.node_name).await {
             Ok(node) if node.is_some() || !needs_node => break node,

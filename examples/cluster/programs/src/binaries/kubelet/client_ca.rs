@@ -44,7 +44,7 @@ pub(super) fn follow(
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    kube_api_compat::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))
+    kube_shared_base::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))
 }
 
 #[cfg(test)]

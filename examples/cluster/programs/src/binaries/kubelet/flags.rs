@@ -138,7 +138,7 @@ impl KubeletFlags {
     /// error.
     fn with_source_line(&self, error: &str) -> String {
         let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
-        let text = self.config.as_ref().and_then(|path| kube_api_compat::text::read(path).ok());
+        let text = self.config.as_ref().and_then(|path| kube_shared_base::text::read(path).ok());
         let file_error =
             text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
         file_error
@@ -169,9 +169,9 @@ fn take_logging_field<T: DeserializeOwned>(document: &mut Value, name: &str) -> 
 
 pub(super) fn read_config_file(path: &Path) -> Result<Value, Failure> {
     let text =
-        kube_api_compat::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))?;
+        kube_shared_base::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))?;
     let document: Value =
-        kube_api_compat::yaml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        kube_api_values::yaml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
     if !document.is_object() {
         return Err(format!("{}: not a KubeletConfiguration", path.display()).into());
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser};
 use jiff::SignedDuration;
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use kube_ctrl::leader::LeaderConfig;
 use kube_sched::framework::Registry;
@@ -112,7 +112,7 @@ impl SchedulerFlags {
         let registry = self.with_gates(plugins, gates.clone());
         let mut settings = match &self.config {
             Some(path) => {
-                let text = kube_api_compat::text::read(path)
+                let text = kube_shared_base::text::read(path)
                     .map_err(|error| format!("open {}: {error}", path.display()))?;
                 Settings::from_yaml(&text, &registry)?
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Arg, Parser};
-use kube_api_compat::duration;
+use kube_api_values::duration;
 use regex::Regex;
 
 use super::table::{self, StockDefault};

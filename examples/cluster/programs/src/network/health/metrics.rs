@@ -2,8 +2,8 @@
 
 use http::Request;
 use kube_api::serve::write_process_metrics;
-use kube_api_compat::zpages::ZPages;
-use kube_store_prometheus::MetricsPage;
+use kube_shared_telemetry::prometheus::MetricsPage;
+use kube_shared_telemetry::zpages::ZPages;
 use prometheus_client::registry::Registry;
 
 /// Renders the metrics of a component and its process, in the format that the request prefers.

@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command};
 use http::{HeaderValue, Request, Response, StatusCode};
 use jiff::Timestamp;
 use kube_api::Level;
-use kube_api_compat::zpages::{Flags, ZPage, ZPages};
+use kube_shared_telemetry::zpages::{Flags, ZPage, ZPages};
 
 /// The components that serve the pages, each with the paths that its `/statusz` lists.
 const COMPONENTS: [(&str, &[&str]); 4] = [

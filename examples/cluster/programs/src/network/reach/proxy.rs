@@ -14,7 +14,7 @@ use kube::client::ConfigExt;
 use kube::client::retry::RetryPolicy;
 use kube::{Client, Config};
 use kube_api::ApiServer;
-use kube_api_dial::{Proxies, Proxy, Stream};
+use kube_shared_transport::{Proxies, Proxy, Stream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::retry::RetryLayer;

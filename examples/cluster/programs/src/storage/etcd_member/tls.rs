@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kube_api::pki::{Identity, Pki, Subject};
-use kube_api_dial::{ClientVerifier, Verifier};
 use kube_cluster_compose::Failure;
+use kube_shared_transport::{ClientVerifier, Verifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ServerConfig as Tls};
@@ -15,7 +15,7 @@ use rustls::{ClientConfig, ServerConfig as Tls};
 /// # Errors
 /// Fails if a certificate or the key is invalid.
 pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure> {
-    let provider = Arc::new(kube_api_dial::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     let verifier = verifier(ca_pem)?;
     if verifier.subjects().is_empty() {
         return Err("no CA certificate".into());

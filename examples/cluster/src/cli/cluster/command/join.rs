@@ -51,7 +51,7 @@ pub(super) struct JoinFlags {
     #[command(flatten)]
     etcd: EtcdFlags,
     /// How long to keep trying while the cluster cannot be reached or verified, or does not know the token yet.
-    #[arg(long, default_value = "0s", value_parser = kube_api_compat::duration::parse_unsigned, value_name = "DURATION")]
+    #[arg(long, default_value = "0s", value_parser = kube_api_values::duration::parse_unsigned, value_name = "DURATION")]
     wait: std::time::Duration,
     /// Run the preflight checks and print the steps without applying them.
     #[arg(long)]

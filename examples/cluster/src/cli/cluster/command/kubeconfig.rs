@@ -52,6 +52,6 @@ fn parse_validity(text: &str) -> Result<Duration, &'static str> {
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
     let duration = days.map(|days| Duration::from_secs(u64::from(days) * 24 * 3600));
     duration
-        .or_else(|| kube_api_compat::duration::parse_unsigned(text).ok())
+        .or_else(|| kube_api_values::duration::parse_unsigned(text).ok())
         .ok_or("expected a duration such as 8h or 90d")
 }

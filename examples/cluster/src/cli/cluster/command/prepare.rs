@@ -20,7 +20,7 @@ pub(super) struct PrepareCommand {
     #[arg(long)]
     control_plane: bool,
     /// The tokens' lifetime, counted from now.
-    #[arg(long, default_value = "24h", value_parser = kube_api_compat::duration::parse_unsigned, value_name = "DURATION")]
+    #[arg(long, default_value = "24h", value_parser = kube_api_values::duration::parse_unsigned, value_name = "DURATION")]
     ttl: Duration,
 }
 

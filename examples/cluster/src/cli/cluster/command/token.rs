@@ -56,7 +56,7 @@ pub(super) struct AdminFlags {
 }
 
 fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
-    kube_api_compat::duration::parse_setting(text)
+    kube_api_values::duration::parse_setting(text)
         .ok()
         .filter(|time| !time.is_negative())
         .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())

@@ -2,7 +2,7 @@
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command};
-use kube_api_compat::yaml;
+use kube_api_values::yaml;
 use kube_cluster_programs::stock_flags::cause;
 
 use super::document::{ConfigEntry, YamlValue};

@@ -163,7 +163,7 @@ impl ConfigFile {
         let exists = explicit_file.is_some() || path.symlink_metadata().is_ok();
         let text = match exists {
             true => {
-                kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?
+                kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?
             }
             false => String::new(),
         };

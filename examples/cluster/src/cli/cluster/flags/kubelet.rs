@@ -20,7 +20,7 @@ pub struct KubeletFlags {
     #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(6..=100), value_name = "PERCENT")]
     pub image_gc_high_threshold: u8,
     /// Grace period for graceful node shutdown, which needs systemd; the last third is for critical pods. 0s disables it.
-    #[arg(long, default_value = "30s", value_parser = kube_api_compat::duration::parse_unsigned, value_name = "DURATION")]
+    #[arg(long, default_value = "30s", value_parser = kube_api_values::duration::parse_unsigned, value_name = "DURATION")]
     pub shutdown_grace_period: Duration,
     /// Resources reserved for the system on each node, such as cpu=500m,memory=1Gi.
     #[arg(long, value_delimiter = ',', value_parser = parse_resource_quantity, value_name = "RESOURCES")]

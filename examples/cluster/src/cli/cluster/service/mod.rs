@@ -258,7 +258,7 @@ fn install_binary() -> Result<(), Failure> {
         // Every user may run it, whatever root's umask is.
         file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o755))
     };
-    let replaced = kube_api_compat::file::replace_with(Path::new(BINARY_PATH), 0o755, copy);
+    let replaced = kube_shared_base::file::replace_with(Path::new(BINARY_PATH), 0o755, copy);
     Ok(replaced.map_err(|error| format!("{BINARY_PATH}: {error}"))?)
 }
 

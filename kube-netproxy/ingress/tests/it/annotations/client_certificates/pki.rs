@@ -101,7 +101,7 @@ impl TlsClient {
         key_owner: Option<&Credential>,
         version: &'static SupportedProtocolVersion,
     ) -> Self {
-        let provider = kube_api_dial::crypto_provider();
+        let provider = kube_shared_transport::crypto_provider();
         let key = key_owner.map(|owner| {
             let der = PrivatePkcs8KeyDer::from(owner.key.serialize_der());
             let chain = chain.iter().map(|it| it.certificate.der().clone()).collect();
@@ -113,7 +113,7 @@ impl TlsClient {
         let resolver = Arc::new(RecordingResolver { key, requests: parking_lot::Mutex::default() });
 
         let builder = ClientConfig::builder_with_provider(provider.into()).with_protocol_versions(&[version]);
-        let verifier = Arc::new(kube_api_dial::Verifier::insecure());
+        let verifier = Arc::new(kube_shared_transport::Verifier::insecure());
         let builder = builder.unwrap().dangerous().with_custom_certificate_verifier(verifier);
         Self { config: builder.with_client_cert_resolver(resolver.clone()).into(), resolver }
     }

@@ -209,7 +209,7 @@ async fn remote_registry_requires_verified_tls() {
     let key = rcgen::generate_simple_self_signed(["127.0.0.2".to_owned()]).unwrap();
     let der = key.cert.der().clone();
     let secret = rustls::pki_types::PrivateKeyDer::Pkcs8(key.signing_key.serialize_der().into());
-    let provider = Arc::new(kube_api_dial::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

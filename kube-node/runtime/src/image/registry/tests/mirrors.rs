@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_api_dial::Proxies;
+use kube_shared_transport::Proxies;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
@@ -62,7 +62,7 @@ async fn mtls_registry() -> (FakeRegistry, [(&'static str, String); 3]) {
     let server_cert = params.self_signed(&server_key).unwrap();
     let client = CertificateParams::default().self_signed(&client_key).unwrap();
     let mut roots = rustls::RootCertStore::empty();
-    let provider = Arc::new(kube_api_dial::crypto_provider());
+    let provider = Arc::new(kube_shared_transport::crypto_provider());
     roots.add(client.der().clone()).unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

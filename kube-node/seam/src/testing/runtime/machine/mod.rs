@@ -5,7 +5,7 @@ mod harness;
 mod processes;
 mod reopening;
 
-use kube_store_contract::{Suite, suite};
+use kube_shared_base::contract::{Suite, suite};
 
 pub use harness::MachineHarness;
 

@@ -1,6 +1,6 @@
 //! The JWT signing methods and key formats that etcd accepts.
 
-use kube_store_jwt::{EcdsaCurve, SigningKey, VerifyingKey};
+use kube_shared_transport::jwt::{EcdsaCurve, SigningKey, VerifyingKey};
 use ring::hmac;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};

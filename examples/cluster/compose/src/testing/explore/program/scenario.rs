@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use kube_api::Level;
-use kube_api_compat::duration::parse_unsigned;
+use kube_api_values::duration::parse_unsigned;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -84,8 +84,8 @@ impl Scenario {
     }
 
     fn read(path: &Path) -> Result<Self, Failure> {
-        let text = kube_api_compat::text::read(path)?;
-        let file: ScenarioFile = serde_json::from_value(kube_api_compat::yaml::from_str(&text)?)?;
+        let text = kube_shared_base::text::read(path)?;
+        let file: ScenarioFile = serde_json::from_value(kube_api_values::yaml::from_str(&text)?)?;
         let dir = path.parent().unwrap_or(path);
 
         let mut setup = Vec::new();

@@ -96,7 +96,7 @@ impl StepEntry {
             Self::WaitReady(name) => (Action::WaitReady, vec![reference(name)?]),
             Self::WaitDeleted(name) => (Action::WaitDeleted, vec![reference(name)?]),
             Self::Sleep(text) => {
-                let duration = kube_api_compat::duration::parse_unsigned(text)?;
+                let duration = kube_api_values::duration::parse_unsigned(text)?;
                 return Ok(vec![Step::Sleep { number, duration }]);
             }
         };

@@ -31,13 +31,6 @@ pub enum StatusFormat {
     Json,
 }
 
-/// Prints the status as text.
-#[doc(hidden)]
-#[deprecated(note = "use `status_as`")]
-pub async fn status(dir: &Path) -> Result<(), Failure> {
-    status_as(dir, StatusFormat::Text).await
-}
-
 /// Prints the status of the process, the certificates, the last backup, the store and the nodes.
 ///
 /// # Errors

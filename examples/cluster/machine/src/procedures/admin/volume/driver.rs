@@ -137,7 +137,7 @@ pub(super) async fn ask_kubelet(
     name: &str,
     recorded: &str,
 ) -> Result<Option<String>, Failure> {
-    let path = kube_api_compat::url::escape(recorded);
+    let path = kube_api_values::url::escape(recorded);
     let request = http::Request::get(format!("/api/v1/nodes/{node}/proxy/volumes/{name}?path={path}"));
 
     let answer: Value = serde_json::from_str(&client.request_text(request.body(Vec::new())?).await?)?;

@@ -152,7 +152,7 @@ fn learn_local_secrets(machine: &MachineConfig, redactor: &mut Redactor) {
     let dir = &machine.data_dir;
     let files = ["config.yaml", "registries.yaml"].map(|name| dir.join(name));
     for file in files.iter().chain(&machine.node.images.private_registry) {
-        redactor.learn_from(&kube_api_compat::text::read(file).unwrap_or_default());
+        redactor.learn_from(&kube_shared_base::text::read(file).unwrap_or_default());
     }
     redactor.learn_from(&process_words(dir, "environ").join("\n"));
 }

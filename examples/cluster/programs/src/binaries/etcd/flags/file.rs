@@ -15,7 +15,7 @@ type ConfigFileFlagValues = Vec<(FlagDefinition, String, String)>;
 
 /// Reads the file's values, each with its flag. Unlike etcd, reports unrecognized keys in `notes`.
 pub(super) fn read_values(path: &str, notes: &mut Vec<String>) -> Result<ConfigFileFlagValues, String> {
-    let text = kube_api_compat::text::read(path).map_err(|error| match error.kind() {
+    let text = kube_shared_base::text::read(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => format!("open {path}: no such file or directory"),
         _ => format!("open {path}: {error}"),
     })?;
@@ -24,7 +24,7 @@ pub(super) fn read_values(path: &str, notes: &mut Vec<String>) -> Result<ConfigF
 
 pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<ConfigFileFlagValues, String> {
     let document: Option<serde_json::Map<String, Value>> =
-        kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
+        kube_api_values::yaml::from_str(text).map_err(|error| error.to_string())?;
     let mut values = ConfigFileFlagValues::new();
     for (key, value) in document.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == key) {

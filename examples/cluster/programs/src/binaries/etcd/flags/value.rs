@@ -69,7 +69,7 @@ pub(super) fn duration_flag(text: &str) -> Result<Duration, String> {
 
 /// Parses a non-negative Go duration, such as `1h30m`, `1.5s` or `0`.
 pub(super) fn duration(text: &str) -> Option<Duration> {
-    kube_api_compat::duration::parse(text).ok()?.try_into().ok()
+    kube_api_values::duration::parse(text).ok()?.try_into().ok()
 }
 
 /// Splits a comma-separated list. An empty string gives an empty list.

@@ -31,7 +31,7 @@ impl TlsPolicy {
 
     /// Sets the allowed cipher suites by their Go names.
     pub(crate) fn set_suites(&mut self, names: &[String]) -> Result<(), String> {
-        let provider = kube_api_dial::crypto_provider();
+        let provider = kube_shared_transport::crypto_provider();
         let names: Vec<String> = names.iter().map(|name| iana_name(name)).collect();
         for name in &names {
             let is_insecure = INSECURE_SUITE_PATTERNS.iter().any(|part| name.contains(part));
@@ -68,7 +68,7 @@ impl TlsPolicy {
     }
 
     pub(super) fn provider(&self) -> CryptoProvider {
-        let mut provider = kube_api_dial::crypto_provider();
+        let mut provider = kube_shared_transport::crypto_provider();
         if !self.suites.is_empty() {
             let is_chosen = |suite: &rustls::SupportedCipherSuite| {
                 suite.tls13().is_some() || self.suites.contains(&go_name(suite))

@@ -7,8 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use kube_api_compat::bounded;
 use kube_cluster_compose::Failure;
+use kube_shared_base::bounded;
 
 use crate::system::home::SudoUser;
 

@@ -148,7 +148,7 @@ impl NewCluster {
 
         let _activity = Progress::new().activity(format!("creating {name}"));
         let start = async {
-            kube_api_compat::file::replace(&cluster.config_file(), 0o600, self.config.as_bytes())?;
+            kube_shared_base::file::replace(&cluster.config_file(), 0o600, self.config.as_bytes())?;
             cluster.add_context(target)?;
             Ok(cluster.start().await?)
         };
@@ -177,8 +177,8 @@ pub(super) fn read_kind_config(file: Option<&Path>, image: Option<&str>) -> Resu
 
 /// A pipe can be read only once, and is taken for kind's file.
 fn is_settings_file(file: &Path) -> bool {
-    let text = file.is_file().then(|| kube_api_compat::text::read(file).ok()).flatten();
-    let document = text.and_then(|text| kube_api_compat::yaml::from_str::<Value>(&text).ok());
+    let text = file.is_file().then(|| kube_shared_base::text::read(file).ok()).flatten();
+    let document = text.and_then(|text| kube_api_values::yaml::from_str::<Value>(&text).ok());
     document.is_some_and(|document| document.get("kind").is_none() && document.get("apiVersion").is_none())
 }
 

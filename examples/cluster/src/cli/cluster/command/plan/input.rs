@@ -9,7 +9,7 @@ use kube_cluster_programs::{client, reach};
 use kube_sched::framework::Registry;
 use kube_sched::simulation::Objects;
 use kube_sched::{Settings, Simulation};
-use kube_store_memory_limit::memory_limit;
+use kube_shared_base::memory_limit;
 
 use super::caveats::Caveats;
 use super::controllers::Controllers;
@@ -111,7 +111,7 @@ impl InputFlags {
         }
 
         let Some(path) = &self.scheduler_config else { return Ok(simulation) };
-        let text = kube_api_compat::text::read(path).map_err(|error| in_file(path, &error))?;
+        let text = kube_shared_base::text::read(path).map_err(|error| in_file(path, &error))?;
         let settings =
             Settings::from_yaml(&text, &Registry::default()).map_err(|error| in_file(path, &error))?;
         if !settings.extenders.is_empty() {

@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::explore::state::ObjectKey;
 
 fn load(options: &str) -> Result<CountInvariant, Failure> {
-    let entry = kube_api_compat::yaml::from_str(&format!("{{count: {{kind: pods}}, {options}}}"))?;
+    let entry = kube_api_values::yaml::from_str(&format!("{{count: {{kind: pods}}, {options}}}"))?;
     serde_json::from_value::<CountEntry>(entry)?.load("members", Path::new("."), 5)
 }
 

@@ -1,0 +1,36 @@
+//! The state that a tracer shares with its spans: the sampler, the source of IDs, the clock and the exporter.
+
+use std::sync::Arc;
+
+use kube_shared_base::Clock;
+use parking_lot::Mutex;
+
+use crate::trace::config::ALWAYS;
+use crate::trace::context::SpanContext;
+use crate::trace::exporter::Exporter;
+
+#[derive(Debug)]
+pub(crate) struct TracerState {
+    pub(crate) sampling_rate: i32,
+    pub(crate) rng: Mutex<fastrand::Rng>,
+    pub(crate) clock: Clock,
+    pub(crate) exporter: Arc<Exporter>,
+}
+
+impl TracerState {
+    /// Returns the context of a trace that has no span yet.
+    pub(crate) fn new_trace(&self) -> SpanContext {
+        let mut rng = self.rng.lock();
+        let trace_id = rng.u128(1..);
+        let is_sampled = rng.i32(0..ALWAYS) < self.sampling_rate;
+        SpanContext { trace_id, is_sampled, ..SpanContext::default() }
+    }
+
+    pub(crate) fn new_span_id(&self) -> u64 {
+        self.rng.lock().u64(1..)
+    }
+
+    pub(crate) fn unix_nanos(&self, at: tokio::time::Instant) -> u64 {
+        u64::try_from(self.clock.at(at).as_nanosecond()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,213 @@
+//! The `/statusz` and `/flagz` pages that every Kubernetes component serves. The caller authorizes the request.
+//!
+//! A page is plain text for people, unless the `Accept` header names its kind, as in
+//! `application/json;g=config.k8s.io;v=v1beta1;as=Statusz`.
+
+mod flags;
+#[cfg(test)]
+mod tests;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+pub use flags::Flags;
+
+const GROUP: &str = "config.k8s.io";
+const VERSION: &str = "v1beta1";
+const DEPRECATED_VERSION: &str = "v1alpha1";
+const TEXT: &str = "text/plain; charset=utf-8";
+const JSON: &str = "application/json";
+const YAML: &str = "application/yaml";
+
+/// One of the two pages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ZPage {
+    /// The version and uptime.
+    Statusz,
+    /// The command-line flags.
+    Flagz,
+}
+
+/// The facts about a component that its pages show.
+#[derive(Debug, Clone)]
+pub struct ZPages {
+    /// The component's name, such as `kube-scheduler`.
+    pub component: &'static str,
+    /// The start of the process.
+    pub started: Timestamp,
+    /// The Kubernetes version, such as `v1.37.0`.
+    pub version: String,
+    /// The component's other debugging endpoints.
+    pub paths: &'static [&'static str],
+    /// The flags that `/flagz` lists.
+    pub flags: Flags,
+}
+
+/// A rendered page, or the `Status` of a failed content negotiation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ZPageResponse {
+    /// The HTTP status code.
+    pub code: u16,
+    /// The response headers, with names in lower case.
+    pub headers: Vec<(&'static str, &'static str)>,
+    /// The page or the `Status`.
+    pub body: String,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Representation {
+    Text,
+    Structured { media_type: &'static str, version: &'static str },
+}
+
+impl ZPage {
+    /// Returns the page at a URL path.
+    pub fn at(path: &str) -> Option<Self> {
+        [Self::Statusz, Self::Flagz].into_iter().find(|page| page.path() == path)
+    }
+
+    /// Returns the page that a feature gate controls.
+    pub fn of_gate(gate: &str) -> Option<Self> {
+        [Self::Statusz, Self::Flagz]
+            .into_iter()
+            .find(|page| gate.strip_prefix("Component") == Some(page.kind()))
+    }
+
+    fn path(self) -> &'static str {
+        match self {
+            Self::Statusz => "/statusz",
+            Self::Flagz => "/flagz",
+        }
+    }
+
+    fn kind(self) -> &'static str {
+        match self {
+            Self::Statusz => "Statusz",
+            Self::Flagz => "Flagz",
+        }
+    }
+
+    /// Selects the most preferred representation in an `Accept` header.
+    fn negotiate(self, accept: &str) -> Option<Representation> {
+        if accept.trim().is_empty() {
+            return Some(Representation::Text);
+        }
+        let quality = |range: &str| parameter(range, "q").parse::<f32>().unwrap_or(1.0);
+        let mut ranges: Vec<&str> = accept.split(',').collect();
+        ranges.sort_by(|a, b| quality(b).total_cmp(&quality(a)).then(a.contains('*').cmp(&b.contains('*'))));
+        ranges.into_iter().find_map(|range| self.representation(range))
+    }
+
+    fn representation(self, range: &str) -> Option<Representation> {
+        let media_type = match (range.split(';').next()?.trim(), parameter(range, "as")) {
+            ("text/plain" | "text/*" | "*/*", "") => return Some(Representation::Text),
+            (JSON | "application/*" | "*/*", _) => JSON,
+            (YAML, _) => YAML,
+            _ => return None,
+        };
+        let version = [VERSION, DEPRECATED_VERSION].into_iter().find(|it| *it == parameter(range, "v"))?;
+        let is_this_kind = (parameter(range, "g"), parameter(range, "as")) == (GROUP, self.kind());
+        is_this_kind.then_some(Representation::Structured { media_type, version })
+    }
+}
+
+impl ZPages {
+    /// Renders a page for a request with this `Accept` header. Returns `None` if the component's `--feature-gates`
+    /// disable the page.
+    pub fn render(&self, page: ZPage, accept: &str, now: Timestamp) -> Option<ZPageResponse> {
+        if self.flags.disabled_gates().any(|gate| ZPage::of_gate(gate) == Some(page)) {
+            return None;
+        }
+        Some(match page.negotiate(accept) {
+            None => not_acceptable(),
+            Some(Representation::Text) => ZPageResponse::new(200, TEXT, self.text(page, now)),
+            Some(Representation::Structured { media_type, version }) => {
+                let object = self.object(page, version, now);
+                let body = if media_type == YAML { to_yaml(&object) } else { object.to_string() };
+                let mut response = ZPageResponse::new(200, media_type, body);
+                if version == DEPRECATED_VERSION {
+                    let warning =
+                        r#"299 - "config.k8s.io/v1alpha1 is deprecated; use config.k8s.io/v1beta1""#;
+                    response.headers.push(("warning", warning));
+                }
+                response
+            }
+        })
+    }
+
+    fn text(&self, page: ZPage, now: Timestamp) -> String {
+        let lines: String = match page {
+            ZPage::Flagz => self.flags.0.iter().map(|(name, value)| format!("{name}={value}\n")).collect(),
+            ZPage::Statusz => {
+                let up = self.uptime_seconds(now);
+                let (binary, emulated) = self.versions();
+                format!(
+                    "Started: {}\nUp: {} hr {:02} min {:02} sec\nGo version: none\nBinary version: {binary}\n\
+                     Emulation version: {emulated}\nPaths: {}\n",
+                    self.started.strftime("%a %b %e %H:%M:%S UTC %Y"),
+                    up / 3600,
+                    up / 60 % 60,
+                    up % 60,
+                    self.paths.join(" "),
+                )
+            }
+        };
+        let warning = "Warning: This endpoint is not meant to be machine parseable, has no formatting compatibility \
+            guarantees and is for debugging purposes only.";
+        format!("\n{} {}\n{warning}\n\n{lines}", self.component, page.kind().to_lowercase())
+    }
+
+    fn object(&self, page: ZPage, version: &str, now: Timestamp) -> Value {
+        let (binary, emulated) = self.versions();
+        let mut object = match page {
+            ZPage::Flagz => json!({"flags": self.flags.0}),
+            ZPage::Statusz => json!({
+                "startTime": format!("{:.0}", self.started), "uptimeSeconds": self.uptime_seconds(now),
+                "goVersion": "none", "binaryVersion": binary, "emulationVersion": emulated, "paths": self.paths,
+            }),
+        };
+        object["apiVersion"] = format!("{GROUP}/{version}").into();
+        object["kind"] = page.kind().into();
+        object["metadata"] = json!({"name": self.component});
+        object
+    }
+
+    fn uptime_seconds(&self, now: Timestamp) -> i64 {
+        now.duration_since(self.started).as_secs().max(0)
+    }
+
+    /// Returns the full version and the minor version: `1.37.0` and `1.37`.
+    fn versions(&self) -> (&str, &str) {
+        let full = self.version.trim_start_matches('v');
+        (full, full.match_indices('.').nth(1).map_or(full, |(at, _)| &full[..at]))
+    }
+}
+
+impl ZPageResponse {
+    fn new(code: u16, content_type: &'static str, body: String) -> Self {
+        Self {
+            code,
+            headers: vec![("content-type", content_type), ("x-content-type-options", "nosniff")],
+            body,
+        }
+    }
+}
+
+fn not_acceptable() -> ZPageResponse {
+    let status = json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "reason": "NotAcceptable", "code": 406,
+        "message": format!("only the following media types are accepted: {JSON}, {YAML}, text/plain"),
+    });
+    ZPageResponse::new(406, JSON, status.to_string())
+}
+
+/// Returns a parameter of a media range, or an empty string.
+fn parameter<'r>(range: &'r str, name: &str) -> &'r str {
+    let mut parameters = range.split(';').skip(1).filter_map(|parameter| parameter.trim().split_once('='));
+    parameters.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+}
+
+/// Writes an object as YAML. Its values stay JSON, which is YAML's flow style.
+fn to_yaml(object: &Value) -> String {
+    object.as_object().into_iter().flatten().map(|(key, value)| format!("{key}: {value}\n")).collect()
+}
