@@ -59,6 +59,7 @@
 //! | `s3` | Copying backups to an S3 bucket |
 //! | `rocksdb` | The RocksDB storage engine |
 //! | `check` | The `check` module, which validates manifests without a cluster |
+//! | `plan` | The `plan` module, which answers capacity questions by simulation |
 //! | `machine` | The `machine` module, which runs a cluster node on a real host |
 //! | `cli` | The entry points of `cluster`, `kubelet` and the other binaries |
 //!
@@ -79,12 +80,15 @@
 //! | Crate `programs` | The binaries with upstream's names and flags, logging, and process setup |
 //! | Crate `machine` | One machine of a real cluster: its data directory, host setup, join and procedures |
 //! | Module `check` | Validation of manifests without a cluster |
+//! | Module `plan` | Capacity planning |
 //! | Module `cli` | The flags, configuration file and subcommands of `cluster` |
 
 #[cfg(feature = "check")]
 pub mod check;
 #[cfg(feature = "cli")]
 pub mod cli;
+#[cfg(feature = "plan")]
+pub mod plan;
 
 #[cfg(feature = "backup")]
 pub use kube_cluster_backup as backup;

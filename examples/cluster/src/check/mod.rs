@@ -43,7 +43,7 @@ mod verdict;
 mod tests;
 
 pub use config::Config;
-#[cfg(feature = "cli")]
+#[cfg(feature = "plan")]
 pub(crate) use driver::controller_user;
 pub use driver::run;
 pub use manifests::Manifests;

@@ -1,17 +1,7 @@
 //! The `cluster plan` subcommand, which answers capacity questions by simulation.
 
-mod admission;
-mod caveats;
-mod controllers;
-mod factory;
 mod input;
-mod object;
-mod owner;
-mod query;
-mod quotas;
-mod report;
-mod trials;
-mod version;
+mod output;
 
 #[cfg(test)]
 mod tests;
@@ -21,15 +11,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
-use kube_sched::Simulation;
-use kube_sched::simulation::{DrainOptions, WorkloadTemplate};
+use kube_sched::simulation::DrainOptions;
 
 use super::status::OutputFormat;
-use input::{Cluster, InputFlags};
-use query::Query;
-use report::Report;
-
-const ZONE: &str = "topology.kubernetes.io/zone";
+use crate::plan::{NodeSelection, Source};
+use input::InputFlags;
+use output::Output;
 
 #[derive(Args, Debug)]
 pub(super) struct PlanFlags {
@@ -89,19 +76,12 @@ pub(super) enum PlanCommand {
 
 impl PlanCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let output = self.flags().output;
-        let live = self.flags().input.list_live().await?;
-
-        // The runtime would wait for a blocking task, so Ctrl-C could not end a long simulation.
-        let (sender, receiver) = tokio::sync::oneshot::channel();
-        std::thread::Builder::new().spawn(move || drop(sender.send(self.answer(live))))?;
-        let report = receiver.await??;
-
-        Progress::new().say(&match output {
-            OutputFormat::Text => report.lines.join("\n"),
-            OutputFormat::Json => format!("{:#}", report.json),
+        let output = self.answer().await?;
+        Progress::new().say(&match self.flags().output {
+            OutputFormat::Text => output.lines.join("\n"),
+            OutputFormat::Json => format!("{:#}", output.json),
         });
-        report.failure.map_or(Ok(()), |cause| Err(cause.into()))
+        output.failure.map_or(Ok(()), |cause| Err(cause.into()))
     }
 
     fn flags(&self) -> &PlanFlags {
@@ -109,56 +89,29 @@ impl PlanCommand {
         flags
     }
 
-    fn drain_options(&self) -> DrainOptions {
+    async fn answer(&self) -> Result<Output, Failure> {
+        let mut planner = self.flags().input.planner().await?;
+        if let Self::Drain { drain, .. } | Self::Consolidate { drain, .. } = self {
+            planner.drain_options =
+                DrainOptions { force: drain.force, delete_emptydir_data: drain.delete_emptydir_data };
+        }
+
         match self {
-            Self::Fit { .. } => DrainOptions::default(),
-            Self::Drain { drain, .. } | Self::Consolidate { drain, .. } => {
-                DrainOptions { force: drain.force, delete_emptydir_data: drain.delete_emptydir_data }
+            Self::Fit { file, max, .. } => {
+                let max = *max as usize;
+                let report = planner.fit(Source::path(file), max).await?;
+                Ok(Output::fit(&report.answer, max).with_context(&report))
             }
-        }
-    }
-
-    fn answer(&self, mut cluster: Cluster) -> Result<Report, Failure> {
-        let input = &self.flags().input;
-        let (version, mut caveats) = input.read_files(&mut cluster)?;
-        let workloads = self.read_workloads(&mut cluster)?;
-        let simulation = input.load(cluster.objects, version)?.with_drain_options(self.drain_options());
-
-        let query = match self {
-            Self::Fit { max, .. } => Query::Fit { workloads, max: *max as usize },
             Self::Drain { nodes, zone, .. } => {
-                Query::Drain { nodes: select_nodes(&simulation, nodes, zone)? }
+                let names = nodes.iter().map(|name| name.trim_start_matches("node/").to_owned()).collect();
+                let report = planner.drain(NodeSelection { names, zones: zone.clone() }).await?;
+                let (nodes, drain) = &report.answer;
+                Ok(Output::drain(nodes, drain).with_context(&report))
             }
-            Self::Consolidate { .. } => Query::Consolidate,
-        };
-        Ok(query.answer(&simulation, &mut caveats)?.with_caveats(version, caveats))
-    }
-
-    /// Returns the workloads to fit, and adds the other objects of their file to the cluster.
-    fn read_workloads(&self, cluster: &mut Cluster) -> Result<Vec<WorkloadTemplate>, Failure> {
-        let Self::Fit { file, .. } = self else { return Ok(Vec::new()) };
-        let manifests = cluster.read_manifests(file)?;
-
-        let workloads = cluster.objects.merge_except_workloads(manifests)?;
-        if workloads.is_empty() {
-            return Err(format!("{}: no pod or workload found", file.display()).into());
+            Self::Consolidate { .. } => {
+                let report = planner.consolidate().await?;
+                Ok(Output::consolidation(&report.answer).with_context(&report))
+            }
         }
-        Ok(workloads)
     }
-}
-
-fn select_nodes(simulation: &Simulation, names: &[String], zones: &[String]) -> Result<Vec<String>, Failure> {
-    let mut selected = Vec::from_iter(names.iter().map(|name| name.trim_start_matches("node/").to_owned()));
-    for zone in zones {
-        let nodes = simulation.snapshot().nodes().filter_map(|node| node.info());
-        let members: Vec<_> = nodes.filter(|node| node.labels.get(ZONE) == Some(zone)).collect();
-        if members.is_empty() {
-            return Err(format!("no node has the label {ZONE}={zone}").into());
-        }
-        selected.extend(members.iter().map(|node| node.name.to_string()));
-    }
-
-    selected.sort();
-    selected.dedup();
-    Ok(selected)
 }

@@ -4,7 +4,6 @@ mod refusals;
 mod replacements;
 
 use clap::Parser;
-use kube_sched::simulation::Objects;
 
 use super::*;
 use crate::cli::cluster::command::{ClusterSubcommand, Command};
@@ -19,12 +18,12 @@ const CLUSTER: &str = "
   spec: {template: {spec: {containers: [{name: c, resources: {requests: {cpu: 2}}}]}}}}";
 
 /// Runs `cluster plan ARGS`, with `CLUSTER` as the dump and in `FILE`.
-fn plan(args: &str) -> Result<Report, Failure> {
+fn plan(args: &str) -> Result<Output, Failure> {
     plan_with(args, CLUSTER, CLUSTER)
 }
 
 /// Runs `cluster plan ARGS --from DUMP`, with these contents of `DUMP` and of `FILE`.
-fn plan_with(args: &str, dump: &str, file: &str) -> Result<Report, Failure> {
+fn plan_with(args: &str, dump: &str, file: &str) -> Result<Output, Failure> {
     let dir = tempfile::tempdir()?;
     std::fs::write(dir.path().join("DUMP"), dump)?;
     std::fs::write(dir.path().join("FILE"), file)?;
@@ -37,7 +36,7 @@ fn plan_with(args: &str, dump: &str, file: &str) -> Result<Report, Failure> {
     let Some(ClusterSubcommand::Plan(command)) = Command::try_parse_from(words)?.subcommand else {
         panic!("it is plan")
     };
-    command.answer(Cluster::default())
+    tokio::runtime::Builder::new_current_thread().build()?.block_on(command.answer())
 }
 
 #[test]
@@ -67,19 +66,6 @@ fn plan_consolidate_lists_spare_nodes() {
     let report = plan("consolidate -o json").unwrap();
     assert_eq!(report.json["removable"][0]["node"], "b");
     assert_eq!(report.json["kept"][0]["node"], "a");
-}
-
-#[test]
-fn plan_reads_manifests_below_directory() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut objects = Objects::default();
-    std::fs::create_dir(dir.path().join("default")).unwrap();
-    std::fs::write(dir.path().join("logs.txt"), "{").unwrap();
-    assert!(super::input::read(dir.path(), &mut objects).is_err());
-
-    std::fs::write(dir.path().join("default/all.yaml"), CLUSTER).unwrap();
-    super::input::read(dir.path(), &mut objects).unwrap();
-    assert_eq!(Simulation::load(&objects).unwrap().snapshot().node_count(), 2);
 }
 
 #[test]

@@ -14,14 +14,16 @@ const SILENT_KINDS: [&str; 8] = [
     "HorizontalPodAutoscaler",
 ];
 
-#[derive(Debug, Default)]
-pub(super) struct Caveats {
+/// The limits of an answer, as sentences for people.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Caveats {
     /// The assumptions that nothing in the input contradicts.
-    pub(super) assumptions: Vec<String>,
+    pub assumptions: Vec<String>,
     /// The known causes for which a cluster may behave differently.
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// The kinds of which a dump has no object.
-    pub(super) missing_kinds: Vec<&'static str>,
+    pub missing_kinds: Vec<&'static str>,
 }
 
 impl Caveats {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use kube_sched::simulation::{Consolidation, Drain, Fit, Placement, WorkloadTemplate};
 use serde_json::{Value, json};
 
-use super::caveats::Caveats;
-use super::version::Version;
+use crate::plan::{Caveats, Report, Version, VersionSource};
 
 /// The most entries in one section of the text.
 const MAX_ENTRIES: usize = 50;
@@ -15,93 +14,99 @@ const NO_CONTROLLER: &str = "Not replaced, for lack of a controller";
 const STATIC_PODS: &str = "Static pods that end with their node";
 
 #[derive(Debug)]
-pub(super) struct Report {
+pub(super) struct Output {
     pub(super) lines: Vec<String>,
     pub(super) json: Value,
     /// The error to exit with after printing.
     pub(super) failure: Option<&'static str>,
 }
 
-impl Report {
-    pub(super) fn fit(fits: &[(&WorkloadTemplate, Fit)], limit: usize) -> Self {
+impl Output {
+    pub(super) fn fit(fits: &[(WorkloadTemplate, Fit)], limit: usize) -> Self {
         let workloads: Value = fits.iter().map(|(workload, fit)| fit_json(workload, fit)).collect();
-        let mut report = Self::new(json!({"workloads": workloads}));
+        let mut output = Self::new(json!({"workloads": workloads}));
 
         for (workload, fit) in fits {
             let bound = if fit.count == limit { "at least " } else { "" };
-            report.paragraph(format!("{workload}: room for {bound}{}.", counted(fit.count, "more pod")));
-            report.section("What runs out", fit.unplaced.iter().flat_map(limits));
-            report.section("Pods per node", fit.nodes.iter().map(|(node, count)| format!("{node}: {count}")));
+            output.paragraph(format!("{workload}: room for {bound}{}.", counted(fit.count, "more pod")));
+            output.section("What runs out", fit.unplaced.iter().flat_map(limits));
+            output.section("Pods per node", fit.nodes.iter().map(|(node, count)| format!("{node}: {count}")));
         }
-        report
+        output
     }
 
-    pub(super) fn drain(nodes: &[&str], drain: &Drain) -> Self {
-        let mut report = Self::new(drain_json(drain));
-        report.json["nodes"] = json!(nodes);
+    pub(super) fn drain(nodes: &[String], drain: &Drain) -> Self {
+        let mut output = Self::new(drain_json(drain));
+        output.json["nodes"] = json!(nodes);
         if drain.is_refused() {
-            report.failure = Some("kubectl would refuse the drain");
+            output.failure = Some("kubectl would refuse the drain");
         } else if !drain.is_complete() {
-            report.failure = Some("the drain would be blocked, or leave pods without a node");
+            output.failure = Some("the drain would be blocked, or leave pods without a node");
         }
 
         let pending = drain.pending().count();
-        report.paragraph(format!(
+        output.paragraph(format!(
             "Draining {}: {} moved, {pending} Pending, {} not replaced.",
             counted(nodes.len(), "node"),
             counted(drain.placements.len() - pending, "pod"),
             drain.lost.len()
         ));
 
-        report.section("Refused without --force", &drain.needs_force);
-        report.section("Refused without --delete-emptydir-data", &drain.needs_delete_emptydir_data);
-        report.section("Pending", drain.pending().map(outcome));
+        output.section("Refused without --force", &drain.needs_force);
+        output.section("Refused without --delete-emptydir-data", &drain.needs_delete_emptydir_data);
+        output.section("Pending", drain.pending().map(outcome));
         let unowned = drain.lost.iter().filter(|pod| !drain.lost_reasons.contains_key(*pod));
-        report.section(NO_CONTROLLER, unowned);
-        report.section(
+        output.section(NO_CONTROLLER, unowned);
+        output.section(
             "Not replaced",
             drain.lost_reasons.iter().map(|(pod, reason)| format!("{pod}: {reason}")),
         );
-        report.section("Blocking PodDisruptionBudgets", &drain.blocking_budgets);
-        report.section("Preempted", preemptions(&drain.placements));
-        report.section("Leave hostPath data behind", &drain.host_paths);
-        report.section("Lose emptyDir data", &drain.empty_dirs);
-        report.section(STATIC_PODS, &drain.static_pods);
-        report.section(
+        output.section("Blocking PodDisruptionBudgets", &drain.blocking_budgets);
+        output.section("Preempted", preemptions(&drain.placements));
+        output.section("Leave hostPath data behind", &drain.host_paths);
+        output.section("Lose emptyDir data", &drain.empty_dirs);
+        output.section(STATIC_PODS, &drain.static_pods);
+        output.section(
             "Moved",
             drain.placements.iter().filter(|placement| placement.node.is_some()).map(outcome),
         );
-        report
+        output
     }
 
     pub(super) fn consolidation(Consolidation { removed, kept, .. }: &Consolidation) -> Self {
         let removable =
             removed.iter().map(|(node, drain)| json!({"node": **node, "drain": drain_json(drain)}));
         let needed = kept.iter().map(|(node, reason)| json!({"node": **node, "reason": reason}));
-        let mut report =
+        let mut output =
             Self::new(json!({"removable": Value::from_iter(removable), "kept": Value::from_iter(needed)}));
 
         let moves = removed
             .iter()
             .map(|(node, drain)| format!("{node}: {} to move", counted(drain.placements.len(), "pod")));
-        report.paragraph(format!(
+        output.paragraph(format!(
             "{} of {} could go.",
             removed.len(),
             counted(removed.len() + kept.len(), "node")
         ));
-        report.section("Drain and delete, in this order", moves);
-        report.section(NO_CONTROLLER, removed.iter().flat_map(|(_, drain)| &drain.lost));
-        report.section("Lose emptyDir data", removed.iter().flat_map(|(_, drain)| &drain.empty_dirs));
-        report.section(STATIC_PODS, removed.iter().flat_map(|(_, drain)| &drain.static_pods));
-        report.section(
+        output.section("Drain and delete, in this order", moves);
+        output.section(NO_CONTROLLER, removed.iter().flat_map(|(_, drain)| &drain.lost));
+        output.section("Lose emptyDir data", removed.iter().flat_map(|(_, drain)| &drain.empty_dirs));
+        output.section(STATIC_PODS, removed.iter().flat_map(|(_, drain)| &drain.static_pods));
+        output.section(
             "Keep",
             kept.iter().map(|(node, reason)| format!("{node}: {}", without_preemption(reason))),
         );
-        report
+        output
+    }
+
+    /// Adds the parts that every report has beside its answer.
+    pub(super) fn with_context<T>(self, report: &Report<T>) -> Self {
+        self.with_initial(&report.initial_placements, &report.rejected)
+            .with_caveats(report.version, &report.caveats)
     }
 
     /// Adds the results for the pods that had no node to begin with, and for those that admission has rejected.
-    pub(super) fn with_initial(mut self, before: &[Placement], rejected: &[Placement]) -> Self {
+    fn with_initial(mut self, before: &[Placement], rejected: &[Placement]) -> Self {
         self.section(
             "Pending beforehand",
             before.iter().filter(|placement| placement.node.is_none()).map(outcome),
@@ -117,15 +122,21 @@ impl Report {
         self
     }
 
-    pub(super) fn with_caveats(mut self, version: Version, caveats: Caveats) -> Self {
+    fn with_caveats(mut self, version: Version, caveats: &Caveats) -> Self {
         self.section("Assumed", &caveats.assumptions);
         self.section("Not modelled", &caveats.warnings);
 
         self.json["version"] = format!("1.{}", version.minor).into();
-        self.json["versionSource"] = json!(version.source);
-        self.json["missingKinds"] = caveats.missing_kinds.into();
-        self.json["assumptions"] = caveats.assumptions.into();
-        self.json["warnings"] = caveats.warnings.into();
+        self.json["versionSource"] = match version.source {
+            VersionSource::Configured => "flag",
+            VersionSource::Server => "server",
+            VersionSource::Kubelets => "kubelets",
+            VersionSource::Default => "default",
+        }
+        .into();
+        self.json["missingKinds"] = json!(caveats.missing_kinds);
+        self.json["assumptions"] = json!(caveats.assumptions);
+        self.json["warnings"] = json!(caveats.warnings);
         self
     }
 

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube_cluster_compose::Failure;
 use kube_ctrl::workload::Dependent;
 use kube_sched::simulation::{Changes, ControlPlane, Objects, Replica};
 use kube_sched::{PodInfo, Simulation};
 use serde_json::Value;
 
 use super::admission::{Admission, service_account};
+use super::error::Error;
 use super::factory::Factory;
 use super::object::{name, namespace, remove_server_fields};
 use super::owner::{self, Owner, OwnerKey};
@@ -68,9 +68,9 @@ struct History {
 
 impl Controllers {
     /// Loads a simulation with these controllers. Must not be called within a runtime.
-    pub(super) fn simulate(objects: Objects, version: Version) -> Result<Simulation, Failure> {
+    pub(super) fn simulate(objects: Objects, version: Version) -> Result<Simulation, Error> {
         let objects = Arc::new(objects);
-        let mut admission = Admission::start(&objects, version.level())?;
+        let mut admission = Admission::start(&objects, version.level()).map_err(Error::Broken)?;
         let mut warnings = admission.take_warnings();
         let quotas = Quotas::load(&objects, &mut warnings);
 

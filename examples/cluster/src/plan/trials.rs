@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kube_cluster_compose::Failure;
 use kube_sched::simulation::{Drain, Fit, WorkloadTemplate};
 use kube_sched::{PodInfo, Simulation};
 
 use super::caveats::Caveats;
+use super::error::Error;
 use super::owner::OwnerKey;
 
 const MAX_TRIALS: usize = 64;
@@ -59,8 +59,8 @@ impl Outcome {
         loaded: &Simulation,
         pods: usize,
         caveats: &mut Caveats,
-        run: impl Fn(&mut Simulation) -> Result<Self, Failure>,
-    ) -> Result<(), Failure> {
+        run: impl Fn(&mut Simulation) -> Result<Self, Error>,
+    ) -> Result<(), Error> {
         let work = pods.saturating_mul(loaded.snapshot().node_count() + POD_WORK);
         let Some(trials) = MAX_WORK.checked_div(work).map(|trials| trials.min(MAX_TRIALS)) else {
             return Ok(());

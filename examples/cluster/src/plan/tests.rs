@@ -1,0 +1,66 @@
+use k8s_openapi::api::core::v1::Node;
+use kube::Api;
+
+use super::*;
+use crate::Cluster;
+
+const CLUSTER: &str = "
+{apiVersion: v1, kind: Node, metadata: {name: a}, status: {capacity: {cpu: 4, pods: 110}}}
+---
+{apiVersion: v1, kind: Node, metadata: {name: b}, status: {capacity: {cpu: 1, pods: 110}}}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: web},
+  spec: {template: {spec: {containers: [{name: c, resources: {requests: {cpu: 2}}}]}}}}";
+
+fn nodes(name: &str) -> NodeSelection {
+    NodeSelection { names: vec![name.to_owned()], ..NodeSelection::default() }
+}
+
+#[tokio::test]
+async fn plan_answers_several_questions_inside_a_runtime() {
+    let planner = Planner::from_dumps([Source::text("dump", CLUSTER)]);
+
+    let (_, drain) = planner.drain(nodes("a")).await.unwrap().answer;
+    assert_eq!(drain.pending().count(), 1);
+    let consolidation = planner.consolidate().await.unwrap().answer;
+    assert_eq!(&*consolidation.removed[0].0, "b");
+}
+
+#[tokio::test]
+async fn plan_errors_name_their_cause() {
+    let planner = Planner::from_dumps([Source::text("dump", CLUSTER)]);
+    let zone = NodeSelection { zones: vec!["west".to_owned()], ..NodeSelection::default() };
+    assert!(matches!(planner.drain(zone).await, Err(Error::UnknownZone(zone)) if zone == "west"));
+    assert!(matches!(planner.drain(nodes("c")).await, Err(Error::Simulation(_))));
+    assert!(
+        matches!(planner.fit(Source::text("web", "{"), 1).await, Err(Error::Source { name, .. }) if name == "web")
+    );
+
+    assert!(matches!(Planner::from_dumps([]).consolidate().await, Err(Error::NoNodes)));
+}
+
+#[tokio::test]
+async fn plan_reads_manifests_below_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let planner = Planner::from_dumps([Source::path(dir.path())]);
+    std::fs::create_dir(dir.path().join("default")).unwrap();
+    std::fs::write(dir.path().join("logs.txt"), "{").unwrap();
+    assert!(matches!(planner.consolidate().await, Err(Error::Source { .. })));
+
+    std::fs::write(dir.path().join("default/all.yaml"), CLUSTER).unwrap();
+    let answer = planner.consolidate().await.unwrap().answer;
+    assert_eq!((answer.removed.len(), answer.kept.len()), (1, 1));
+}
+
+#[tokio::test]
+async fn plan_leaves_a_live_cluster_unchanged() {
+    let cluster = Cluster::builder().simulated_nodes(2).start().await.unwrap();
+
+    let report = Planner::live(cluster.admin()).consolidate().await.unwrap();
+    assert_eq!(report.version.source, VersionSource::Server);
+    assert!(!report.answer.removed.is_empty());
+
+    let nodes = Api::<Node>::all(cluster.admin()).list(&Default::default()).await.unwrap();
+    assert_eq!(nodes.items.len(), 2);
+    cluster.stop().await.unwrap();
+}
