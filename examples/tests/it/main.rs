@@ -3,6 +3,7 @@
 
 mod alerts;
 mod check;
+mod crates;
 mod devices;
 mod gateways;
 mod identities;
