@@ -1,6 +1,7 @@
 //! The crate's error type, with variants grouped by how the caller should react.
 
 use kube::core::Status;
+use kube_ctrl_informer::leader::InvalidElectionConfig;
 use kube_ctrl_informer::outage;
 
 /// A `Result` with this crate's error type.
@@ -40,6 +41,16 @@ pub enum Error {
     /// A reconcile or a task of the manager panicked, which is a bug. Holds the panic's message.
     #[error("the controller panicked: {0}")]
     Panicked(String),
+    /// A custom controller's own error, from [`Error::custom`]. It is logged with its sources, and retried with
+    /// backoff.
+    #[error("{0}")]
+    Custom(#[from] Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl From<InvalidElectionConfig> for Error {
+    fn from(invalid: InvalidElectionConfig) -> Self {
+        Self::Config(invalid.0)
+    }
 }
 
 impl From<kube::Error> for Error {
@@ -53,6 +64,18 @@ impl From<kube::Error> for Error {
 }
 
 impl Error {
+    /// Wraps an error of the caller, or a message, for [`observe`](crate::runner::Reconcile::observe) to return.
+    ///
+    /// ```
+    /// use std::{error::Error as _, num::ParseIntError};
+    ///
+    /// let error = "eighty".parse::<u16>().map_err(kube_ctrl::Error::custom).unwrap_err();
+    /// assert!(error.source().is_some_and(|source| source.is::<ParseIntError>()));
+    /// ```
+    pub fn custom(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Custom(error.into())
+    }
+
     fn from_status(status: Box<Status>) -> Self {
         match (status.code, status.reason.as_str()) {
             (409, "AlreadyExists") => Self::AlreadyExists(status),

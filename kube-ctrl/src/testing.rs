@@ -26,8 +26,12 @@ use kube_ctrl_json::from_value;
 pub use kube_shared_base::contract::Suite;
 use kube_shared_base::contract::suite;
 use serde_json::json;
+use tokio::time::{sleep, timeout};
 
 use crate::cloud::{CloudError, CloudProvider, Route};
+
+/// The least delay before a retry, so that a provider that asks for none cannot keep the timeout from passing.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the contract checks, in the groups `instances`, `load_balancers` and `routes`. Skip the groups
 /// that a cloud does not support. The checks create two load balancers and a route, and delete them.
@@ -51,7 +55,7 @@ pub struct CloudHarness {
     pub node: String,
     /// A pod CIDR that has no route. Default: `10.98.0.0/24`.
     pub pod_cidr: IpNet,
-    /// How long a call is retried while it returns [`CloudError::NotYet`]. Default: 10 min.
+    /// How long a call may take, with its retries after [`CloudError::RetryAfter`]. Default: 10 min.
     pub timeout: Duration,
 }
 
@@ -62,20 +66,25 @@ impl CloudHarness {
         Self { cloud, node: node.into(), pod_cidr, timeout: Duration::from_secs(600) }
     }
 
-    /// Retries a provider call while it returns [`CloudError::NotYet`], and returns its result. Panics on any
-    /// other error or on timeout.
-    async fn retry_until_done<T, F: Future<Output = Result<T, CloudError>>>(
+    /// Retries a provider call while it returns [`CloudError::RetryAfter`], and returns its result. Panics with `rule`
+    /// on any other error, and when the timeout has passed.
+    async fn expect_success<T, F: Future<Output = Result<T, CloudError>>>(
         &self,
+        rule: &str,
         call: impl Fn() -> F,
     ) -> T {
-        let deadline = tokio::time::Instant::now() + self.timeout;
-        loop {
-            match call().await {
-                Err(CloudError::NotYet(_, delay)) if tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(delay).await;
+        let retries = async {
+            loop {
+                match call().await {
+                    Err(CloudError::RetryAfter(_, delay)) => sleep(delay.max(MIN_RETRY_DELAY)).await,
+                    result => return result,
                 }
-                result => return result.unwrap(),
             }
+        };
+        match timeout(self.timeout, retries).await {
+            Ok(Ok(value)) => value,
+            Ok(Err(error)) => panic!("{rule}, but the call failed: {error}"),
+            Err(_) => panic!("{rule}, but the call did not finish in {:?}", self.timeout),
         }
     }
 }
@@ -93,79 +102,122 @@ fn service(name: &str) -> Service {
 mod instances {
     use super::{CloudHarness, node};
 
+    const UNSUPPORTED: &str = "`CloudProvider::instances` must return `Some`, or the group must be skipped";
+
     pub(super) async fn are_found_by_name_and_provider_id(harness: &CloudHarness) {
-        let instances = harness.cloud.instances().expect("instances");
+        let instances = harness.cloud.instances().expect(UNSUPPORTED);
+        let rule = "a Node without a provider ID must be found by its name";
         let new = node(&harness.node, None);
-        let found =
-            harness.retry_until_done(|| instances.find(&new)).await.expect("the node's instance is found");
+        let found = harness.expect_success(rule, || instances.find(&new)).await.expect(rule);
+
         let scheme = format!("{}://", harness.cloud.name());
-        assert!(found.provider_id.starts_with(&scheme), "a provider ID starts with {scheme}: {found:?}");
-        assert!(!found.is_shut_down, "the instance runs: {found:?}");
+        assert!(found.provider_id.starts_with(&scheme), "a provider ID must start with {scheme}: {found:?}");
+        assert!(!found.is_shut_down, "a running instance must not be reported as shut down: {found:?}");
+
+        let rule = "a Node's provider ID must find the same instance as its name";
         let initialized = node(&harness.node, Some(&found.provider_id));
-        assert_eq!(harness.retry_until_done(|| instances.find(&initialized)).await, Some(found));
+        assert_eq!(
+            harness.expect_success(rule, || instances.find(&initialized)).await,
+            Some(found),
+            "{rule}"
+        );
     }
 
     pub(super) async fn an_unknown_one_is_none(harness: &CloudHarness) {
-        let instances = harness.cloud.instances().expect("instances");
+        let instances = harness.cloud.instances().expect(UNSUPPORTED);
+        let rule = "`find` must return `Ok(None)` for a Node without an instance";
         let unknown = node("no-such-node", None);
-        assert_eq!(harness.retry_until_done(|| instances.find(&unknown)).await, None);
+        assert_eq!(harness.expect_success(rule, || instances.find(&unknown)).await, None, "{rule}");
     }
 }
 
 mod load_balancers {
     use super::{Arc, CloudHarness, node, service};
 
+    const UNSUPPORTED: &str =
+        "`CloudProvider::load_balancers` must return `Some`, or the group must be skipped";
+
     pub(super) async fn keep_addresses_of_their_own(harness: &CloudHarness) {
-        let balancers = harness.cloud.load_balancers().expect("load balancers");
+        let balancers = harness.cloud.load_balancers().expect(UNSUPPORTED);
         let one = service("b");
         let two = service("a");
         let nodes = [Arc::new(node(&harness.node, None))];
-        let first = harness.retry_until_done(|| balancers.ensure(&one, &nodes)).await;
-        assert!(first.ingress.iter().flatten().count() > 0, "a load balancer has an ingress point");
-        assert_ne!(
-            harness.retry_until_done(|| balancers.ensure(&two, &nodes)).await,
-            first,
-            "two share no address"
-        );
-        assert_eq!(
-            harness.retry_until_done(|| balancers.ensure(&one, &nodes)).await,
-            first,
-            "ensure is idempotent"
-        );
+
+        let rule = "`ensure` must return a status with an ingress point";
+        let first = harness.expect_success(rule, || balancers.ensure(&one, &nodes)).await;
+        assert!(first.ingress.as_ref().is_some_and(|points| !points.is_empty()), "{rule}");
+
+        let rule = "two Services with the same port must get different addresses";
+        assert_ne!(harness.expect_success(rule, || balancers.ensure(&two, &nodes)).await, first, "{rule}");
+
+        let rule = "a repeated `ensure` must return the same addresses";
+        assert_eq!(harness.expect_success(rule, || balancers.ensure(&one, &nodes)).await, first, "{rule}");
+
+        let rule = "`remove` must succeed, also when it is repeated";
         for service in [&one, &one, &two] {
-            harness.retry_until_done(|| balancers.remove(service)).await;
+            harness.expect_success(rule, || balancers.remove(service)).await;
         }
     }
 
     pub(super) async fn an_unknown_one_can_be_removed(harness: &CloudHarness) {
-        let balancers = harness.cloud.load_balancers().expect("load balancers");
+        let balancers = harness.cloud.load_balancers().expect(UNSUPPORTED);
+        let rule = "`remove` must succeed for a Service without a load balancer";
         let unknown = service("c");
-        harness.retry_until_done(|| balancers.remove(&unknown)).await;
+        harness.expect_success(rule, || balancers.remove(&unknown)).await;
     }
 }
 
 mod routes {
     use super::{CloudHarness, Route};
 
+    const UNSUPPORTED: &str = "`CloudProvider::routes` must return `Some`, or the group must be skipped";
+
     pub(super) async fn are_created_and_deleted_idempotently(harness: &CloudHarness) {
-        let routes = harness.cloud.routes().expect("routes");
+        let routes = harness.cloud.routes().expect(UNSUPPORTED);
         let route = Route::new(&harness.node, harness.pod_cidr);
-        let times = |listed: Vec<Route>| listed.iter().filter(|other| **other == route).count();
+        let times_listed = async || {
+            let listed = harness.expect_success("`list` must return the routes", || routes.list()).await;
+            listed.iter().filter(|other| **other == route).count()
+        };
+
         for _ in 0..2 {
-            harness.retry_until_done(|| routes.create(&route)).await;
-            assert_eq!(
-                times(harness.retry_until_done(|| routes.list()).await),
-                1,
-                "a created route is listed once"
-            );
+            harness
+                .expect_success("`create` must succeed, also when it is repeated", || routes.create(&route))
+                .await;
+            assert_eq!(times_listed().await, 1, "a created route must be listed exactly once");
         }
         for _ in 0..2 {
-            harness.retry_until_done(|| routes.delete(&route)).await;
-            assert_eq!(
-                times(harness.retry_until_done(|| routes.list()).await),
-                0,
-                "a deleted route is not listed"
-            );
+            harness
+                .expect_success("`delete` must succeed, also when it is repeated", || routes.delete(&route))
+                .await;
+            assert_eq!(times_listed().await, 0, "a deleted route must not be listed");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cloud::MemoryCloud;
+
+    async fn remove_unknown_load_balancer(failure: CloudError) {
+        let cloud = Arc::new(MemoryCloud::default());
+        cloud.fail(std::iter::repeat_n(failure, 10_000));
+        let harness = CloudHarness::new(cloud, "node-1");
+        cloud_checks().only(&["load_balancers::an_unknown_one_can_be_removed"]).run(&harness).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(expected = "for a Service without a load balancer, but the call failed: not found")]
+    async fn cloud_suite_states_rule_of_failed_call() {
+        remove_unknown_load_balancer(CloudError::Failed("not found".into())).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(
+        expected = "`remove` must succeed for a Service without a load balancer, but the call did not"
+    )]
+    async fn cloud_suite_states_rule_of_call_that_never_finishes() {
+        remove_unknown_load_balancer(CloudError::RetryAfter("pending".into(), Duration::ZERO)).await;
     }
 }

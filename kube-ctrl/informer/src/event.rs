@@ -30,8 +30,7 @@ pub enum Event<T> {
     /// The list is complete, as of this resource version.
     Listed(String),
     /// All changes up to this resource version have been delivered.
-    #[doc(alias = "Bookmark")]
-    Passed(String),
+    Bookmark(String),
     /// The API server does not serve the kind; the list is retried periodically. Sent once each time the kind is found
     /// missing.
     Absent,
@@ -44,8 +43,7 @@ pub enum Event<T> {
 /// [`Source::events`] is to decode:
 ///
 /// ```
-/// use kube_ctrl_informer::{Versioned, decode};
-///
+/// # use kube_ctrl_informer::{Versioned, decode};
 /// /// A Secret without its data.
 /// #[derive(serde::Deserialize)]
 /// struct SecretSummary {
@@ -89,8 +87,7 @@ impl Source {
         self.events_from_text(move |text| read(serde_json::from_str(text)?))
     }
 
-    /// Lists and watches like [`Self::events`], with a decoder that validates the JSON itself, such as
-    /// [`JsonProjection::decode`](crate::JsonProjection::decode).
+    /// Lists and watches like [`Self::events`], with a decoder that validates the JSON itself.
     pub fn events_from_text<T, R>(self, read: R) -> BoxStream<'static, Event<T>>
     where
         T: Versioned + Send + 'static,
@@ -114,7 +111,7 @@ impl Source {
                 }
                 RawEvent::ListStarted => Event::Begun,
                 RawEvent::Listed(version) => Event::Listed(version),
-                RawEvent::Bookmark(version) => Event::Passed(version),
+                RawEvent::Bookmark(version) => Event::Bookmark(version),
                 RawEvent::Absent => Event::Absent,
             };
             Some((event, (reflector, read)))

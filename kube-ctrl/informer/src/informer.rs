@@ -11,6 +11,7 @@ mod state;
 use crate::{Key, ObjectIdentity, ReadError, Source, UndecodableObject};
 use cache::{CacheSyncStatus, SharedInformerCache};
 use kube::Resource;
+use kube_shared_telemetry::prometheus::Histogram;
 use object::{CachedObject, downcast, downcast_ref};
 use serde_json::value::RawValue;
 use state::store_key;
@@ -62,7 +63,7 @@ pub type IndexFn<K> = fn(&K) -> Vec<String>;
 /// # Example
 /// ```
 /// use k8s_openapi::api::core::v1::Pod;
-/// use kube_ctrl_informer::{Informer, Source, decode};
+/// # use kube_ctrl_informer::{Informer, Source, decode};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -155,7 +156,6 @@ impl<K: Cached> Informer<K> {
 
     /// Returns one object for each key of an index: the first by namespace and name that satisfies `predicate`,
     /// if any. The keys are in no particular order. `predicate` must not use this informer, which is locked.
-    #[doc(hidden)]
     pub fn first_per_index_key(&self, index: &str, predicate: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
         let predicate = |object: &dyn CachedObject| downcast_ref::<K>(object).is_some_and(&predicate);
         Self::all(self.cache.state.read().first_per_key(index, &predicate))
@@ -217,12 +217,6 @@ impl<K: Cached> Informer<K> {
     /// Waits until the cache has synced, or the API server is known not to serve the kind.
     pub async fn settled(&self) {
         self.cache.wait_until(|progress| *progress != CacheSyncStatus::Waiting).await;
-    }
-
-    /// Returns the revision that the watch has reached, and the time that the handlers took per batch of changes.
-    #[doc(hidden)]
-    pub fn metrics(&self) -> (u64, &kube_shared_telemetry::prometheus::Histogram) {
-        (self.cache.state.read().revision, &self.cache.handler_latency)
     }
 
     /// Resyncs the informer: calls every handler with every cached object, as if each had just changed.
@@ -287,4 +281,9 @@ impl<K: Cached> Informer<K> {
     pub fn absorb_deleted(&self, key: &Key, uid: &str) {
         self.cache.absorb_deleted(key, uid);
     }
+}
+
+/// Returns the revision that an informer's watch has reached, and the time that its handlers took per batch of changes.
+pub fn informer_metrics<K>(informer: &Informer<K>) -> (u64, &Histogram) {
+    (informer.cache.state.read().revision, &informer.cache.handler_latency)
 }

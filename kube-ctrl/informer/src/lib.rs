@@ -1,5 +1,5 @@
-//! Building blocks for Kubernetes clients: a list-and-watch loop, an informer cache, event recording and leader
-//! election.
+//! Internal crate, without a stable API: the list-and-watch loop, informer cache, event recording and leader election
+//! of every API client. `kube-ctrl` re-exports what a controller needs.
 //!
 //! It has no work queue and runs no controllers; `kube-ctrl` adds those. Only [`events`] and [`leader`] write to the
 //! cluster.
@@ -73,9 +73,7 @@
 
 pub mod events;
 pub mod leader;
-#[doc(hidden)]
 pub mod outage;
-#[doc(hidden)]
 pub mod panics;
 
 mod backoff;
@@ -99,22 +97,12 @@ mod wire;
 pub use decode::{ReadError, decode, decode_metadata};
 pub use event::{Event, Versioned};
 pub use field::Field;
-pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
+pub use informer::{Cached, Change, IndexFn, Informer, informer_metrics, revision_of};
 pub use key::Key;
 pub use kube_shared_base::Clock;
-#[doc(hidden)]
 pub use kube_shared_base::{Pacer, next_poll};
-#[doc(hidden)]
 pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};
 pub use text::{JsonProjection, ObjectIdentity};
 pub use unreadable::UndecodableObject;
 pub use watched_map::WatchedMap;
-pub use wire::RawObject;
-
-// Dependencies whose types appear in the API.
-pub use {futures, k8s_openapi, kube, serde_json, tokio_util};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

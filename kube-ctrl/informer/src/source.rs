@@ -33,7 +33,8 @@ pub fn seed_for(name: &str) -> u64 {
 /// # Example
 /// ```
 /// use k8s_openapi::api::core::v1::Pod;
-/// use kube_ctrl_informer::{Source, WatchedMap, seed_for};
+/// use futures::StreamExt;
+/// # use kube_ctrl_informer::{Event, Source, decode};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -44,12 +45,11 @@ pub fn seed_for(name: &str) -> u64 {
 /// #     http::Response::builder().body(kube::client::Body::from(list.as_bytes().to_vec()))
 /// # });
 /// # let client = kube::Client::new(server, "default");
-/// let source = Source::all::<Pod>(client, seed_for("dashboard-1"))
-///     .labels("app=web")
-///     .fields("status.phase=Running");
+/// let source = Source::all::<Pod>(client, 7).labels("app=web").fields("status.phase=Running");
 ///
-/// let mut nodes = WatchedMap::of(source, |pod: &Pod| pod.spec.as_ref()?.node_name.clone());
-/// assert_eq!(nodes.changed(None).await["shop/web"], "n1");
+/// let mut events = source.events(decode::<Pod>);
+/// assert!(matches!(events.next().await, Some(Event::Begun)));
+/// assert!(matches!(events.next().await, Some(Event::Applied(_))));
 /// # Ok(())
 /// # }
 /// ```

@@ -60,7 +60,6 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
     }
 
     /// Delays changes by up to `max_pause` while the caller spends much of its time processing the values.
-    #[doc(hidden)]
     #[must_use]
     pub fn paced(self, max_pause: Duration) -> Self {
         Self { pacer: Pacer::new(max_pause), ..self }
@@ -111,7 +110,7 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
                 self.values.retain(|name, _| listed.contains(name));
                 return !std::mem::replace(&mut self.is_synced, true) || self.values.len() != before;
             }
-            Event::Passed(_) | Event::Absent => {}
+            Event::Bookmark(_) | Event::Absent => {}
         }
         false
     }

@@ -5,16 +5,12 @@ use std::time::Duration;
 
 use kube::core::Status;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use crate::text::JsonScanner;
 
 /// The client-side timeout for a response or a watch event. It is longer than any watch lasts, so reaching it
 /// means that the connection is dead.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// An object's raw JSON, as the API server sent it.
-pub type RawObject = Box<RawValue>;
 
 /// One page of a list response.
 #[derive(Default)]

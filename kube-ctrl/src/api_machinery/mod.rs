@@ -10,8 +10,8 @@
 //! | `policystatus` | type checking of ValidatingAdmissionPolicies |
 //! | `storageversionmigrator` | rewriting objects with the current storage version and encryption key |
 
-pub mod garbagecollector;
-pub mod namespace;
-pub mod policystatus;
-pub mod resourcequota;
-pub mod storageversionmigrator;
+pub(crate) mod garbagecollector;
+pub(crate) mod namespace;
+pub(crate) mod policystatus;
+pub(crate) mod resourcequota;
+pub(crate) mod storageversionmigrator;

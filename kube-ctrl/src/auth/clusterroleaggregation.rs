@@ -19,13 +19,13 @@ const AGGREGATED: &str = "aggregated";
 /// The controller `clusterrole-aggregation-controller`: a ClusterRole with an `aggregationRule` gets the rules of all
 /// ClusterRoles that it selects.
 #[derive(Debug)]
-pub struct ClusterRoleAggregationController {
+pub(crate) struct ClusterRoleAggregationController {
     roles: Informer<ClusterRole>,
 }
 
 impl ClusterRoleAggregationController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let roles: Informer<ClusterRole> = informers.get();
         roles.index(AGGREGATED, |role| role.aggregation_rule.iter().map(|_| AGGREGATED.to_owned()).collect());
         Self { roles }

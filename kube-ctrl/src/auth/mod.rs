@@ -10,8 +10,8 @@
 //! | `certificates` | CSRs, PodCertificateRequests and the API server's ClusterTrustBundle |
 //! | `clusterroleaggregation` | aggregated ClusterRoles |
 
-pub mod bootstraptoken;
+pub(crate) mod bootstraptoken;
 pub mod certificates;
-pub mod clusterroleaggregation;
-pub mod serviceaccount;
-pub mod serviceaccounttoken;
+pub(crate) mod clusterroleaggregation;
+pub(crate) mod serviceaccount;
+pub(crate) mod serviceaccounttoken;

@@ -19,7 +19,7 @@ const SHUTDOWN_TAINT: &str = "node.cloudprovider.kubernetes.io/shutdown";
 /// The controller `cloud-node-lifecycle-controller`. It queries the cloud provider only for nodes that are not ready,
 /// since a ready node has an instance.
 #[derive(Debug)]
-pub struct CloudNodeLifecycleController {
+pub(crate) struct CloudNodeLifecycleController {
     nodes: Informer<Node>,
     cloud: Arc<dyn CloudProvider>,
     period: Duration,
@@ -27,7 +27,7 @@ pub struct CloudNodeLifecycleController {
 
 /// A node, and its instance if the cloud provider was queried.
 #[derive(Debug)]
-pub struct CloudNodeLifecycleReconcileInput {
+pub(crate) struct CloudNodeLifecycleReconcileInput {
     pub(super) node: Arc<Node>,
     pub(super) instance_state: CloudInstanceState,
 }
@@ -42,7 +42,7 @@ pub(super) enum CloudInstanceState {
 
 impl CloudNodeLifecycleController {
     /// Creates a controller that checks each node that is not ready once per period.
-    pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, period: Duration) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, period: Duration) -> Self {
         Self { nodes: informers.get(), cloud, period }
     }
 }

@@ -236,7 +236,7 @@ impl CloudProvider for LocalBalancers {
 
 #[async_trait]
 impl LoadBalancers for LocalBalancers {
-    fn is_elsewhere(&self, service: &Service) -> bool {
+    fn is_implemented_elsewhere(&self, service: &Service) -> bool {
         ingress_entries(service).any(|ip| ip.is_none_or(|address| !self.range.contains(&address)))
     }
 

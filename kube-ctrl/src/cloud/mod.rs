@@ -31,22 +31,22 @@ mod node;
 mod on_nodes;
 mod provider;
 mod route;
-mod service;
+pub(crate) mod service;
 #[cfg(test)]
 mod tests;
 
 pub use crate::objects::services::ON_NODES_CONDITION;
-pub use lifecycle::CloudNodeLifecycleController;
 pub use local::LocalBalancers;
 pub use memory::MemoryCloud;
-pub use node::CloudNodeController;
 pub use on_nodes::HOST_PORTS_ANNOTATION;
 pub use provider::{CloudError, CloudProvider, Instance, Instances, LoadBalancers, Route, Routes};
-pub use route::RouteController;
-pub use service::{ServiceController, foreign_address_manager};
+pub use service::ServiceController;
 
 use crate::manager::ControllerManager;
 use ipnet::IpNet;
+use lifecycle::CloudNodeLifecycleController;
+use node::CloudNodeController;
+use route::RouteController;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,6 +65,14 @@ pub struct CloudConfig {
     pub route_period: Duration,
     /// The cluster's pod CIDRs; routes outside them are not managed. Default: none, which leaves all routes alone.
     pub cluster_cidrs: Vec<IpNet>,
+    /// Whether load balancers are at the addresses of the nodes on which their ports are free. Only a Service that
+    /// requests another address then gets it from the provider. A node takes part by setting
+    /// [`HOST_PORTS_ANNOTATION`], and must forward the traffic itself, as `kube-netproxy` can. Default: false.
+    pub load_balancers_on_nodes: bool,
+    /// Whether a Service is given up, and its load balancer removed, once another field manager, such as MetalLB, has
+    /// written its addresses. The Service is taken back when its status has none. Turn it off to take over the load
+    /// balancers of a program with another name. Default: true.
+    pub yield_load_balancers: bool,
 }
 
 impl Default for CloudConfig {
@@ -74,6 +82,8 @@ impl Default for CloudConfig {
             node_status_period: Duration::from_secs(300),
             route_period: Duration::from_secs(10),
             cluster_cidrs: Vec::new(),
+            load_balancers_on_nodes: false,
+            yield_load_balancers: true,
         }
     }
 }
@@ -105,8 +115,10 @@ pub fn attach(
         });
     }
     if cloud.load_balancers().is_some() {
-        manager = manager
-            .with_account("service-controller", move |informers| ServiceController::new(informers, cloud));
+        let config = config.clone();
+        manager = manager.with_account("service-controller", move |informers| {
+            ServiceController::new(informers, cloud, &config)
+        });
     }
     manager
 }

@@ -19,7 +19,7 @@ const UNINITIALIZED_TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialize
 
 /// The `cloud-node-controller`, which sets a node's provider ID, labels and addresses from its cloud instance.
 #[derive(Debug)]
-pub struct CloudNodeController {
+pub(crate) struct CloudNodeController {
     nodes: Informer<Node>,
     cloud: Arc<dyn CloudProvider>,
     period: Duration,
@@ -27,14 +27,14 @@ pub struct CloudNodeController {
 
 /// A node and its cloud instance.
 #[derive(Debug)]
-pub struct CloudNodeReconcileInput {
+pub(crate) struct CloudNodeReconcileInput {
     pub(super) node: Arc<Node>,
     pub(super) instance: Instance,
 }
 
 impl CloudNodeController {
     /// Creates a controller that updates node addresses once per period.
-    pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, period: Duration) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, period: Duration) -> Self {
         Self { nodes: informers.get(), cloud, period }
     }
 }

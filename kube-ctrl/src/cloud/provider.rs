@@ -16,13 +16,11 @@ pub enum CloudError {
     #[error("{0}")]
     Failed(String),
     /// The operation is still in progress. It is retried after this delay.
-    #[doc(alias = "RetryError")]
     #[error("{0}")]
-    NotYet(String, Duration),
+    RetryAfter(String, Duration),
     /// Another controller implements this operation, so it is skipped.
-    #[doc(alias = "ImplementedElsewhere")]
     #[error("implemented by alternate to cloud provider")]
-    Elsewhere,
+    ImplementedElsewhere,
     /// Like [`Failed`](Self::Failed), and the Service must not keep the addresses in its status, which are removed.
     #[error("{0}")]
     Revoked(String),
@@ -176,7 +174,7 @@ pub trait Instances: Send + Sync {
 pub trait LoadBalancers: Send + Sync {
     /// Whether a Service that this provider has not handled before is served by another load balancer
     /// implementation, and should be skipped. Default: false.
-    fn is_elsewhere(&self, _service: &Service) -> bool {
+    fn is_implemented_elsewhere(&self, _service: &Service) -> bool {
         false
     }
 

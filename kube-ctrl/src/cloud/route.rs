@@ -19,7 +19,7 @@ const NETWORK_UNAVAILABLE: &str = "NetworkUnavailable";
 /// The controller `node-route-controller`. It uses a single work queue key, because all routes must be
 /// reconciled together.
 #[derive(Debug)]
-pub struct RouteController {
+pub(crate) struct RouteController {
     nodes: Informer<Node>,
     cloud: Arc<dyn CloudProvider>,
     cidrs: Vec<IpNet>,
@@ -28,11 +28,15 @@ pub struct RouteController {
 
 /// The nodes with a pod CIDR, each with the error message if its route could not be created.
 #[derive(Debug)]
-pub struct RoutesReconcileInput(pub(super) Vec<(Arc<Node>, Option<String>)>);
+pub(crate) struct RoutesReconcileInput(pub(super) Vec<(Arc<Node>, Option<String>)>);
 
 impl RouteController {
     /// Creates a controller for routes within the configured cluster CIDRs.
-    pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, config: &CloudConfig) -> Self {
+    pub(crate) fn new(
+        informers: &Arc<Informers>,
+        cloud: Arc<dyn CloudProvider>,
+        config: &CloudConfig,
+    ) -> Self {
         let cidrs = config.cluster_cidrs.clone();
         let period = config.route_period;
         Self { nodes: informers.get(), cloud, cidrs, period }

@@ -136,7 +136,9 @@ async fn service_served_by_another_load_balancer_is_skipped() {
         1,
     );
     let cloud = LocalBalancers::new(services, "192.0.2.0/29".parse().unwrap());
-    let controller = ServiceController::new(&informers, Arc::new(cloud));
+    // Yielding would ask the API server who wrote the address.
+    let config = CloudConfig { yield_load_balancers: false, ..CloudConfig::default() };
+    let controller = ServiceController::new(&informers, Arc::new(cloud), &config);
     assert!(controller.observe(&Key::new("ns", "theirs")).await.unwrap().is_none());
     let new = controller.observe(&Key::new("ns", "new")).await.unwrap();
     assert!(matches!(new, Some(service::LoadBalancerReconcileInput::Unprotected(_))), "{new:?}");
@@ -178,7 +180,7 @@ fn load_balancer_result_updates_service_status_and_events() {
         (vec![failure], Some(retry))
     );
     assert_eq!(summary(ready(Err(CloudError::Revoked("taken".into())))).0[0], json!({"loadBalancer": null}));
-    assert_eq!(summary(ready(Err(CloudError::Elsewhere))), (vec![], None));
+    assert_eq!(summary(ready(Err(CloudError::ImplementedElsewhere))), (vec![], None));
     let removed =
         service::LoadBalancerReconcileInput::Removed { service: service.clone(), answer: Ok(()), retry };
     let [deleting, deleted] = ["Deleting", "Deleted"].map(|word| json!(format!("{word} load balancer")));

@@ -8,9 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
 /// An IPv4 or IPv6 CIDR, divided into equal subnets.
-#[doc(alias = "CidrSet")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pool {
+pub(crate) struct Pool {
     cluster_cidr: IpNet,
     node_prefix_len: u8,
 }
@@ -27,7 +26,7 @@ impl Pool {
     ///
     /// # Errors
     /// [`Error::Config`] if `cidr` is invalid or cannot be divided that way.
-    pub fn parse(cidr: &str, node_prefix_len: u8) -> Result<Self> {
+    pub(crate) fn parse(cidr: &str, node_prefix_len: u8) -> Result<Self> {
         let cluster_cidr: IpNet =
             cidr.parse().map_err(|_| Error::Config("the cluster CIDR cannot be parsed"))?;
         if !(cluster_cidr.prefix_len()..=cluster_cidr.max_prefix_len().min(cluster_cidr.prefix_len() + 16))

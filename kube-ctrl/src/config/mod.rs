@@ -5,16 +5,19 @@
 //! | `autoscaling` | settings of all HorizontalPodAutoscalers |
 //! | `cidr_pool` | a cluster CIDR, divided into nodes' pod CIDRs |
 //! | `controller_names` | the names and aliases that [`Config::controllers`] accepts |
+//! | `eviction_rates` | how fast pods are evicted from unhealthy nodes |
 //! | `recycler` | custom recycler pod templates |
 
 mod autoscaling;
 mod cidr_pool;
 pub(crate) mod controller_names;
+mod eviction_rates;
 mod recycler;
 
 pub use autoscaling::AutoscalingConfig;
 pub(crate) use autoscaling::MAX_SCALING_WINDOW;
-pub use cidr_pool::Pool;
+pub(crate) use cidr_pool::Pool;
+pub use eviction_rates::EvictionRates;
 pub use recycler::RecyclerTemplates;
 
 use crate::Clock;
@@ -22,15 +25,6 @@ use crate::error::{Error, Result};
 use controller_names::{DISABLED_BY_DEFAULT, resolve_alias};
 use std::time::Duration;
 
-/// The default maximum number of endpoints per EndpointSlice.
-pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SLICE: usize = 100;
-/// The default maximum number of addresses mirrored per Endpoints subset.
-pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
-/// The default time after which a mounted volume is force-detached from a node that is not ready.
-pub(crate) const DEFAULT_FORCE_DETACH_TIMEOUT: Duration = Duration::from_mins(6);
-/// The default time for which a legacy token must be unused before it is invalidated, and again before it is
-/// deleted.
-pub(crate) const DEFAULT_CLEAN_UP_PERIOD: Duration = Duration::from_hours(24 * 365);
 /// The default recycler image, which is the same as upstream's.
 const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.4";
 
@@ -55,13 +49,15 @@ pub struct Config {
     pub max_endpoints_per_slice: usize,
     /// The maximum number of addresses mirrored per subset of custom Endpoints, 1 to 1000. Default: 1000.
     pub max_mirrored_endpoints: usize,
-    /// How long a node may miss heartbeats before it counts as unreachable. Default: 40 s.
+    /// How long a node may miss heartbeats before it counts as unreachable. Default: 50 s.
     pub node_monitor_grace: Duration,
     /// How long after its creation a node may go without a first heartbeat before it counts as unreachable. Default: 1
     /// min.
     pub node_startup_grace: Duration,
     /// How often a node that is not ready is checked, and how soon an expired heartbeat is noticed. Default: 5 s.
     pub node_monitor_period: Duration,
+    /// How fast pods are evicted from unhealthy nodes. Default: as upstream.
+    pub eviction_rates: EvictionRates,
     /// How many terminated pods are kept before the oldest are deleted; 0 keeps all. Default: 12500.
     pub terminated_pod_threshold: usize,
     /// Settings for all HorizontalPodAutoscalers. Default: as upstream.
@@ -94,17 +90,18 @@ impl Default for Config {
             node_cidr_mask: 24,
             node_cidr_mask_ipv6: 64,
             service_cidrs: Vec::new(),
-            max_endpoints_per_slice: DEFAULT_MAX_ENDPOINTS_PER_SLICE,
-            max_mirrored_endpoints: DEFAULT_MAX_ENDPOINTS_PER_SUBSET,
-            node_monitor_grace: Duration::from_secs(40),
+            max_endpoints_per_slice: 100,
+            max_mirrored_endpoints: 1000,
+            node_monitor_grace: Duration::from_secs(50),
             node_startup_grace: Duration::from_secs(60),
             node_monitor_period: Duration::from_secs(5),
+            eviction_rates: EvictionRates::default(),
             terminated_pod_threshold: 12_500,
             autoscaling: AutoscalingConfig::default(),
             recycler_image: RECYCLER_IMAGE.into(),
             recycler_templates: RecyclerTemplates::default(),
-            force_detach_after: Some(DEFAULT_FORCE_DETACH_TIMEOUT),
-            legacy_token_period: DEFAULT_CLEAN_UP_PERIOD,
+            force_detach_after: Some(Duration::from_mins(6)),
+            legacy_token_period: Duration::from_hours(24 * 365),
             queue_capacity: 100_000,
             clock: Clock::system(),
             seed: 0,

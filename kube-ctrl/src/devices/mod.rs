@@ -8,4 +8,4 @@
 //! | `devicetainteviction` | eviction of pods whose devices are tainted |
 
 pub(crate) mod devicetainteviction;
-pub mod resourceclaim;
+pub(crate) mod resourceclaim;

@@ -4,10 +4,9 @@ use crate::auth::certificates::Authority;
 use crate::config::Config;
 use crate::error::Result;
 use crate::metrics::Metrics;
-use crate::nodes::nodelifecycle::EvictionRates;
 use crate::runner::recent_kinds;
 use crate::runner::{
-    DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
+    DynController, DynControllerAdapter, Executor, Informers, Queue, Reconcile, Recorder, Wiring, Worker,
 };
 use futures::future::join_all;
 use kube::Client;
@@ -27,7 +26,6 @@ type StartWorkersFn = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
 pub(super) struct ControllerContext {
     pub(super) config: Config,
     pub(super) signers: BTreeMap<String, Authority>,
-    pub(super) eviction_rates: EvictionRates,
     pub(super) informers: Arc<Informers>,
     pub(super) tasks: TaskTracker,
     pub(super) shutdown: CancellationToken,
@@ -84,7 +82,7 @@ impl ControllerContext {
         }
 
         let metrics = self.metrics.clone();
-        let worker = Arc::new(DynWorker {
+        let worker = Arc::new(Worker {
             controller,
             queue,
             executor,
@@ -93,7 +91,7 @@ impl ControllerContext {
             panics: self.panics.clone(),
             last_warning: Mutex::default(),
         });
-        self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
+        self.metrics.register_gauge_source(Arc::<Worker>::downgrade(&worker));
         let start: StartWorkersFn = Box::new(move |tasks, shutdown| {
             metrics.set_running(name);
             for _ in 0..workers {

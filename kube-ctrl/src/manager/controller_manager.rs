@@ -7,7 +7,6 @@ use crate::config::Config;
 use crate::config::controller_names;
 use crate::error::{Error, Result};
 use crate::metrics::Metrics;
-use crate::nodes::nodelifecycle::EvictionRates;
 use crate::runner::{Informers, Reconcile};
 use futures::future::BoxFuture;
 use kube::Client;
@@ -56,7 +55,6 @@ pub struct ControllerManager {
     client: Client,
     config: Config,
     signers: BTreeMap<String, Authority>,
-    eviction_rates: EvictionRates,
     client_factory: Option<ClientFactory>,
     metrics: Metrics,
     ready: watch::Sender<bool>,
@@ -85,7 +83,6 @@ impl ControllerManager {
     /// Creates a manager that uses `client` to reach the API server.
     pub fn new(client: Client, config: Config) -> Self {
         let signers = BTreeMap::new();
-        let eviction_rates = EvictionRates::default();
         let client_factory = None;
         let metrics = Metrics::default();
         let ready = watch::channel(false).0;
@@ -93,7 +90,6 @@ impl ControllerManager {
             client,
             config,
             signers,
-            eviction_rates,
             client_factory,
             metrics,
             ready,
@@ -103,9 +99,8 @@ impl ControllerManager {
         }
     }
 
-    /// Returns a receiver that changes when a reconcile panics. The value is the controller's name
-    /// and the panic message.
-    #[doc(hidden)]
+    /// Returns a receiver that changes when a reconcile panics, so that a test can fail at once. The value has the
+    /// controller's name and the panic's message. The manager itself keeps running, and retries the key.
     pub fn panics(&self) -> watch::Receiver<String> {
         self.panics.subscribe()
     }
@@ -151,12 +146,6 @@ impl ControllerManager {
         Ok(self)
     }
 
-    /// Sets the rates at which pods are evicted from unhealthy nodes.
-    #[must_use]
-    pub fn evicting(self, rates: EvictionRates) -> Self {
-        Self { eviction_rates: rates, ..self }
-    }
-
     /// Adds a custom controller, regardless of [`Config::controllers`]. `make` gets the shared informers, and the
     /// controller starts once those that it requested have synced. For kinds that it requests, the caches hold full
     /// objects; for all others, only the fields that this crate's controllers read, which exclude the data of
@@ -174,18 +163,6 @@ impl ControllerManager {
         make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
     ) -> Self {
         self.with_controller(account, ControllerOrigin::Custom, make)
-    }
-
-    /// Like [`ControllerManager::with_account`], for a controller of this workspace that reads only the fields that the
-    /// built-in controllers read. Decoded `managedFields` alone take several times the memory of a small object.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_built_in<R: Reconcile>(
-        self,
-        account: &str,
-        make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
-    ) -> Self {
-        self.with_controller(account, ControllerOrigin::BuiltIn, make)
     }
 
     fn with_controller<R: Reconcile>(
@@ -227,7 +204,6 @@ impl ControllerManager {
             informers: Arc::new(Informers::lean(self.client, self.config.seed, self.decoders)),
             config: self.config.clone(),
             signers: self.signers,
-            eviction_rates: self.eviction_rates,
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),
             client_factory: self.client_factory,
@@ -272,4 +248,15 @@ impl ControllerManager {
         tasks.wait().await;
         result
     }
+}
+
+/// Like [`ControllerManager::with_account`], for a controller of this workspace that reads only the fields that the
+/// built-in controllers read. Decoded `managedFields` alone take several times the memory of a small object.
+#[must_use]
+pub fn with_built_in<R: Reconcile>(
+    manager: ControllerManager,
+    account: &str,
+    make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
+) -> ControllerManager {
+    manager.with_controller(account, ControllerOrigin::BuiltIn, make)
 }

@@ -67,23 +67,14 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         s.add_with(horizontalpodautoscaler::HorizontalPodAutoscalerController::new)
     }),
     descriptor("disruption-controller", |s| s.add(disruption::DisruptionController::new)),
-    descriptor("endpointslice-controller", |s| {
-        s.add_with(endpointslice::EndpointSliceController::configured)
-    }),
-    descriptor("endpoints-controller", |s| s.add(endpoints::EndpointsReconciler::new)),
+    descriptor("endpointslice-controller", |s| s.add_with(endpointslice::EndpointSliceController::new)),
+    descriptor("endpoints-controller", |s| s.add(endpoints::EndpointsController::new)),
     descriptor("node-ipam-controller", |s| {
         let pools = s.config.pod_cidr_pools()?;
         let metrics = s.metrics.clone();
-        s.add_with(|informers, config| {
-            nodeipam::NodeIpamController::with_pools(informers, pools, config, metrics)
-        })
+        s.add_with(|informers, config| nodeipam::NodeIpamController::new(informers, pools, config, metrics))
     }),
-    descriptor("node-lifecycle-controller", |s| {
-        let rates = s.eviction_rates;
-        s.add_with(|informers, config| {
-            nodelifecycle::NodeLifecycleController::new(informers, config).evicting(rates)
-        })
-    }),
+    descriptor("node-lifecycle-controller", |s| s.add_with(nodelifecycle::NodeLifecycleController::new)),
     descriptor("taint-eviction-controller", |s| s.add_with(tainteviction::TaintEvictionController::new)),
     descriptor("device-taint-eviction-controller", |s| {
         s.add(devicetainteviction::DeviceTaintEvictionController::new)?;
@@ -118,7 +109,7 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         s.add_with(|informers, config| serviceaccounttoken::TokenController::new(informers, &config.root_ca))
     }),
     descriptor("legacy-serviceaccount-token-cleaner-controller", |s| {
-        s.add_with(serviceaccounttoken::LegacyTokenCleaner::configured)
+        s.add_with(serviceaccounttoken::LegacyTokenCleaner::new)
     }),
     descriptor("resourcequota-controller", |s| {
         let tasks = s.tasks.clone();
@@ -128,14 +119,12 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         })
     }),
     descriptor("endpointslice-mirroring-controller", |s| {
-        s.add_with(endpointslicemirroring::EndpointSliceMirroringController::configured)
+        s.add_with(endpointslicemirroring::EndpointSliceMirroringController::new)
     }),
     descriptor("certificatesigningrequest-approving-controller", |s| s.add(certificates::CsrApprover::new)),
     descriptor("certificatesigningrequest-signing-controller", |s| {
         let signers = s.signers.clone();
-        s.add_with(|informers, config| {
-            certificates::CsrSigner::with_authorities(informers, signers, config.clock)
-        })
+        s.add_with(|informers, config| certificates::CsrSigner::new(informers, signers, config.clock))
     }),
     descriptor("certificatesigningrequest-cleaner-controller", |s| s.add(certificates::CsrCleaner::new)),
     descriptor("podcertificaterequest-cleaner-controller", |s| {
@@ -154,7 +143,7 @@ pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     descriptor("ttl-controller", |s| s.add(ttl::TtlController::new)),
     descriptor("service-cidr-controller", |s| s.add(servicecidr::ServiceCidrController::new)),
     descriptor("persistentvolume-attach-detach-controller", |s| {
-        s.add_with(attachdetach::AttachDetachController::configured)
+        s.add_with(attachdetach::AttachDetachController::new)
     }),
     descriptor("volumeattributesclass-protection-controller", |s| {
         s.add(volumeprotection::ClassProtectionController::new)

@@ -10,5 +10,5 @@ mod context;
 mod controller_manager;
 mod descriptors;
 
-pub use controller_manager::ControllerManager;
+pub use controller_manager::{ControllerManager, with_built_in};
 pub use descriptors::controllers;

@@ -6,6 +6,7 @@
 //! | `workqueue_depth` | `name` | keys waiting in a work queue |
 //! | `workqueue_queue_duration_seconds`, `workqueue_work_duration_seconds` | `name` | time that keys spend queued, and being processed |
 //! | `workqueue_unfinished_work_seconds`, `workqueue_longest_running_processor_seconds` | `name` | total and longest duration of the reconciles in progress |
+//! | `controller_runtime_reconcile_panics_total` | `controller` | reconciles that panicked; the name is controller-runtime's |
 //! | `informer_store_resource_version`, `informer_processing_latency_seconds` | `name`, `group`, `version`, `resource` | the revision that a cache has reached, and the time that its handlers take |
 //! | `job_controller_job_syncs_total`, `…_job_sync_duration_seconds` | `completion_mode`, `result`, `action` | syncs of Jobs |
 //! | `job_controller_jobs_finished_total`, `…_job_pods_finished_total` | `completion_mode`, `result`; of jobs also `reason` | finished Jobs and pods |

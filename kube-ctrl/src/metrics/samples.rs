@@ -67,6 +67,7 @@ const EVICTION_BUCKETS: MetricKind =
 
 /// The name, type and help text of each controller metric.
 const METRIC_DEFINITIONS: &[(&str, MetricKind, &str)] = &[
+    ("controller_runtime_reconcile_panics", MetricKind::Counter, "The number of reconciles that panicked"),
     ("job_controller_job_syncs", MetricKind::Counter, "The number of job syncs"),
     (
         "job_controller_job_sync_duration_seconds",

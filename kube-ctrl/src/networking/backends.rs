@@ -2,7 +2,7 @@
 
 use crate::objects::label_index::{self, BY_SELECTOR};
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Change, Informer, Key, Kind};
+use crate::runner::{Change, Informer, Key, TypedResource};
 use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
@@ -122,7 +122,10 @@ pub(crate) fn affected_services(services: &Informer<Service>, change: &Change<Po
 }
 
 /// Returns the Services that select the old or the new version of a pod.
-pub(crate) fn services_selecting<K: Kind>(services: &Informer<Service>, change: &Change<K>) -> Vec<Key> {
+pub(crate) fn services_selecting<K: TypedResource>(
+    services: &Informer<Service>,
+    change: &Change<K>,
+) -> Vec<Key> {
     let mut keys = Vec::new();
     for pod in change.versions().map(|pod| pod.meta()) {
         let candidates = label_index::selecting(services, pod).into_iter();

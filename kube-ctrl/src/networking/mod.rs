@@ -10,7 +10,7 @@
 //! | `servicecidr` | protection of ServiceCIDRs that are in use |
 
 mod backends;
-pub mod endpoints;
-pub mod endpointslice;
-pub mod endpointslicemirroring;
-pub mod servicecidr;
+pub(crate) mod endpoints;
+pub(crate) mod endpointslice;
+pub(crate) mod endpointslicemirroring;
+pub(crate) mod servicecidr;

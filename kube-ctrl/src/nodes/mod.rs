@@ -9,7 +9,7 @@
 //! | `nodelifecycle` | heartbeats, node conditions and the taints that follow from them |
 //! | `tainteviction` | eviction of pods from nodes with `NoExecute` taints |
 
-pub mod nodeipam;
-pub mod nodelifecycle;
-pub mod tainteviction;
-pub mod ttl;
+pub(crate) mod nodeipam;
+pub(crate) mod nodelifecycle;
+pub(crate) mod tainteviction;
+pub(crate) mod ttl;

@@ -18,14 +18,14 @@ const TTL_BOUNDARIES: [(usize, usize, u32); 5] =
 
 /// The controller `ttl-controller`.
 #[derive(Debug)]
-pub struct TtlController {
+pub(crate) struct TtlController {
     nodes: Informer<Node>,
     step: Mutex<usize>,
 }
 
 impl TtlController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { nodes: informers.get(), step: Mutex::default() }
     }
 }

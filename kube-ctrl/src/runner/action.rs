@@ -1,6 +1,6 @@
 //! The API actions that a reconciler can plan.
 
-use super::{Key, Kind, Object, Severity, Target, reference};
+use super::{Key, Object, Severity, Target, TypedResource, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::PropagationPolicy;
@@ -21,6 +21,16 @@ pub enum Action {
     Update(Object),
     /// Replaces an object's status; its resourceVersion must still be current.
     UpdateStatus(Object),
+    /// Creates or updates an object by server-side apply, with the controller's [name](super::Reconcile::name) as the
+    /// field manager. Conflicts with other managers are forced, and fields that an earlier apply set and this one
+    /// omits are removed. Applying the same object again changes nothing.
+    ///
+    /// Build the object from scratch, with only the fields that the controller owns. A resourceVersion in it must
+    /// still be current.
+    Apply(Object),
+    /// Applies an object's status through the `status` subresource, as [`Apply`](Self::Apply) does. Only the status
+    /// is sent, so the object can be a copy of the observed one; its resourceVersion must then still be current.
+    ApplyStatus(Object),
     /// Merge-patches an object or one of its subresources.
     Patch(Box<Patch>),
     /// Applies a patch as an update, for controllers whose RBAC role does not allow `patch`: the latest known version
@@ -123,12 +133,12 @@ pub struct EventToRecord {
 
 impl EventToRecord {
     /// Creates an event of type `Normal` about an object.
-    pub fn normal<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn normal<K: TypedResource>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { about: reference(about), severity: Severity::Normal, reason, message: message.into() }
     }
 
     /// Creates an event of type `Warning` about an object.
-    pub fn warning<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn warning<K: TypedResource>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { severity: Severity::Warning, ..Self::normal(about, reason, message) }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Action, Delete, EventToRecord, Informers, Key, Object, Patch, Recorder, Severity, SuccessFailureEvents,
-    Target, lean,
+    Target, lean, request_body,
 };
 use crate::error::combine_outcomes;
 use crate::error::{Error, Result};
@@ -32,11 +32,13 @@ enum WriteVerb {
     Create,
     Replace,
     Subresource(&'static str),
+    Apply,
+    ApplyStatus,
 }
 
 /// Runs actions for one controller. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Executor {
+pub(crate) struct Executor {
     informers: Arc<Informers>,
     recorder: Recorder,
     controller: &'static str,
@@ -45,7 +47,7 @@ pub struct Executor {
 
 impl Executor {
     /// Creates an executor that records events as `controller`.
-    pub fn new(informers: Arc<Informers>, recorder: Recorder, controller: &'static str) -> Self {
+    pub(crate) fn new(informers: Arc<Informers>, recorder: Recorder, controller: &'static str) -> Self {
         Self { informers, recorder, controller, has_warned: Arc::default() }
     }
 
@@ -78,7 +80,7 @@ impl Executor {
     }
 
     /// Runs the actions in order and stops at the first failure.
-    pub async fn run(&self, actions: Vec<Action>) -> Result<()> {
+    pub(crate) async fn run(&self, actions: Vec<Action>) -> Result<()> {
         for action in actions {
             self.execute(action).await?;
         }
@@ -99,6 +101,8 @@ impl Executor {
                 Action::UpdateStatus(object) => {
                     self.write(&object, WriteVerb::Subresource("status")).await.map(|_| ())
                 }
+                Action::Apply(object) => self.write(&object, WriteVerb::Apply).await.map(|_| ()),
+                Action::ApplyStatus(object) => self.write(&object, WriteVerb::ApplyStatus).await.map(|_| ()),
                 Action::Patch(patch) => self.patch(&patch, Content::Merge(&patch.body)).await,
                 Action::StrategicPatch(patch) => self.patch(&patch, Content::Strategic(&patch.body)).await,
                 Action::Amend(patch) => self.amend(*patch).await,
@@ -152,14 +156,24 @@ impl Executor {
     /// Writes an object and stores the response in the informers of its kind.
     async fn write(&self, object: &Object, verb: WriteVerb) -> Result<String> {
         let target = object.target();
-        let body = object.json()?;
         let params = PostParams::default();
+        let apply_params = || PatchParams::apply(self.controller).force();
         let path = path(&target);
         let name = &target.key.name;
         let request = match verb {
-            WriteVerb::Create => path.create(&params, body),
-            WriteVerb::Replace => path.replace(name, &params, body),
-            WriteVerb::Subresource(subresource) => path.replace_subresource(subresource, name, &params, body),
+            WriteVerb::Create => path.create(&params, object.json()?),
+            WriteVerb::Replace => path.replace(name, &params, object.json()?),
+            WriteVerb::Subresource(subresource) => {
+                path.replace_subresource(subresource, name, &params, object.json()?)
+            }
+            WriteVerb::Apply => {
+                let body = request_body::for_apply(object)?;
+                path.patch(name, &apply_params(), &Content::Apply(&body))
+            }
+            WriteVerb::ApplyStatus => {
+                let body = request_body::for_status_apply(object)?;
+                path.patch_subresource("status", name, &apply_params(), &Content::Apply(&body))
+            }
         };
         let request = request.map_err(kube::Error::BuildRequest)?;
         let response = self.informers.client().request_text(request).await?;

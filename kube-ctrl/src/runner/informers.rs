@@ -1,7 +1,7 @@
 //! One informer per kind, shared by all controllers.
 
-use super::object::to_json;
-use super::{CriticalTasks, Informer, Kind, MetadataCache, Target, lean};
+use super::request_body::to_json;
+use super::{CriticalTasks, Informer, MetadataCache, Target, TypedResource, lean};
 use crate::error::Result;
 use crate::metrics::{InformerMetrics, InformerMetricsSource, Metrics, ObjectCountGauges};
 use crate::objects::pods::Pod;
@@ -10,8 +10,7 @@ use crate::runner::discovery_cache::DiscoveryCache;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
-use kube_ctrl_informer::ServerVersionCache;
-use kube_ctrl_informer::{ReadError, Source};
+use kube_ctrl_informer::{ReadError, ServerVersionCache, Source, informer_metrics};
 use kube_shared_telemetry::prometheus::Histogram;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -23,8 +22,8 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The shared informers of one process. The first request for a kind creates its informer; [`Informers::start`] starts
-/// those that are not running yet.
+/// The shared informers of one process. The first request for a kind creates its informer. A
+/// [`ControllerManager`](crate::ControllerManager) starts its own; without one, call [`Informers::start`].
 #[doc(alias = "SharedInformerFactory")]
 pub struct Informers {
     client: Client,
@@ -55,7 +54,7 @@ struct InformerFactoryState {
 }
 
 /// Returns the decoder that keeps all fields, or the one that drops the fields that no controller reads.
-fn decoder<K: Kind>(full_objects: bool) -> fn(&str) -> Result<K, ReadError> {
+fn decoder<K: TypedResource>(full_objects: bool) -> fn(&str) -> Result<K, ReadError> {
     if full_objects { lean::read_full } else { lean::read }
 }
 
@@ -67,18 +66,16 @@ trait DynInformer: Send + Sync {
     fn follow(self: Arc<Self>, source: Source, full_objects: bool) -> BoxFuture<'static, ()>;
     fn absorb(&self, object: &str, full_objects: bool);
     fn absorb_deleted(&self, target: &Target);
-    fn is_synced(&self) -> bool;
     fn is_absent(&self) -> bool;
     fn settled(&self) -> BoxFuture<'_, ()>;
     fn synced(&self) -> BoxFuture<'_, ()>;
-    fn resync(&self);
     fn remove_handlers(&self);
     fn metrics(&self) -> (u64, &Histogram);
     fn cached_json(&self, target: &Target) -> Option<Value>;
     fn as_metadata_cache(&self) -> Arc<dyn MetadataCache>;
 }
 
-impl<K: Kind> DynInformer for Informer<K> {
+impl<K: TypedResource> DynInformer for Informer<K> {
     fn kind(&self) -> ApiResource {
         ApiResource::erase::<K>(&())
     }
@@ -92,6 +89,7 @@ impl<K: Kind> DynInformer for Informer<K> {
     }
 
     fn follow(self: Arc<Self>, source: Source, full_objects: bool) -> BoxFuture<'static, ()> {
+        let source = if K::metadata_api() { source.metadata_only() } else { source };
         async move { self.follow_text(source, decoder(full_objects)).await }.boxed()
     }
 
@@ -101,10 +99,6 @@ impl<K: Kind> DynInformer for Informer<K> {
 
     fn absorb_deleted(&self, target: &Target) {
         Informer::absorb_deleted(self, &target.key, &target.uid);
-    }
-
-    fn is_synced(&self) -> bool {
-        Informer::is_synced(self)
     }
 
     fn is_absent(&self) -> bool {
@@ -119,19 +113,19 @@ impl<K: Kind> DynInformer for Informer<K> {
         Informer::synced(self).boxed()
     }
 
-    fn resync(&self) {
-        Informer::resync(self);
-    }
-
     fn remove_handlers(&self) {
         Informer::remove_handlers(self);
     }
 
     fn metrics(&self) -> (u64, &Histogram) {
-        Informer::metrics(self)
+        informer_metrics(self)
     }
 
     fn cached_json(&self, target: &Target) -> Option<Value> {
+        if K::metadata_api() {
+            return None;
+        }
+
         let object = self.get(&target.key)?;
         let uid_matches = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
         // Convert the object through JSON text, since instantiating a `Value` serializer for every kind is
@@ -155,11 +149,11 @@ impl InformerFactoryState {
         self.full_kinds.as_ref().is_none_or(|full_objects| full_objects.contains(&kind))
     }
 
-    fn typed_informer<K: Kind>(&self) -> Option<Informer<K>> {
+    fn typed_informer<K: TypedResource>(&self) -> Option<Informer<K>> {
         self.typed.get(&TypeId::of::<K>())?.downcast_ref::<Informer<K>>().cloned()
     }
 
-    fn add<K: Kind>(&mut self) -> Informer<K> {
+    fn add<K: TypedResource>(&mut self) -> Informer<K> {
         let informer = Informer::<K>::default();
         let erased: Arc<dyn DynInformer> = Arc::new(informer.clone());
         let name = (K::api_version(&()).into_owned(), K::kind(&()).into_owned());
@@ -230,7 +224,7 @@ impl Informers {
     }
 
     /// Returns the shared informer for a kind, creating it on first use.
-    pub fn get<K: Kind>(&self) -> Informer<K> {
+    pub fn get<K: TypedResource>(&self) -> Informer<K> {
         let mut state = self.shared.lock();
         let informer = state.typed_informer().unwrap_or_else(|| state.add());
         // The trimmed pod is private, so only this crate's controllers read it, even if added as custom ones.
@@ -247,7 +241,7 @@ impl Informers {
 
     /// Lets the manager start this controller's workers before the informer for `K` has synced. The workers
     /// must check for the sync themselves.
-    pub(crate) fn skip_sync_wait<K: Kind>(&self) {
+    pub(crate) fn skip_sync_wait<K: TypedResource>(&self) {
         self.optional.lock().insert(TypeId::of::<K>());
     }
 
@@ -275,23 +269,12 @@ impl Informers {
     }
 
     /// Returns the informer for a kind if it has already been requested.
-    pub(crate) fn find<K: Kind>(&self) -> Option<Informer<K>> {
+    pub(crate) fn find<K: TypedResource>(&self) -> Option<Informer<K>> {
         self.shared.lock().typed_informer()
     }
 
-    /// Starts an unshared metadata-only watch of a resource, for controllers that handle all kinds.
-    pub fn watch_metadata(
-        &self,
-        resource: &ApiResource,
-        informer: &Informer<PartialObjectMeta>,
-        tasks: &TaskTracker,
-        shutdown: &CancellationToken,
-    ) {
-        self.follow_metadata(resource, informer, lean::metadata, (tasks, shutdown));
-    }
-
-    /// Like [`Informers::watch_metadata`], but keeps only each object's identity, ownerReferences and
-    /// deletion state, including finalizers.
+    /// Starts an unshared watch of a resource that keeps only each object's identity, ownerReferences and deletion
+    /// state, including finalizers.
     pub(crate) fn watch_owners(
         &self,
         resource: &ApiResource,
@@ -299,21 +282,11 @@ impl Informers {
         tasks: &TaskTracker,
         shutdown: &CancellationToken,
     ) {
-        self.follow_metadata(resource, informer, lean::ownership, (tasks, shutdown));
-    }
-
-    fn follow_metadata(
-        &self,
-        resource: &ApiResource,
-        informer: &Informer<PartialObjectMeta>,
-        read: fn(&str) -> Result<PartialObjectMeta, ReadError>,
-        (tasks, shutdown): (&TaskTracker, &CancellationToken),
-    ) {
         let source = self.source(DynamicObject::url_path(resource, None)).metadata_only();
         let informer = informer.clone();
         let shutdown = shutdown.clone();
         self.critical_tasks().spawn(tasks, async move {
-            shutdown.run_until_cancelled(informer.follow_text(source, read)).await;
+            shutdown.run_until_cancelled(informer.follow_text(source, lean::ownership)).await;
         });
     }
 
@@ -333,12 +306,6 @@ impl Informers {
             let following = informer.follow(source, full_objects);
             self.critical_tasks().spawn(tracker, shutdown.clone().run_until_cancelled_owned(following));
         }
-    }
-
-    /// Whether every informer requested through this handle has synced its initial list.
-    #[doc(alias = "has_synced")]
-    pub fn are_synced(&self) -> bool {
-        self.requested.lock().values().all(|informer| informer.is_synced())
     }
 
     /// Waits until every required informer has synced.
@@ -370,12 +337,6 @@ impl Informers {
             .collect()
     }
 
-    /// Resyncs every informer: redelivers every cached object to every handler.
-    pub fn resync(&self) {
-        let informers: Vec<_> = self.shared.lock().erased.values().flatten().cloned().collect();
-        informers.iter().for_each(|informer| informer.resync());
-    }
-
     /// Drops the handlers of every informer.
     pub(crate) fn remove_handlers(&self) {
         let informers: Vec<_> = self.shared.lock().erased.values().flatten().cloned().collect();
@@ -398,14 +359,18 @@ impl Informers {
         }
     }
 
-    /// Returns the cached object, unless the cache strips fields that this handle's controller needs.
+    /// Returns the cached object, unless the cache strips fields that this handle's controller needs. The caches of
+    /// other controllers are not used, because their types may have only some of the kind's fields.
     pub(crate) fn cached_json(&self, target: &Target) -> Option<Value> {
         let is_enough = |cache: &&Arc<dyn DynInformer>| {
             let kind = cache.kind_id();
+            let is_requested = self.requested.lock().contains_key(&kind);
             let needs_full = self.full_objects || lean::drops_data(kind);
-            kind != TypeId::of::<Pod>() && (!needs_full || self.shared.lock().caches_full_objects(kind))
+            is_requested
+                && kind != TypeId::of::<Pod>()
+                && (!needs_full || self.shared.lock().caches_full_objects(kind))
         };
-        self.erased(target).iter().find(is_enough)?.cached_json(target)
+        self.erased(target).iter().filter(is_enough).find_map(|cache| cache.cached_json(target))
     }
 
     fn erased(&self, target: &Target) -> Vec<Arc<dyn DynInformer>> {

@@ -3,23 +3,16 @@
 //! Pods make up most of the controller manager's cache, and most of a pod is needed only by its kubelet.
 //! ConfigMaps and Secrets are the largest objects, and of nearly all only the garbage collector reads anything.
 
-use super::{Kind, unknown_fields};
+use super::{TypedResource, unknown_fields};
 use crate::objects::pods::Pod;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Toleration};
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
-use kube::{Api, Client};
 use kube_ctrl_informer::JsonProjection::{self, Mentioning, Nothing, Within};
 use kube_ctrl_informer::{ObjectIdentity, ReadError, decode, decode_metadata};
 use memchr::memmem;
 use std::any::{Any, TypeId};
 use std::borrow::Cow;
 use std::sync::LazyLock;
-
-impl Kind for Pod {
-    fn api(client: Client, namespace: &str) -> Api<Self> {
-        Api::namespaced(client, namespace)
-    }
-}
 
 /// Builds a JSON field filter that drops the fields listed before the semicolon, and applies nested filters
 /// to the fields listed after it.
@@ -64,7 +57,7 @@ static DEFAULT_TOLERATIONS: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
 });
 
 /// Decodes an object with all its fields.
-pub(super) fn read_full<K: Kind>(text: &str) -> Result<K, ReadError> {
+pub(super) fn read_full<K: TypedResource>(text: &str) -> Result<K, ReadError> {
     let mut object: K = serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))?;
     unknown_fields::preserve(&mut object, text);
     Ok(object)
@@ -72,7 +65,7 @@ pub(super) fn read_full<K: Kind>(text: &str) -> Result<K, ReadError> {
 
 /// Decodes an object without `managedFields`, a pod without the fields that only the kubelet needs, and a
 /// ConfigMap or Secret without data that no controller reads.
-pub(super) fn read<K: Kind>(text: &str) -> Result<K, ReadError> {
+pub(super) fn read<K: TypedResource>(text: &str) -> Result<K, ReadError> {
     let projection = match TypeId::of::<K>() == TypeId::of::<Pod>() {
         true if is_steady(text) => STEADY_POD,
         true => POD,

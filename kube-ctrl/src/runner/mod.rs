@@ -2,8 +2,7 @@
 //!
 //! A controller is a type that implements [`Reconcile`]. [`ControllerManager::with`](crate::ControllerManager::with)
 //! runs one alongside the built-in controllers, or alone if [`Config::controllers`](crate::Config::controllers) is
-//! empty. To do without the manager, combine [`Informers`] and a [`Queue`] in a [`Wiring`], and run its
-//! [`refill`](Wiring::refill) and [`Queue::follow`] alongside a [`Worker`] with an [`Executor`].
+//! empty. The [crate's front page](crate) has a controller for a custom resource.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -11,11 +10,11 @@
 //! | `action`, `pod_status`, `burst` | the API actions that a plan can contain, and how many |
 //! | `object`, `recent_kinds` | the kinds that can be cached and written |
 //! | `discovery`, `discovery_cache` | the resources that the API server serves |
-//! | `informers` | caches, one per kind, with read-your-writes consistency; each is an [`Informer`] of the crate `kube-ctrl-informer` |
+//! | `informers` | caches, one [`Informer`] per kind, with read-your-writes consistency |
 //! | `lean`, `live_read` | the fields that the shared caches drop, and reads that bypass the caches |
 //! | `queue`, `ready_keys`, `retries`, `occupancy`, `refill` | the work queue, its fairness between namespaces, its backoff and its limits |
 //! | `worker`, `critical_tasks` | the reconcile loop, which survives a panic, and the tasks that do not |
-//! | `executor`, `recorder` | execution of actions and recording of events |
+//! | `executor`, `request_body`, `recorder` | execution of actions and recording of events |
 //! | `unknown_fields` | pod template fields that the compiled types lack, carried in an annotation and restored on write |
 
 mod action;
@@ -40,6 +39,7 @@ pub(crate) mod recent_kinds;
 mod reconcile;
 mod recorder;
 mod refill;
+mod request_body;
 mod retries;
 mod summary;
 mod unknown_fields;
@@ -51,23 +51,24 @@ mod tests;
 pub(crate) use metadata_cache::{DynObjectMetadata, MetadataCache};
 
 pub use action::{Action, Delete, EventToRecord, Patch, Plan, SuccessFailureEvents};
-pub use executor::Executor;
 pub use informers::Informers;
-pub use kube_ctrl_informer::events::{EventWriter, Severity};
+pub use kube_ctrl_informer::events::Severity;
 pub use kube_ctrl_informer::{Cached, Change, IndexFn, Informer, Key, revision_of};
-pub use object::{Kind, Object, OtherKindObject, Target, controller_of, controller_reference, reference};
+pub use object::{
+    Object, OtherKindObject, Target, TypedResource, controller_of, controller_reference, owned_metadata,
+    reference,
+};
 pub use queue::Queue;
 pub use reconcile::{Reconcile, Wiring};
-pub use recorder::Recorder;
 pub use refill::Keys;
 pub use summary::{ActionCounts, ReconcileSummary};
-pub use worker::Worker;
 
 pub(crate) use burst::burst_size;
 pub(crate) use critical_tasks::CriticalTasks;
 pub(crate) use erased::{DynController, DynControllerAdapter};
+pub(crate) use executor::Executor;
 pub(crate) use live_read::is_live;
-pub(crate) use object::scoped;
 pub(crate) use pod_status::patch_pod_status;
+pub(crate) use recorder::Recorder;
 pub(crate) use unknown_fields::preserve_in_template;
-pub(crate) use worker::DynWorker;
+pub(crate) use worker::Worker;

@@ -21,9 +21,8 @@ const SPARE_WORKERS: usize = 3;
 /// A deduplicating work queue. A key is handed to one worker at a time; a key added while it is being processed is
 /// requeued when the worker is done. Namespaces take turns, and the keys of one namespace keep their order.
 ///
-/// The queued keys are bounded in number and in bytes. A key that finds the queue full is dropped and
-/// [`Queue::overflowed`] becomes true. The runner then requeues the keys of everything that the controller watches, as
-/// room becomes available, so nothing is lost.
+/// The queued keys are bounded in number and in bytes. A key that finds the queue full is dropped. The runner then
+/// requeues the keys of everything that the controller watches, as room becomes available, so nothing is lost.
 #[doc(alias = "workqueue")]
 #[derive(Debug)]
 pub struct Queue {
@@ -61,7 +60,8 @@ struct WorkQueueState {
 
 impl Queue {
     /// Creates an empty queue that holds at most `capacity` keys.
-    pub fn new(capacity: usize) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(capacity: usize) -> Self {
         Self::with_metrics(capacity, WorkQueueMetrics::default())
     }
 
@@ -113,7 +113,7 @@ impl Queue {
     }
 
     /// Adds a key after its backoff: 5 ms, doubled with each call since the last [`Queue::forget`], up to 1000 s.
-    pub fn add_rate_limited(&self, key: Key) {
+    pub(crate) fn add_rate_limited(&self, key: Key) {
         let delay = self.state.lock().retries.next_delay(&key);
         self.add_after(key, delay);
     }
@@ -129,7 +129,7 @@ impl Queue {
 
     /// Makes every delayed key ready whenever the wall clock jumps, since most delays end at a wall-clock
     /// time. Never returns.
-    pub async fn follow(&self, clock: Clock) {
+    pub(crate) async fn follow(&self, clock: Clock) {
         let mut last_step = clock.step();
         loop {
             clock.stepped_since(last_step).await;
@@ -154,12 +154,12 @@ impl Queue {
     }
 
     /// Resets the backoff of a key.
-    pub fn forget(&self, key: &Key) {
+    pub(crate) fn forget(&self, key: &Key) {
         self.state.lock().retries.forget(key);
     }
 
     /// Waits for the next key, or returns `None` once the queue is closed. Cancel safe.
-    pub async fn next(&self) -> Option<Key> {
+    pub(crate) async fn next(&self) -> Option<Key> {
         loop {
             let wait = {
                 let mut state = self.state.lock();
@@ -194,7 +194,8 @@ impl Queue {
     }
 
     /// Marks a key as processed.
-    pub fn done(&self, key: &Key) {
+    #[cfg(test)]
+    pub(crate) fn done(&self, key: &Key) {
         self.done_with_cooldown(key, Duration::ZERO);
     }
 
@@ -215,14 +216,14 @@ impl Queue {
     }
 
     /// Closes the queue. Every pending and future [`Queue::next`] returns `None`.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.wake.notify_waiters();
         self.wake.notify_one();
     }
 
     /// Whether the queue has dropped keys for lack of capacity since the last call.
-    pub fn overflowed(&self) -> bool {
+    pub(crate) fn overflowed(&self) -> bool {
         std::mem::take(&mut self.state.lock().overflowed)
     }
 
@@ -239,13 +240,9 @@ impl Queue {
     }
 
     /// Returns the number of queued keys, excluding delayed keys.
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
         self.state.lock().waiting.len()
-    }
-
-    /// Whether no keys are queued.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// Returns the elapsed processing time of each in-flight key.

@@ -1,11 +1,9 @@
 //! Kinds that became stable after Kubernetes 1.35. They are defined here because `k8s-openapi` has them only
 //! for some of the versions that users can select.
 
-use crate::runner::Kind;
 use k8s_openapi::api::resource::v1::DeviceTaint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope};
-use kube::{Api, Client};
 use serde::{Deserialize, Serialize};
 
 /// The kinds that became stable after Kubernetes 1.35. Their absence from an API server is not logged as a warning.
@@ -33,12 +31,6 @@ macro_rules! kind {
 
             fn metadata_mut(&mut self) -> &mut ObjectMeta {
                 &mut self.$($metadata).+
-            }
-        }
-
-        impl Kind for $type {
-            fn api(client: Client, namespace: &str) -> Api<Self> {
-                $crate::runner::scoped::<Self, $scope>(client, namespace)
             }
         }
     };

@@ -2,13 +2,16 @@
 
 use super::fan_out::FanOutLimiter;
 use super::refill::{ListKeysFn, refill};
-use super::{Change, Informer, Informers, Key, Keys, Kind, Plan, Queue, ReconcileSummary};
+use super::{
+    Change, Informer, Informers, Key, Keys, Plan, Queue, ReconcileSummary, TypedResource, controller_of,
+};
 use crate::error::Result;
 use crate::metrics::MetricSample;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
+use kube::Resource;
 use kube::api::ApiResource;
 use parking_lot::Mutex;
 use std::fmt;
@@ -22,6 +25,9 @@ use std::time::Duration;
 /// reads the informer caches, and the API server only for data that is not cached; `plan` and `report` are
 /// pure. A failed action or observation, or a panic, requeues the key with backoff; a change to a watched object
 /// enqueues it immediately.
+///
+/// A plan's actions are requests to the API server. For a controller whose work is calls to outside systems, such as
+/// a database or a cloud, use kube-rs's [`Controller`](kube::runtime::Controller).
 ///
 /// # Example
 /// A controller that deletes a ConfigMap at the time in its annotation. Testing `plan` needs no cluster.
@@ -81,7 +87,8 @@ pub trait Reconcile: Send + Sync + 'static {
     /// The observed cluster state from which the reconcile's actions are computed.
     type View: Send + Sync;
 
-    /// Upstream's name of the controller, for example `deployment-controller`. Events carry it as their source.
+    /// The controller's name, for example `deployment-controller`. It is the source of the controller's events, and
+    /// the field manager of what it [applies](super::Action::Apply).
     fn name(&self) -> &'static str;
 
     /// Returns the number of keys that are reconciled concurrently. Namespaces take turns.
@@ -99,6 +106,12 @@ pub trait Reconcile: Send + Sync + 'static {
     fn wire(&self, wiring: &Wiring);
 
     /// Reads the state that `plan` needs. Returns `None` if there is nothing to do for the key.
+    ///
+    /// Whatever can fail belongs here, since `plan` cannot.
+    ///
+    /// # Errors
+    /// Any error requeues the key with backoff. `?` converts a `kube::Error`; wrap an error of your own with
+    /// [`Error::custom`](crate::Error::custom).
     fn observe(&self, key: &Key) -> impl Future<Output = Result<Option<Self::View>>> + Send;
 
     /// Computes the actions that move the observed state towards the desired state.
@@ -147,13 +160,13 @@ impl fmt::Debug for Wiring {
 
 impl Wiring {
     /// Creates the connection between the informers and one controller's work queue.
-    pub fn new(informers: Arc<Informers>, queue: Arc<Queue>) -> Self {
+    pub(crate) fn new(informers: Arc<Informers>, queue: Arc<Queue>) -> Self {
         Self { informers, queue, key_sources: Mutex::default(), deferred_changes: Mutex::default() }
     }
 
     /// Requeues the keys of everything that the controller watches whenever the work queue has overflowed, and
     /// handles the changes that were deferred because each enqueues thousands of keys. Never returns.
-    pub fn refill(self) -> impl Future<Output = ()> + Send + 'static {
+    pub(crate) fn refill(self) -> impl Future<Output = ()> + Send + 'static {
         let mut loops = FuturesUnordered::from_iter(self.deferred_changes.into_inner());
         loops.push(Box::pin(refill(self.queue, self.key_sources.into_inner())));
         async move { while loops.next().await.is_some() {} }
@@ -166,7 +179,7 @@ impl Wiring {
     }
 
     /// Watches a kind: every change enqueues the keys that `keys` returns.
-    pub fn watch<K: Kind>(
+    pub fn watch<K: TypedResource>(
         &self,
         keys: impl Fn(&Change<K>) -> Vec<Key> + Send + Sync + 'static,
     ) -> Informer<K> {
@@ -174,7 +187,7 @@ impl Wiring {
     }
 
     /// Like [`Wiring::watch`], but `keys` also returns a delay after which the keys are enqueued.
-    pub(crate) fn watch_with_delay<K: Kind>(
+    pub(crate) fn watch_with_delay<K: TypedResource>(
         &self,
         keys: impl Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync + 'static,
     ) -> Informer<K> {
@@ -183,7 +196,7 @@ impl Wiring {
 
     /// Registers a watch handler. The handler is a trait object, so that this method is monomorphized once
     /// per kind instead of once per caller.
-    fn add_watch<K: Kind>(&self, keys: ChangeToKeysFn<K>) -> Informer<K> {
+    fn add_watch<K: TypedResource>(&self, keys: ChangeToKeysFn<K>) -> Informer<K> {
         let informer = self.informers.get::<K>();
         let queue = self.queue.clone();
         let objects = informer.clone();
@@ -215,16 +228,28 @@ impl Wiring {
 
     /// Watches the primary kind: every change to an object enqueues its own key. An object whose reconcile keeps
     /// failing gets a `ReconcileFailed` event.
-    pub fn primary<K: Kind>(&self) -> Informer<K> {
+    pub fn primary<K: TypedResource>(&self) -> Informer<K> {
         self.primary_with_delay(|_| Duration::ZERO)
     }
 
     /// Like [`Wiring::primary`], but the key is enqueued after the delay for the change.
-    pub(crate) fn primary_with_delay<K: Kind>(&self, delay: fn(&Change<K>) -> Duration) -> Informer<K> {
+    pub(crate) fn primary_with_delay<K: TypedResource>(
+        &self,
+        delay: fn(&Change<K>) -> Duration,
+    ) -> Informer<K> {
         self.queue.primary.get_or_init(|| ApiResource::erase::<K>(&()));
         self.watch_with_delay(move |change: &Change<K>| {
             let key = change.latest().map(|object| Key::of(object.as_ref()));
             (delay(change), Vec::from_iter(key))
+        })
+    }
+
+    /// Watches a kind that the primary kind `Owner` controls: every change to an object enqueues the `Owner` in its
+    /// controller ownerReference, such as the one that [`owned_metadata`](super::owned_metadata) sets.
+    pub fn owns<Owner: TypedResource, K: TypedResource>(&self) -> Informer<K> {
+        let owners = self.informers.get::<Owner>();
+        self.watch(move |change: &Change<K>| {
+            change.versions().filter_map(|object| owner_key(&owners, object.as_ref())).collect()
         })
     }
 
@@ -233,6 +258,17 @@ impl Wiring {
         self.queue.add(key.clone());
         self.add_key_source(move || Box::new(std::iter::once(key.clone())));
     }
+}
+
+/// Returns the key of an object's controller, if that is among `owners`. An owner that is cached later is enqueued by
+/// its own watch.
+fn owner_key<Owner: TypedResource>(owners: &Informer<Owner>, object: &impl Resource) -> Option<Key> {
+    let reference = controller_of(object).filter(|reference| reference.kind == Owner::kind(&()))?;
+    let namespace = object.meta().namespace.as_deref().unwrap_or_default();
+
+    // A namespaced object's owner is in the same namespace, or cluster-scoped.
+    let candidates = [Key::new(namespace, &reference.name), Key::cluster(&reference.name)];
+    candidates.into_iter().find(|key| owners.get(key).is_some())
 }
 
 /// Adds keys to a queue, and returns their number.

@@ -6,19 +6,18 @@ use kube::Client;
 use kube_ctrl_informer::events::{self, EventRecord, EventWriter};
 
 /// An event recorder. Recording never blocks. Cheap to clone.
-#[doc(alias = "EventRecorder")]
 #[derive(Clone, Debug)]
-pub struct Recorder(events::Recorder);
+pub(crate) struct Recorder(events::Recorder);
 
 impl Recorder {
     /// Creates a recorder and the writer that must run to send its events to the API server.
-    pub fn new(client: Client, clock: Clock) -> (Self, EventWriter) {
+    pub(crate) fn new(client: Client, clock: Clock) -> (Self, EventWriter) {
         let (recorder, writer) = events::Recorder::new(client, clock);
         (Self(recorder), writer)
     }
 
     /// Records an event with `component` as its source.
-    pub fn record(&self, component: &'static str, event: EventToRecord) {
+    pub(crate) fn record(&self, component: &'static str, event: EventToRecord) {
         let EventToRecord { about, severity, reason, message } = event;
         self.0.record(EventRecord::new(component, about, severity, reason, message));
     }

@@ -1,10 +1,14 @@
 use super::retries::Retries;
-use super::{Executor, Informers, Key, Plan, Queue, Reconcile, Recorder, Wiring, Worker};
+use super::{
+    DynControllerAdapter, Executor, Informers, Key, Plan, Queue, Reconcile, Recorder, Target, Wiring, Worker,
+};
 use crate::error::Result;
-use crate::{Clock, Config, ControllerManager};
+use crate::{Clock, Config, ControllerManager, Metrics};
 use futures::FutureExt;
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::core::Status;
 use parking_lot::Mutex;
+use serde_json::{from_value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +105,34 @@ async fn refill_requeues_keys_dropped_on_overflow() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn owned_object_enqueues_only_its_controller_even_if_cluster_scoped() {
+    let informers = Informers::unresponsive();
+    let queue = Arc::new(Queue::new(10));
+    let maps = Wiring::new(informers.clone(), queue.clone()).owns::<Node, ConfigMap>();
+    let node: Node = from_value(json!({"metadata": {"name": "n1"}})).unwrap();
+    informers.get().apply(node.clone());
+
+    for (name, kind, is_controller, expected) in
+        [("a", "Pod", true, None), ("b", "Node", false, None), ("c", "Node", true, Some(Key::of(&node)))]
+    {
+        let owner =
+            json!({"apiVersion": "v1", "kind": kind, "name": "n1", "uid": "", "controller": is_controller});
+        let metadata = json!({"namespace": "ns", "name": name, "ownerReferences": [owner]});
+        maps.apply(from_value(json!({"metadata": metadata})).unwrap());
+        assert_eq!(queue.next().now_or_never().flatten(), expected, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn cache_of_another_controller_is_not_written_back() {
+    let informers = Informers::unresponsive();
+    let map: ConfigMap = from_value(json!({"metadata": {"name": "a"}})).unwrap();
+    informers.get().apply(map.clone());
+    assert!(informers.cached_json(&Target::of(&map)).is_some());
+    assert_eq!(informers.share(informers.client(), true).cached_json(&Target::of(&map)), None);
+}
+
 struct IdleController;
 
 impl Reconcile for IdleController {
@@ -121,15 +153,26 @@ impl Reconcile for IdleController {
     }
 }
 
+fn worker(controller: Arc<impl Reconcile>, queue: Arc<Queue>) -> Arc<Worker> {
+    let informers = Informers::unresponsive();
+    let clock = Clock::system();
+    let (recorder, _) = Recorder::new(informers.client(), clock);
+    Arc::new(Worker {
+        executor: Executor::new(informers, recorder, controller.name()),
+        controller: Arc::new(DynControllerAdapter(controller)),
+        queue,
+        clock,
+        metrics: Metrics::default(),
+        panics: tokio::sync::watch::Sender::default(),
+        last_warning: Mutex::default(),
+    })
+}
+
 #[tokio::test(start_paused = true)]
 async fn worker_yields_during_many_keys_that_need_no_action() {
     let queue = Arc::new(Queue::new(10_000));
-    let informers = Informers::unresponsive();
-    let clock = Clock::system();
     (0..1000).for_each(|number| queue.add(key(&number.to_string())));
-    let (recorder, _writer) = Recorder::new(informers.client(), clock);
-    let executor = Executor::new(informers, recorder, "idle");
-    let worker = Arc::new(Worker::new(Arc::new(IdleController), queue.clone(), executor, clock));
+    let worker = worker(Arc::new(IdleController), queue.clone());
     let mut running = Box::pin(worker.run(CancellationToken::new()));
     assert!(futures::poll!(&mut running).is_pending());
     assert!((800..1000).contains(&queue.len()), "{}", queue.len());
@@ -229,11 +272,8 @@ async fn run_faulty(names: &[&str], duration: Duration) -> Vec<(String, Instant)
         queue.add(key(name));
     }
 
-    let informers = Informers::unresponsive();
-    let (recorder, _writer) = Recorder::new(informers.client(), Clock::system());
-    let executor = Executor::new(informers, recorder, "faulty");
     let controller = Arc::new(FaultyController::default());
-    let worker = Arc::new(Worker::new(controller.clone(), queue, executor, Clock::system()));
+    let worker = worker(controller.clone(), queue);
     tokio::time::timeout(duration, worker.run(CancellationToken::new())).await.unwrap_err();
     std::mem::take(&mut controller.0.lock())
 }

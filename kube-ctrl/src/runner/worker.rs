@@ -1,17 +1,17 @@
 //! The worker loop that reconciles keys from a controller's work queue.
 
-use super::erased::{DynController, DynControllerAdapter};
-use super::{ActionCounts, Executor, Key, Queue, Reconcile, ReconcileSummary, Target};
+use super::erased::DynController;
+use super::{ActionCounts, Executor, Key, Queue, ReconcileSummary, Target};
 use crate::Clock;
 use crate::error::{Error, Result};
 use crate::metrics::Metrics;
 use crate::metrics::{GaugeSource, MetricSample};
 use futures::FutureExt;
 use kube_ctrl_informer::{outage, panics};
+use kube_shared_base::error_chain;
 use parking_lot::Mutex;
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::marker::PhantomData;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,41 +44,7 @@ const MASS_FAILURE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 ///
 /// Several tasks may run the same worker: only one task processes a given key at a time. A reconcile that
 /// panics counts as failed, and is retried with backoff.
-pub struct Worker<R> {
-    inner: Arc<DynWorker>,
-    controller: PhantomData<R>,
-}
-
-impl<R> fmt::Debug for Worker<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker").field("queue", &self.inner.queue).finish_non_exhaustive()
-    }
-}
-
-impl<R: Reconcile> Worker<R> {
-    /// Creates a worker for a controller whose watches feed `queue`.
-    pub fn new(controller: Arc<R>, queue: Arc<Queue>, executor: Executor, clock: Clock) -> Self {
-        let controller = Arc::new(DynControllerAdapter(controller));
-        let driver = DynWorker {
-            controller,
-            queue,
-            executor,
-            clock,
-            metrics: Metrics::default(),
-            panics: watch::Sender::default(),
-            last_warning: Mutex::default(),
-        };
-        Self { inner: Arc::new(driver), controller: PhantomData }
-    }
-
-    /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
-    pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
-        self.inner.clone().run(shutdown).await;
-    }
-}
-
-/// A type-erased [`Worker`].
-pub(crate) struct DynWorker {
+pub(crate) struct Worker {
     pub(crate) controller: Arc<dyn DynController>,
     pub(crate) queue: Arc<Queue>,
     pub(crate) executor: Executor,
@@ -90,13 +56,13 @@ pub(crate) struct DynWorker {
     pub(crate) last_warning: Mutex<Option<Instant>>,
 }
 
-impl GaugeSource for DynWorker {
+impl GaugeSource for Worker {
     fn measure(&self) -> Vec<MetricSample> {
         self.controller.measure()
     }
 }
 
-impl DynWorker {
+impl Worker {
     /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
@@ -182,6 +148,8 @@ impl DynWorker {
                 self.log_retry(key, &error);
                 self.queue.add_rate_limited(key.clone());
             }
+            // This precedes the test for an outage, since the sources may include a client of another cluster.
+            Err(Error::Custom(error)) => self.handle_custom_error(key, executor, &error_chain(&*error)),
             // The watches report an outage of the API server once for all keys.
             Err(error) if outage::is_unavailable(&error) => {
                 self.log_retry(key, &error);
@@ -191,7 +159,18 @@ impl DynWorker {
         }
     }
 
+    /// Warns of a key's first failure too, because no other component reports the controller's own errors.
+    fn handle_custom_error(&self, key: &Key, executor: &Executor, error: &str) {
+        let failures = self.queue.count_failure(key);
+        if failures == 1 && self.may_warn(key) {
+            tracing::warn!(controller = self.controller.name(), %key, error, "reconcile failed, and will be retried");
+        }
+        self.retry_counted_failure(key, executor, &error, failures);
+    }
+
     fn handle_panic(&self, key: &Key, executor: &Executor, message: &str) {
+        let labels = [("controller", self.controller.name())];
+        self.metrics.record(MetricSample::one("controller_runtime_reconcile_panics", labels));
         self.panics.send_replace(format!("{} panicked: {message}", self.controller.name()));
         self.retry_and_report(key, executor, &Error::Panicked(message.to_owned()));
     }
@@ -212,7 +191,10 @@ impl DynWorker {
     }
 
     fn retry_and_report(&self, key: &Key, executor: &Executor, error: &dyn fmt::Display) {
-        let failures = self.queue.count_failure(key);
+        self.retry_counted_failure(key, executor, error, self.queue.count_failure(key));
+    }
+
+    fn retry_counted_failure(&self, key: &Key, executor: &Executor, error: &dyn fmt::Display, failures: u32) {
         self.log_retry(key, error);
         self.queue.add_failed(key.clone(), Duration::MAX);
 
@@ -232,7 +214,7 @@ impl DynWorker {
 struct ReconcileCost {
     /// The time for which observing and planning occupied the thread.
     busy: Duration,
-    /// See [`Reconcile::cooldown`].
+    /// See [`Reconcile::cooldown`](super::Reconcile::cooldown).
     requested_cooldown: Duration,
 }
 

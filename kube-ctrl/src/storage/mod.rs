@@ -12,10 +12,10 @@
 //! | `volumeprotection` | storage object in use protection |
 //! | `selinuxwarning` | warnings about pods whose SELinux labels conflict on a volume |
 
-pub mod attachdetach;
-pub mod ephemeralvolume;
+pub(crate) mod attachdetach;
+pub(crate) mod ephemeralvolume;
 pub mod localpath;
-pub mod persistentvolume;
+pub(crate) mod persistentvolume;
 pub(crate) mod selinuxwarning;
-pub mod volumeexpansion;
-pub mod volumeprotection;
+pub(crate) mod volumeexpansion;
+pub(crate) mod volumeprotection;

@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 /// The controller `persistentvolume-expander-controller`.
 #[derive(Debug)]
-pub struct VolumeExpansionController {
+pub(crate) struct VolumeExpansionController {
     claims: Informer<PersistentVolumeClaim>,
     volumes: Informer<PersistentVolume>,
 }
 
 impl VolumeExpansionController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { claims: informers.get(), volumes: informers.get() }
     }
 }

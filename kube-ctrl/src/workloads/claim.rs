@@ -3,8 +3,8 @@
 use crate::error::{Error, Result};
 use crate::objects::label_index::{self, BY_SELECTOR, Labels, selector_matches};
 use crate::runner::{
-    Action, Change, Informer, Informers, Key, Kind, Patch, Target, controller_of, controller_reference,
-    is_live,
+    Action, Change, Informer, Informers, Key, Patch, Target, TypedResource, controller_of,
+    controller_reference, is_live,
 };
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(crate) const BY_CONTROLLER: &str = "controller";
 
 /// Returns an object's index keys: its controller's UID or, for an orphan, its namespace and labels.
-pub(crate) fn controller_index_keys<K: Kind>(object: &K) -> Vec<String> {
+pub(crate) fn controller_index_keys<K: TypedResource>(object: &K) -> Vec<String> {
     match controller_of(object) {
         Some(owner) => vec![owner.uid.clone()],
         None => orphan_index_keys(object.meta(), object.meta().labels.as_ref()),
@@ -40,7 +40,7 @@ fn selector_index_keys<O: WorkloadWithSelector>(owner: &O) -> Vec<String> {
 }
 
 /// A workload that selects the objects it controls by label.
-pub(crate) trait WorkloadWithSelector: Kind {
+pub(crate) trait WorkloadWithSelector: TypedResource {
     /// Returns the owner's label selector, or `None` if it selects nothing.
     fn selector(&self) -> Option<Cow<'_, LabelSelector>>;
 }
@@ -92,7 +92,7 @@ pub(crate) fn owner_matcher<O: WorkloadWithSelector>(
 }
 
 /// Returns the owners to reconcile for a changed object: its controller, or every owner that could adopt it.
-pub(crate) fn affected_owners<O: WorkloadWithSelector, K: Kind>(
+pub(crate) fn affected_owners<O: WorkloadWithSelector, K: TypedResource>(
     owners: &Informer<O>,
     change: &Change<K>,
 ) -> Vec<Key> {
@@ -127,7 +127,7 @@ pub(crate) struct ClaimedObjects<K> {
     pub(crate) release: Vec<Arc<K>>,
 }
 
-impl<K: Kind> ClaimedObjects<K> {
+impl<K: TypedResource> ClaimedObjects<K> {
     /// Classifies the owner's dependents and the orphans in its namespace that pass `filter`. The informer
     /// must have the [`BY_CONTROLLER`] index.
     pub(crate) async fn new<O: WorkloadWithSelector>(
@@ -176,13 +176,17 @@ impl<K: Kind> ClaimedObjects<K> {
 
     /// Returns the ownerReference patches that adopt matching orphans and release dependents that no longer
     /// match the selector.
-    pub(crate) fn actions<O: Kind>(&self, owner: &O) -> Vec<Action> {
+    pub(crate) fn actions<O: TypedResource>(&self, owner: &O) -> Vec<Action> {
         self.actions_with_finalizer(owner, None)
     }
 
     /// Returns the ownerReference patches that adopt and release objects, and adds `finalizer` to each
     /// adopted object.
-    pub(crate) fn actions_with_finalizer<O: Kind>(&self, owner: &O, finalizer: Option<&str>) -> Vec<Action> {
+    pub(crate) fn actions_with_finalizer<O: TypedResource>(
+        &self,
+        owner: &O,
+        finalizer: Option<&str>,
+    ) -> Vec<Action> {
         let adopt = self.adopt.iter().map(|object| adopt(owner, object.as_ref(), finalizer));
         let release = self.release.iter().map(|object| release(owner, object.as_ref()));
         let patches: Vec<Action> = adopt.chain(release).collect();
@@ -196,7 +200,7 @@ impl<K: Kind> ClaimedObjects<K> {
     }
 }
 
-fn adopt<O: Kind, K: Kind>(owner: &O, object: &K, finalizer: Option<&str>) -> Action {
+fn adopt<O: TypedResource, K: TypedResource>(owner: &O, object: &K, finalizer: Option<&str>) -> Action {
     let mut owners = object.meta().owner_references.clone().unwrap_or_default();
     owners.retain(|reference| Some(&reference.uid) != owner.meta().uid.as_ref());
     owners.push(controller_reference(owner));
@@ -210,14 +214,14 @@ fn adopt<O: Kind, K: Kind>(owner: &O, object: &K, finalizer: Option<&str>) -> Ac
     action
 }
 
-fn release<O: Kind, K: Kind>(owner: &O, object: &K) -> Action {
+fn release<O: TypedResource, K: TypedResource>(owner: &O, object: &K) -> Action {
     let mut owners = object.meta().owner_references.clone().unwrap_or_default();
     owners.retain(|reference| Some(&reference.uid) != owner.meta().uid.as_ref());
     Action::from(owner_references_patch(object, &owners))
 }
 
 /// Builds a patch that replaces an object's ownerReferences, with UID and resourceVersion preconditions.
-pub(crate) fn owner_references_patch<K: Kind>(object: &K, owners: &[OwnerReference]) -> Patch {
+pub(crate) fn owner_references_patch<K: TypedResource>(object: &K, owners: &[OwnerReference]) -> Patch {
     let body = serde_json::json!({"metadata": {
         "uid": object.meta().uid,
         "resourceVersion": object.meta().resource_version,

@@ -18,22 +18,21 @@
 //! | `workload`, `dry_run` | the controllers' first objects and next steps, computed without a cluster |
 
 mod claim;
-pub mod cronjob;
-pub mod daemonset;
-pub mod deployment;
-pub mod disruption;
-#[doc(hidden)]
-pub mod dry_run;
-pub mod horizontalpodautoscaler;
+pub(crate) mod cronjob;
+pub(crate) mod daemonset;
+pub(crate) mod deployment;
+pub(crate) mod disruption;
+pub(crate) mod dry_run;
+pub(crate) mod horizontalpodautoscaler;
 mod int_or_percent;
-pub mod job;
+pub(crate) mod job;
 pub(crate) mod pod_template;
-pub mod podgc;
-pub mod replicaset;
-pub mod replicationcontroller;
+pub(crate) mod podgc;
+pub(crate) mod replicaset;
+pub(crate) mod replicationcontroller;
 mod revisions;
 mod scales;
-pub mod statefulset;
-pub mod ttlafterfinished;
+pub(crate) mod statefulset;
+pub(crate) mod ttlafterfinished;
 pub mod workload;
 mod zeros;

@@ -7,7 +7,7 @@ mod defaults;
 
 use crate::error::Error;
 use crate::runner::{
-    Action, Change, Delete, Informer, Key, Kind, Patch, Target, controller_of, controller_reference,
+    Action, Change, Delete, Informer, Key, Patch, Target, TypedResource, controller_of, controller_reference,
     preserve_in_template,
 };
 use crate::workloads::claim::{self, ClaimedObjects};
@@ -36,7 +36,7 @@ pub(crate) struct ControllerRevisionHistory {
 }
 
 /// Returns the name and the template hash for a new ControllerRevision.
-pub(crate) fn name<O: Kind>(
+pub(crate) fn name<O: TypedResource>(
     owner: &O,
     template: &PodTemplateSpec,
     collisions: Option<i32>,
@@ -68,7 +68,7 @@ pub(crate) fn matches_template(revision: &ControllerRevision, template: &PodTemp
 impl ControllerRevisionHistory {
     /// Builds the owner's history, adding a revision if none matches `template`. `hash_label` is the label
     /// key for the new revision's hash.
-    pub(crate) fn new<O: Kind>(
+    pub(crate) fn new<O: TypedResource>(
         owner: &O,
         claim: &ClaimedObjects<ControllerRevision>,
         template: &PodTemplateSpec,
@@ -163,7 +163,7 @@ fn renumber(revision: &ControllerRevision, number: i64) -> Action {
     Action::from(Patch { target: Target::of(revision), subresource: None, body })
 }
 
-fn new_revision<O: Kind>(
+fn new_revision<O: TypedResource>(
     owner: &O,
     template: &PodTemplateSpec,
     collisions: Option<i32>,
@@ -199,7 +199,7 @@ fn new_revision<O: Kind>(
 
 /// Returns an update that increments `status.collisionCount` if an unrelated revision has the next revision's
 /// name. The count feeds into the next hash.
-pub(crate) fn bump_collision_count<O: Kind>(
+pub(crate) fn bump_collision_count<O: TypedResource>(
     owner: &O,
     conflicting: Option<&Arc<ControllerRevision>>,
     template: &PodTemplateSpec,

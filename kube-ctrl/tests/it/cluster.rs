@@ -20,7 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The API server implementation that a test runs against.
 #[derive(Clone, Copy, Debug)]
@@ -225,6 +225,14 @@ impl TestCluster {
         let mut ready = manager.ready();
         tokio::spawn(manager.run(shutdown.clone()));
         shutdown.run_until_cancelled(ready.wait_for(|ready| *ready)).await;
+    }
+
+    /// Runs the controllers that `with` adds to a manager without built-in ones, until the guard is dropped.
+    pub(crate) fn run_manager(&self, with: impl FnOnce(ControllerManager) -> ControllerManager) -> DropGuard {
+        let config = Config { controllers: Vec::new(), clock: self.clock, ..Config::default() };
+        let shutdown = CancellationToken::new();
+        tokio::spawn(with(ControllerManager::new(self.client.clone(), config)).run(shutdown.clone()));
+        shutdown.drop_guard()
     }
 
     /// Creates the `default` namespace, and its `default` ServiceAccount unless a controller does.

@@ -1,166 +1,137 @@
-//! Tests a third-party controller and custom resource built on the public API.
+//! Tests how the runner treats a custom controller's panics, errors and caches.
 
+use super::cluster::{ApiServerVariant, TestCluster, from};
 use super::fake::FakeApiServer;
 use jiff::Timestamp;
-use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Pod, Service};
-use kube::api::{Api, ObjectMeta, PostParams};
-use kube::{Client, Resource};
-use kube_ctrl::endpoints::{EndpointsController, ServiceEndpointsReconcileInput};
-use kube_ctrl::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
-use kube_ctrl::{Clock, Config, ControllerManager, Result};
-use serde::{Deserialize, Serialize};
-use serde_json::{from_value, json};
-use std::borrow::Cow;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::ResourceExt;
+use kube::api::PartialObjectMeta;
+use kube_ctrl::runner::{
+    Action, Informer, Informers, Key, Patch, Plan, Reconcile, Target, TypedResource, Wiring,
+};
+use kube_ctrl::{Clock, Config, ControllerManager, Error, Metrics, Result};
+use prometheus_client::encoding::text::encode;
+use prometheus_client::registry::Registry;
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Widget {
-    metadata: ObjectMeta,
-    spec: WidgetSize,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    status: Option<WidgetSize>,
+type CheckFn = Box<dyn Fn(&str) -> Result<()> + Send + Sync>;
+
+/// Labels every object of the namespace `default` as `seen`, if `check` accepts its name.
+struct Labeler<K> {
+    objects: Informer<K>,
+    check: CheckFn,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct WidgetSize {
-    size: u32,
-}
-
-impl Resource for Widget {
-    type DynamicType = ();
-    type Scope = NamespaceResourceScope;
-
-    fn kind((): &()) -> Cow<'_, str> {
-        "Widget".into()
-    }
-
-    fn group((): &()) -> Cow<'_, str> {
-        "example.com".into()
-    }
-
-    fn version((): &()) -> Cow<'_, str> {
-        "v1".into()
-    }
-
-    fn plural((): &()) -> Cow<'_, str> {
-        "widgets".into()
-    }
-
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
+impl<K: TypedResource> Labeler<K> {
+    fn new(informers: &Informers, check: impl Fn(&str) -> Result<()> + Send + Sync + 'static) -> Self {
+        Self { objects: informers.get(), check: Box::new(check) }
     }
 }
 
-impl Kind for Widget {
-    fn api(client: Client, namespace: &str) -> Api<Self> {
-        Api::namespaced(client, namespace)
-    }
-}
-
-/// A custom controller that copies each Widget's desired size into its status.
-struct WidgetController {
-    widgets: Informer<Widget>,
-}
-
-impl WidgetController {
-    fn new(informers: &Arc<Informers>) -> Self {
-        Self { widgets: informers.get() }
-    }
-}
-
-impl Reconcile for WidgetController {
-    type View = Arc<Widget>;
+impl<K: TypedResource> Reconcile for Labeler<K> {
+    type View = Arc<K>;
 
     fn name(&self) -> &'static str {
-        "resizer"
+        "labeler"
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.primary::<Widget>();
+        wiring.primary::<K>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<Arc<Widget>>> {
-        Ok(self.widgets.get(key))
-    }
-
-    fn plan(&self, widget: &Arc<Widget>, _: Timestamp) -> Plan {
-        if widget.status.as_ref() == Some(&widget.spec) {
-            return Plan::nothing();
+    async fn observe(&self, key: &Key) -> Result<Option<Arc<K>>> {
+        if key.namespace != "default" {
+            return Ok(None);
         }
-        let resized = Widget { status: Some(widget.spec.clone()), ..widget.as_ref().clone() };
-        Plan::of(vec![Action::UpdateStatus(resized.into())])
+        (self.check)(&key.name)?;
+        Ok(self.objects.get(key).filter(|object| !object.labels().contains_key("seen")))
+    }
+
+    fn plan(&self, object: &Arc<K>, _: Timestamp) -> Plan {
+        assert!(!object.name_any().starts_with("odd"), "cannot plan");
+        let body = json!({"metadata": {"labels": {"seen": "true"}}});
+        Plan::of(vec![Patch { target: Target::of(object.as_ref()), subresource: None, body }.amend()])
     }
 }
 
-fn widget(size: u32) -> Widget {
-    let metadata = ObjectMeta { name: Some("w".into()), ..ObjectMeta::default() };
-    Widget { metadata, spec: WidgetSize { size }, status: None }
+async fn create_config_map(cluster: &TestCluster, name: &str) {
+    cluster.create::<ConfigMap>(json!({"metadata": {"name": name}, "data": {"a": "b"}})).await;
+}
+
+async fn wait_until_seen(cluster: &TestCluster, name: &str) -> ConfigMap {
+    let map = || async { cluster.api::<ConfigMap>().get(name).await.unwrap() };
+    cluster.wait_until("the label", || async { map().await.labels().contains_key("seen") }).await;
+    map().await
 }
 
 #[tokio::test(start_paused = true)]
-async fn custom_controller_reconciles_custom_resource() {
-    let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
-    let client = FakeApiServer::new(clock).client();
-    let shutdown = CancellationToken::new();
-    let config = Config { controllers: Vec::new(), clock, ..Config::default() };
-    let manager = ControllerManager::new(client.clone(), config).with(WidgetController::new);
-    let mut ready = manager.ready();
-    let running = tokio::spawn(manager.run(shutdown.clone()));
-    ready.wait_for(|ready| *ready).await.unwrap();
+async fn panic_fails_only_its_key_which_is_retried_and_counted() {
+    let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
+    metrics.register(&mut registry);
+    let attempts = Arc::new(AtomicUsize::new(0));
+    let counter = attempts.clone();
+    let count_odd = move |name: &str| {
+        counter.fetch_add(usize::from(name.starts_with("odd")), Ordering::Relaxed);
+        Ok(())
+    };
+    let _stop = cluster.run_manager(|manager| {
+        manager.counting(metrics).with(|informers| Labeler::<ConfigMap>::new(informers, count_odd))
+    });
 
-    let widgets = Widget::api(client, "default");
-    widgets.create(&PostParams::default(), &widget(3)).await.unwrap();
-    let mut created = widgets.get("w").await.unwrap();
-    for _ in 0..100 {
-        if created.status.is_some() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        created = widgets.get("w").await.unwrap();
+    // The controller has five workers.
+    for name in ["odd1", "odd2", "odd3", "odd4", "odd5", "fine"] {
+        create_config_map(&cluster, name).await;
+        tokio::time::sleep(Duration::from_secs(60)).await;
     }
-    assert_eq!(created.status, Some(WidgetSize { size: 3 }));
-    shutdown.cancel();
-    running.await.unwrap().unwrap();
+    wait_until_seen(&cluster, "fine").await;
+
+    let attempts = attempts.load(Ordering::Relaxed);
+    assert!((5 * 12..5 * 20).contains(&attempts), "{attempts} attempts do not fit the backoff");
+    let mut text = String::new();
+    encode(&mut text, &registry).unwrap();
+    let sample = format!("controller_runtime_reconcile_panics_total{{controller=\"labeler\"}} {attempts}");
+    assert!(text.lines().any(|line| line == sample), "{text}");
 }
 
-#[test]
-fn custom_kind_objects_compare_and_downcast() {
-    let one = Object::from(widget(1));
-    let other = Object::from(widget(2));
-    assert_eq!(one, widget(1).into());
-    assert_ne!(one, other);
-    assert_eq!(one.get::<Widget>(), Some(&widget(1)));
-    assert_eq!(one.get::<Pod>(), None);
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read the inventory")]
+struct InventoryError(#[source] kube::Error);
+
+#[tokio::test(start_paused = true)]
+async fn custom_error_is_retried_with_backoff_and_reported_with_its_source() {
+    let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
+    create_config_map(&cluster, "a").await;
+    let attempts = AtomicUsize::new(0);
+    let fail_at_first = move |_: &str| {
+        if attempts.fetch_add(1, Ordering::Relaxed) >= 13 {
+            return Ok(());
+        }
+        // From the manager's own client, this source would count as an outage, which gets no event.
+        Err(Error::custom(InventoryError(kube::Error::Service("connection refused".into()))))
+    };
+
+    let started = tokio::time::Instant::now();
+    let _stop = cluster
+        .run_manager(|manager| manager.with(|informers| Labeler::<ConfigMap>::new(informers, fail_at_first)));
+    wait_until_seen(&cluster, "a").await;
+    assert!(started.elapsed() > Duration::from_secs(40), "13 delays double from 5 ms");
+    assert_eq!(cluster.events().await, ["ReconcileFailed cannot read the inventory: connection refused"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn standalone_endpoints_controller_observes_untrimmed_pods() {
-    let client = FakeApiServer::new(Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap())).client();
-    let service =
-        json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}});
-    let pod = json!({"metadata": {"name": "p", "labels": {"app": "web"}},
-        "spec": {"containers": [{"name": "c", "image": "shop"}]}, "status": {"podIP": "10.0.0.7"}});
-    let params = PostParams::default();
-    Service::api(client.clone(), "default").create(&params, &from_value(service).unwrap()).await.unwrap();
-    Pod::api(client.clone(), "default").create(&params, &from_value(pod).unwrap()).await.unwrap();
-    let informers = Arc::new(Informers::new(client, 1));
-    let controller = EndpointsController::new(&informers);
-    informers.start(&TaskTracker::new(), &CancellationToken::new());
-    tokio::time::sleep(Duration::from_secs(1)).await;
-
-    let view = controller.observe(&Key::new("default", "web")).await.unwrap().unwrap();
-    let ServiceEndpointsReconcileInput::Service(_, pods, None) = &view else { panic!("{view:?}") };
-    assert_eq!(pods[0].spec.as_ref().unwrap().containers[0].image.as_deref(), Some("shop"));
-    assert!(format!("{:?}", controller.plan(&view, Timestamp::UNIX_EPOCH)).contains("10.0.0.7"));
+async fn amend_from_metadata_only_cache_keeps_data() {
+    let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
+    create_config_map(&cluster, "a").await;
+    let _stop = cluster.run_manager(|manager| {
+        manager.with(|informers| Labeler::<PartialObjectMeta<ConfigMap>>::new(informers, |_| Ok(())))
+    });
+    assert_eq!(json!(wait_until_seen(&cluster, "a").await.data), json!({"a": "b"}));
 }
 
 /// A controller whose plan always fails, and asks for a requeue after two seconds.
@@ -170,7 +141,7 @@ struct FailingController {
 }
 
 impl Reconcile for FailingController {
-    type View = Widget;
+    type View = ConfigMap;
 
     fn name(&self) -> &'static str {
         "failing"
@@ -184,14 +155,12 @@ impl Reconcile for FailingController {
         wiring.once(Key::new("default", "w"));
     }
 
-    async fn observe(&self, _: &Key) -> Result<Option<Widget>> {
+    async fn observe(&self, _: &Key) -> Result<Option<ConfigMap>> {
         self.attempts.fetch_add(1, Ordering::Relaxed);
-        let mut missing = widget(1);
-        missing.metadata.namespace = Some("default".into());
-        Ok(Some(missing))
+        Ok(Some(from(json!({"metadata": {"namespace": "default", "name": "w"}}))))
     }
 
-    fn plan(&self, missing: &Widget, _: Timestamp) -> Plan {
+    fn plan(&self, missing: &ConfigMap, _: Timestamp) -> Plan {
         Plan::of(vec![Action::UpdateStatus(missing.clone().into())]).again_after(Duration::from_secs(2))
     }
 }

@@ -4,7 +4,7 @@ use super::fake::FakeApiServer;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::Api;
 use kube_ctrl::Clock;
-use kube_ctrl::leader::{self, LeaderConfig, LeadershipEnd};
+use kube_ctrl::leader::{self, ElectionConfig, LeadershipEnd};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,8 @@ impl LeaderElectionFixture {
     fn add(&self, identity: &'static str) -> (CancellationToken, tokio::task::JoinHandle<LeadershipEnd>) {
         let shutdown = CancellationToken::new();
         let leading = self.leaders.clone();
-        let config = LeaderConfig { identity: identity.into(), clock: self.clock, ..LeaderConfig::default() };
+        let config =
+            ElectionConfig { clock: self.clock, ..ElectionConfig::new("kube-controller-manager", identity) };
         let client = self.client.clone();
         let token = shutdown.clone();
         let task = tokio::spawn(async move {

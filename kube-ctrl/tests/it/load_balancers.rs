@@ -6,18 +6,9 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube_ctrl::cloud::{self, CloudConfig, CloudError, LocalBalancers, MemoryCloud, ServiceController};
-use kube_ctrl::{Config, ControllerManager};
 use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tokio_util::sync::{CancellationToken, DropGuard};
-
-fn run(cluster: &TestCluster, with: impl FnOnce(ControllerManager) -> ControllerManager) -> DropGuard {
-    let config = Config { controllers: Vec::new(), clock: cluster.clock, ..Config::default() };
-    let shutdown = CancellationToken::new();
-    tokio::spawn(with(ControllerManager::new(cluster.client.clone(), config)).run(shutdown.clone()));
-    shutdown.drop_guard()
-}
 
 fn service(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"type": "LoadBalancer", "selector": {"app": name}, "ports": [{"port": 80}]}})
@@ -31,10 +22,10 @@ async fn address(cluster: &TestCluster, name: &str) -> Option<String> {
 #[tokio::test(start_paused = true)]
 async fn local_load_balancer_allocates_and_reuses_ips() {
     let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
-    let _stop = run(&cluster, |manager| {
+    let _stop = cluster.run_manager(|manager| {
         manager.with(|informers| {
             let balancers = LocalBalancers::new(informers.get(), "192.0.2.0/29".parse().unwrap());
-            ServiceController::new(informers, Arc::new(balancers))
+            ServiceController::new(informers, Arc::new(balancers), &CloudConfig::default())
         })
     });
     for name in ["a", "b"] {
@@ -58,10 +49,10 @@ async fn local_load_balancer_allocates_and_reuses_ips() {
 async fn local_load_balancer_yields_to_another_field_manager() {
     let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
     let start = || {
-        run(&cluster, |manager| {
+        cluster.run_manager(|manager| {
             manager.with(|informers| {
                 let balancers = LocalBalancers::new(informers.get(), "192.0.2.0/29".parse().unwrap());
-                ServiceController::new(informers, Arc::new(balancers)).yielding(informers)
+                ServiceController::new(informers, Arc::new(balancers), &CloudConfig::default())
             })
         })
     };
@@ -94,7 +85,7 @@ async fn load_balancer_sync_retries_after_cloud_error() {
     memory.fail([CloudError::Failed("no money".into()), CloudError::Failed("no money".into())]);
     let provider = memory.clone();
     let config = CloudConfig::default();
-    let _stop = run(&cluster, |manager| cloud::attach(manager, provider, &config));
+    let _stop = cluster.run_manager(|manager| cloud::attach(manager, provider, &config));
     cluster.create::<Service>(service("a")).await;
     cluster.wait_until("an address", || async { address(&cluster, "a").await.is_some() }).await;
     let events = cluster.events().await;

@@ -7,6 +7,7 @@ mod autoscaling;
 mod cluster;
 mod crashes;
 mod custom_controller;
+mod custom_resource;
 mod daemonsets;
 mod day;
 mod election;

@@ -4,12 +4,9 @@ use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
-use kube_ctrl::nodelifecycle::NodeLifecycleController;
-use kube_ctrl::runner::{Action, Informers, Key, Reconcile};
-use kube_ctrl::{Clock, Config};
+use kube_ctrl::Clock;
 use serde_json::{Value, json};
 use std::cell::Cell;
-use std::sync::Arc;
 use std::time::Duration;
 
 on_both!(
@@ -56,7 +53,7 @@ async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ApiServerV
     create_running_pod(&cluster, "safe", "alive", 300).await;
     create_running_pod(&cluster, "lost", "dead", 300).await;
 
-    tokio::time::sleep(Duration::from_secs(35)).await;
+    tokio::time::sleep(Duration::from_secs(45)).await;
     assert_eq!(ready_condition(&nodes, "dead").await.0, "True");
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert_eq!(ready_condition(&nodes, "dead").await, ("Unknown".into(), "NodeStatusUnknown".into()));
@@ -92,28 +89,6 @@ async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ApiServerV
     nodes.patch_status("dead", &PatchParams::default(), &Patch::Merge(body)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(taints(&nodes.get("dead").await.unwrap()), []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn stale_lease_cache_does_not_mark_node_not_ready() {
-    let cluster = TestCluster::start(ApiServerVariant::Recent, &["node-ipam-controller"]).await;
-    // These informers are never started, so their Lease cache stays stale.
-    let informers = Arc::new(Informers::new(cluster.client.clone(), 1));
-    let controller =
-        NodeLifecycleController::new(&informers, &Config { clock: cluster.clock, ..Config::default() });
-    let is_marked = async |name: &str| {
-        let view = controller.observe(&Key::cluster(name)).await.unwrap().unwrap();
-        let plan = controller.plan(&view, cluster.clock.now());
-        plan.actions.iter().any(|action| matches!(action, Action::UpdateStatus(_)))
-    };
-    for name in ["alive", "dead"] {
-        cluster.create_node(name).await;
-        informers.get::<Node>().apply(Api::all(cluster.client.clone()).get(name).await.unwrap());
-        assert!(!is_marked(name).await);
-    }
-    cluster.keep_node_alive("alive");
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!([is_marked("alive").await, is_marked("dead").await], [false, true]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,9 @@ use super::faults::{assert_converges_under_faults, settle};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use kube_ctrl::localpath::{LocalPathProvisioner, MemoryFolders, PROVISIONER, VolumeDirectories};
+use kube_ctrl::localpath::{
+    LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
+};
 use kube_ctrl::{Config, ControllerManager};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -115,7 +117,7 @@ async fn local_path_volume_is_provisioned_expanded_and_deleted() {
 async fn local_path_directory_is_kept_for_restored_pvc() {
     let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
     let (volume_dirs, _stop) = start_provisioner(&cluster).await;
-    volume_dirs.make("old").await.unwrap();
+    volume_dirs.provision(&ProvisionRequest::new("a", "old")).await.unwrap();
     let mut restored = claim("data", "local-path");
     restored["spec"]["volumeName"] = json!("old");
     cluster.create::<PersistentVolumeClaim>(restored).await;

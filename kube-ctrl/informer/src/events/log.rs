@@ -48,19 +48,9 @@ impl EventLog {
 
     /// Creates an event, increments the count of an identical one, or drops it if rate-limited.
     ///
-    /// # Errors
-    /// Fails if the API server is unreachable or rejects the event. The event is still counted, and the next
-    /// identical event is created anew if necessary.
-    pub async fn write(&self, event: &EventRecord) -> kube::Result<()> {
-        match self.correlate(event) {
-            Some(entry) => self.send(event, &entry).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Like [`write`](Self::write), but makes up to 12 attempts while the API server is unreachable or responds
-    /// with 429. The event is counted once. `shutdown` ends the retries, and failures are only logged.
-    pub async fn write_with_retries(&self, event: &EventRecord, shutdown: &CancellationToken) {
+    /// Makes up to 12 attempts while the API server is unreachable or responds with 429, and counts the event once.
+    /// `shutdown` ends the retries, and failures are only logged.
+    pub async fn write(&self, event: &EventRecord, shutdown: &CancellationToken) {
         if let Some(entry) = self.correlate(event) {
             self.send_with_retries(event, &entry, shutdown).await;
         }

@@ -109,11 +109,12 @@ fn client_without_stored_events() -> (Client, Arc<Mutex<Vec<String>>>) {
 async fn expired_event_is_recreated() {
     let (client, requests) = client_without_stored_events();
     let clock = Clock::starting_at(at(1));
+    let shutdown = CancellationToken::new();
     let log = EventLog::counted(client.clone(), clock);
-    log.write(&warning("no")).await.unwrap();
-    log.write(&warning("no")).await.unwrap();
+    log.write(&warning("no"), &shutdown).await;
+    log.write(&warning("no"), &shutdown).await;
     let series = EventLog::in_series(client, clock);
-    series.write(&warning("x".repeat(2000))).await.unwrap();
+    series.write(&warning("x".repeat(2000)), &shutdown).await;
     let requests = requests.lock();
     let name = EventCorrelator::default().count(&warning("no"), at(1)).unwrap().name;
     assert_eq!(

@@ -22,15 +22,13 @@ use tokio_util::sync::CancellationToken;
 /// Leader election settings: the Lease, the candidate's identity and the timing.
 ///
 /// ```
-/// use kube_ctrl_informer::leader::ElectionConfig;
-///
+/// # use kube_ctrl_informer::leader::ElectionConfig;
 /// let mut candidate = ElectionConfig::new("kube-scheduler", "host-7_2f1c");
 /// candidate.retry_period = std::time::Duration::from_secs(1);
 /// assert!(candidate.validate().is_ok());
 /// ```
 #[doc(alias = "LeaderElectionConfig")]
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ElectionConfig {
     /// The namespace of the Lease. Default: `kube-system`.
     pub namespace: String,

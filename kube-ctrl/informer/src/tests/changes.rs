@@ -31,7 +31,7 @@ async fn watch_resumes_from_last_version_and_relists_on_410() {
         watch(&[("MODIFIED", pod("c", "13"))]),
     ];
     let (events, requests) = collect_events(script, 11).await;
-    let expected = ["begun", "+ns/a", "+ns/b", "listed 5", "+ns/c", "-ns/b", "passed 9"];
+    let expected = ["begun", "+ns/a", "+ns/b", "listed 5", "+ns/c", "-ns/b", "bookmark 9"];
     assert_eq!(events[..7], expected);
     assert_eq!(events[7..], ["begun", "+ns/c", "listed 12", "+ns/c"]);
     let versions: Vec<_> = requests.iter().filter_map(|uri| uri.split("resourceVersion=").nth(1)).collect();

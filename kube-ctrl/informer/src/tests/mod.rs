@@ -78,7 +78,7 @@ fn describe_event(event: Event<Pod>) -> String {
         Event::Unreadable(pod) => format!("?{}", pod.key()),
         Event::Deleted(metadata) => format!("-{}", Key::from(&*metadata)),
         Event::Listed(version) => format!("listed {version}"),
-        Event::Passed(version) => format!("passed {version}"),
+        Event::Bookmark(version) => format!("bookmark {version}"),
         Event::Absent => "absent".to_owned(),
     }
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-pub use view::GarbageCollectorReconcileInput;
+pub(crate) use view::GarbageCollectorReconcileInput;
 
 /// The interval between API discovery runs.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ const INITIAL_DISCOVERY_RETRY: Duration = Duration::from_millis(100);
 
 /// The `garbage-collector-controller`, which deletes objects whose owners no longer exist.
 #[derive(Clone, Debug)]
-pub struct GarbageCollector {
+pub(crate) struct GarbageCollector {
     informers: Arc<Informers>,
     graph: Arc<DependencyGraph>,
     queue: Arc<Mutex<Option<Arc<Queue>>>>,
@@ -38,7 +38,7 @@ pub struct GarbageCollector {
 
 impl GarbageCollector {
     /// Creates a garbage collector for every resource of the client's API server.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let graph = Arc::default();
         let queue = Arc::default();
         let metrics = Metrics::default();
@@ -52,7 +52,7 @@ impl GarbageCollector {
     }
 
     /// Syncs the set of watched resources with API discovery, until `shutdown`.
-    pub async fn watch_resources(self, tasks: TaskTracker, shutdown: CancellationToken) {
+    pub(crate) async fn watch_resources(self, tasks: TaskTracker, shutdown: CancellationToken) {
         let mut interval = INITIAL_DISCOVERY_RETRY;
         loop {
             let queue = self.queue.lock().clone();

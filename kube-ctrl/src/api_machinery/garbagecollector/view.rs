@@ -12,11 +12,7 @@ pub(super) const DEPENDENTS_OF: &str = "dependents of ";
 
 /// The state of one object, or of the dependents of a deleted one.
 #[derive(Clone, Debug)]
-pub struct GarbageCollectorReconcileInput(pub(super) Vec<GcClassification>);
-
-// The objects are only read, so a panic cannot leave them inconsistent.
-impl std::panic::UnwindSafe for GarbageCollectorReconcileInput {}
-impl std::panic::RefUnwindSafe for GarbageCollectorReconcileInput {}
+pub(crate) struct GarbageCollectorReconcileInput(pub(super) Vec<GcClassification>);
 
 /// The garbage collector's classification of one object.
 #[derive(Clone, Debug)]

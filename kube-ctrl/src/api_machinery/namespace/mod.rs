@@ -24,7 +24,7 @@ const FIRST_PAGE_SIZE: u32 = 16;
 /// The `namespace-controller`, which deletes all content of a terminating namespace, pods first, and then
 /// removes the `kubernetes` finalizer. As upstream, it starts 5 s after it has seen the namespace terminating.
 #[derive(Debug)]
-pub struct NamespaceController {
+pub(crate) struct NamespaceController {
     informers: Arc<Informers>,
     namespaces: Informer<Namespace>,
     pods: Informer<Pod>,
@@ -33,7 +33,7 @@ pub struct NamespaceController {
 
 /// A terminating namespace and its remaining content.
 #[derive(Debug)]
-pub struct NamespaceReconcileInput {
+pub(crate) struct NamespaceReconcileInput {
     namespace: Arc<Namespace>,
     /// The remaining grace period. Content is listed only once this is zero.
     grace_period: Duration,
@@ -62,7 +62,7 @@ struct RemainingObject {
 
 impl NamespaceController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self {
             informers: informers.clone(),
             namespaces: informers.get(),

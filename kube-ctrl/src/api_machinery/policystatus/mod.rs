@@ -26,14 +26,14 @@ const MAX_KINDS_TO_CHECK: usize = 10;
 /// The `validatingadmissionpolicy-status` controller, which reports CEL type-checking warnings in a policy's
 /// status.
 #[derive(Debug)]
-pub struct PolicyStatusController {
+pub(crate) struct PolicyStatusController {
     informers: Arc<Informers>,
     policies: Informer<ValidatingAdmissionPolicy>,
 }
 
 /// A changed policy and its type-checking warnings.
 #[derive(Debug)]
-pub struct PolicyStatusReconcileInput {
+pub(crate) struct PolicyStatusReconcileInput {
     policy: Arc<ValidatingAdmissionPolicy>,
     warnings: Vec<ExpressionWarning>,
 }
@@ -48,7 +48,7 @@ struct MatchedKind {
 
 impl PolicyStatusController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), policies: informers.get() }
     }
 

@@ -43,7 +43,7 @@ const RESOURCE_CLAIMS: (&str, &str) = ("resource.k8s.io", "resourceclaims");
 
 /// The controller `resourcequota-controller`.
 #[derive(Debug)]
-pub struct ResourceQuotaController {
+pub(crate) struct ResourceQuotaController {
     quotas: Informer<ResourceQuota>,
     pods: Informer<Pod>,
     services: Informer<Service>,
@@ -56,7 +56,7 @@ pub struct ResourceQuotaController {
 
 /// A ResourceQuota and its usage.
 #[derive(Debug)]
-pub struct ResourceQuotaReconcileInput {
+pub(crate) struct ResourceQuotaReconcileInput {
     quota: Arc<ResourceQuota>,
     /// Usage by resource name in `spec.hard`, except for resources that the API server does not serve.
     used: Amounts,
@@ -65,7 +65,7 @@ pub struct ResourceQuotaReconcileInput {
 impl ResourceQuotaController {
     /// Creates the controller from shared informers. Other kinds that a quota counts are watched on demand,
     /// by tasks in `tasks` that run until `shutdown`.
-    pub fn new(
+    pub(crate) fn new(
         informers: &Arc<Informers>,
         clock: crate::Clock,
         tasks: TaskTracker,

@@ -1,12 +1,11 @@
 //! The StorageVersionMigration kind. It is defined here because `k8s-openapi` has this API version only for
 //! some of the Kubernetes releases that users can select.
 
+use crate::runner::Object;
 use crate::runner::recent_kinds::kind;
-use crate::runner::{Kind, Object};
 use k8s_openapi::ClusterResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::core::TypeMeta;
-use kube::{Api, Client};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

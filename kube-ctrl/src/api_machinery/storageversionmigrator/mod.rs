@@ -27,7 +27,7 @@ type ObjectMetadataListPage = ObjectList<PartialObjectMeta>;
 
 /// The controller `storage-version-migrator-controller`.
 #[derive(Debug)]
-pub struct Migrator {
+pub(crate) struct Migrator {
     informers: Arc<Informers>,
     migrations: Informer<StorageVersionMigration>,
     betas: Informer<StorageVersionMigrationV1beta1>,
@@ -37,7 +37,7 @@ pub struct Migrator {
 
 /// An unfinished migration and the next page of objects to migrate.
 #[derive(Debug)]
-pub struct MigrationReconcileInput {
+pub(crate) struct MigrationReconcileInput {
     migration: Arc<StorageVersionMigration>,
     target: MigratedResourceState,
     /// The CRD of the migrated resource, fetched only for the last page.
@@ -53,7 +53,7 @@ enum MigratedResourceState {
 
 impl Migrator {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         // An API server may serve StorageVersionMigrations in `v1`, `v1beta1` or both, so do not wait for
         // either informer to sync.
         informers.skip_sync_wait::<StorageVersionMigration>();

@@ -28,7 +28,7 @@ const SIGNATURE_KEY_PREFIX: &str = "jws-kubeconfig-";
 
 /// The `bootstrap-signer-controller`, which signs the `cluster-info` ConfigMap with each bootstrap token.
 #[derive(Debug)]
-pub struct BootstrapSigner {
+pub(crate) struct BootstrapSigner {
     config_maps: Informer<ConfigMap>,
     secrets: Informer<Secret>,
     clock: Clock,
@@ -36,7 +36,7 @@ pub struct BootstrapSigner {
 
 /// The `token-cleaner-controller`, which deletes expired bootstrap tokens.
 #[derive(Debug)]
-pub struct TokenCleaner {
+pub(crate) struct TokenCleaner {
     secrets: Informer<Secret>,
 }
 
@@ -78,7 +78,7 @@ fn sign(content: &str, id: &str, key: &str) -> String {
 
 impl BootstrapSigner {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
         Self { config_maps: informers.get(), secrets: informers.get(), clock }
     }
 }
@@ -137,7 +137,7 @@ impl Reconcile for BootstrapSigner {
 
 impl TokenCleaner {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { secrets: informers.get() }
     }
 }

@@ -14,13 +14,13 @@ const DAY: SignedDuration = SignedDuration::from_hours(24);
 /// The controller `certificatesigningrequest-cleaner-controller`: deletes a CSR an hour after it was issued, denied or
 /// failed, or a day after it was created or approved if nothing followed.
 #[derive(Debug)]
-pub struct CsrCleaner {
+pub(crate) struct CsrCleaner {
     requests: Informer<Csr>,
 }
 
 impl CsrCleaner {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { requests: informers.get() }
     }
 }

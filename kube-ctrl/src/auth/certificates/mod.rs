@@ -12,16 +12,17 @@ mod request;
 mod serving;
 #[cfg(test)]
 mod tests;
+mod update;
 
 pub use authority::Authority;
-pub use cleaner::CsrCleaner;
+pub(crate) use cleaner::CsrCleaner;
 pub(crate) use podcleaner::PodCertificateRequestCleaner;
 pub(crate) use publisher::TrustBundlePublisher;
 pub use serving::ServingApprover;
 
 use crate::Clock;
 use crate::error::{Error, Result};
-use crate::runner::{Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
+use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
@@ -31,6 +32,7 @@ use request::{API_SERVER_CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY_UNKNOWN
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use update::{CsrUpdate, patch_csr};
 
 /// The names of the built-in Kubernetes signers.
 pub(crate) const BUILTIN_SIGNERS: [&str; 4] =
@@ -38,26 +40,18 @@ pub(crate) const BUILTIN_SIGNERS: [&str; 4] =
 
 /// The `certificatesigningrequest-approving-controller`, which auto-approves kubelet client CSRs.
 #[derive(Debug)]
-pub struct CsrApprover {
+pub(crate) struct CsrApprover {
     informers: Arc<Informers>,
     requests: Informer<Csr>,
 }
 
 /// The `certificatesigningrequest-signing-controller`, which signs approved CSRs.
 #[derive(Debug)]
-pub struct CsrSigner {
+pub(crate) struct CsrSigner {
     requests: Informer<Csr>,
     /// The CA for each signer name.
     authorities: BTreeMap<String, Authority>,
     clock: Clock,
-}
-
-/// A CSR and the update to write to it.
-#[derive(Debug)]
-pub struct CsrUpdate {
-    request: Arc<Csr>,
-    subresource: &'static str,
-    status: Value,
 }
 
 /// Whether a CSR has a condition of this type with status `True`.
@@ -78,16 +72,9 @@ fn status_with_condition(request: &Csr, type_: &str, reason: &str, message: &str
     json!({"conditions": existing.iter().map(|existing| json!(existing)).chain([new]).collect::<Vec<_>>()})
 }
 
-fn patch_csr(view: &CsrUpdate) -> Plan {
-    let meta = &view.request.metadata;
-    let target = Target::of(view.request.as_ref());
-    let body = json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": view.status});
-    Plan::of(vec![Patch { target, subresource: Some(view.subresource), body }.amend()])
-}
-
 impl CsrApprover {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), requests: informers.get() }
     }
 
@@ -159,13 +146,8 @@ impl Reconcile for CsrApprover {
 }
 
 impl CsrSigner {
-    /// Creates a controller that signs CSRs with this CA. Without a CA it leaves all CSRs to other signers.
-    pub fn new(informers: &Arc<Informers>, authority: Option<Authority>, clock: Clock) -> Self {
-        let for_all = |authority: Authority| BUILTIN_SIGNERS.map(|name| (name.to_owned(), authority.clone()));
-        Self::with_authorities(informers, authority.into_iter().flat_map(for_all).collect(), clock)
-    }
-
-    pub(crate) fn with_authorities(
+    /// Creates a controller that signs with the CA of each signer name, and leaves other CSRs alone.
+    pub(crate) fn new(
         informers: &Arc<Informers>,
         authorities: BTreeMap<String, Authority>,
         clock: Clock,

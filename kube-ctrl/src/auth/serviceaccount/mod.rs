@@ -17,14 +17,14 @@ const DESCRIPTION_TEXT: &str = "Contains a CA bundle that can be used to verify 
 
 /// The controller `serviceaccount-controller`: ensures that every active namespace has a `default` ServiceAccount.
 #[derive(Debug)]
-pub struct ServiceAccountController {
+pub(crate) struct ServiceAccountController {
     namespaces: Informer<Namespace>,
     accounts: Informer<ServiceAccount>,
 }
 
 /// The controller `root-ca-cert-publisher`: publishes the cluster's CA bundle in every active namespace.
 #[derive(Debug)]
-pub struct RootCaPublisher {
+pub(crate) struct RootCaPublisher {
     namespaces: Informer<Namespace>,
     config_maps: Informer<ConfigMap>,
     root_ca: String,
@@ -32,14 +32,14 @@ pub struct RootCaPublisher {
 
 impl ServiceAccountController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { namespaces: informers.get(), accounts: informers.get() }
     }
 }
 
 impl RootCaPublisher {
     /// Creates a controller that publishes the PEM bundle `root_ca`. An empty bundle publishes nothing.
-    pub fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
         Self { namespaces: informers.get(), config_maps: informers.get(), root_ca: root_ca.to_owned() }
     }
 }

@@ -2,7 +2,6 @@
 
 use super::{ACCOUNT_NAME_ANNOTATION, TOKEN_INDEX, TOKEN_SECRET_TYPE, account_of, secrets_of};
 use crate::config::Config;
-use crate::config::DEFAULT_CLEAN_UP_PERIOD;
 use crate::error::Result;
 use crate::objects::pods::Pod;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
@@ -25,7 +24,7 @@ const DAY: Duration = Duration::from_hours(24);
 /// It handles the legacy auto-generated token Secrets, which their ServiceAccount references. A Secret that
 /// has been unused for a year and that no pod references is marked invalid, and deleted after another year.
 #[derive(Debug)]
-pub struct LegacyTokenCleaner {
+pub(crate) struct LegacyTokenCleaner {
     secrets: Informer<Secret>,
     accounts: Informer<ServiceAccount>,
     pods: Informer<Pod>,
@@ -35,7 +34,7 @@ pub struct LegacyTokenCleaner {
 
 /// An auto-generated token Secret that no pod references.
 #[derive(Debug)]
-pub struct UnreferencedToken {
+pub(crate) struct UnreferencedToken {
     pub(super) secret: Arc<Secret>,
     /// The date on which API servers started tracking legacy token use.
     pub(super) tracked_since: Date,
@@ -43,7 +42,7 @@ pub struct UnreferencedToken {
 
 impl LegacyTokenCleaner {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let accounts: Informer<ServiceAccount> = informers.get();
         accounts.index(TOKEN_INDEX, |account| secrets_of(account).iter().map(ToString::to_string).collect());
         Self {
@@ -51,13 +50,8 @@ impl LegacyTokenCleaner {
             accounts,
             pods: informers.get(),
             config_maps: informers.get(),
-            period: DEFAULT_CLEAN_UP_PERIOD,
+            period: config.legacy_token_period,
         }
-    }
-
-    /// Creates the legacy token cleaner with the clean-up period of `config` instead of a year.
-    pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { period: config.legacy_token_period, ..Self::new(informers) }
     }
 
     fn tracked_since(&self) -> Option<Date> {

@@ -7,7 +7,7 @@ mod cleaner;
 #[cfg(test)]
 mod tests;
 
-pub use cleaner::LegacyTokenCleaner;
+pub(crate) use cleaner::LegacyTokenCleaner;
 
 use crate::error::{Error, Result};
 use crate::objects::metadata::annotation;
@@ -29,7 +29,7 @@ const MAX_EXPIRATION_SECONDS: i64 = 1 << 32;
 
 /// The controller `serviceaccount-token-controller`.
 #[derive(Debug)]
-pub struct TokenController {
+pub(crate) struct TokenController {
     informers: Arc<Informers>,
     secrets: Informer<Secret>,
     accounts: Informer<ServiceAccount>,
@@ -38,8 +38,7 @@ pub struct TokenController {
 
 /// The observed state of a token Secret, or of the ServiceAccounts that reference a deleted Secret.
 #[derive(Debug)]
-#[non_exhaustive]
-pub enum TokenSecretReconcileInput {
+pub(crate) enum TokenSecretReconcileInput {
     /// The Secret's ServiceAccount does not exist.
     Orphan(Arc<Secret>),
     /// The Secret's ServiceAccount exists, and the Secret's data may need populating.
@@ -85,7 +84,7 @@ fn has_data(secret: &Secret, key: &str) -> bool {
 impl TokenController {
     /// Creates a controller that stores the PEM bundle `root_ca` as `ca.crt` in each token Secret, unless the
     /// bundle is empty.
-    pub fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
         let secrets: Informer<Secret> = informers.get();
         let accounts: Informer<ServiceAccount> = informers.get();
         secrets.index(TOKEN_INDEX, |secret| account_of(secret).iter().map(ToString::to_string).collect());

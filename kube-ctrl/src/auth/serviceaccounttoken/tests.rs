@@ -1,6 +1,6 @@
 use super::cleaner::{UnreferencedToken, next_action};
 use super::*;
-use crate::config::DEFAULT_CLEAN_UP_PERIOD;
+use crate::config::Config;
 use crate::runner::Object;
 
 fn secret(data: Value, labels: Value) -> Arc<Secret> {
@@ -55,8 +55,11 @@ fn unused_legacy_token_is_invalidated_then_deleted() {
             secret: secret(json!({}), labels.clone()),
             tracked_since: tracked.parse().unwrap(),
         };
-        let found = match next_action(&view, DEFAULT_CLEAN_UP_PERIOD, "2026-06-01T12:00:00Z".parse().unwrap())
-        {
+        let found = match next_action(
+            &view,
+            Config::default().legacy_token_period,
+            "2026-06-01T12:00:00Z".parse().unwrap(),
+        ) {
             None => "kept".to_owned(),
             Some(Action::Patch(patch)) => patch.body["metadata"]["labels"].to_string(),
             Some(Action::Delete(_)) => "deleted".to_owned(),

@@ -10,7 +10,7 @@ mod tests;
 
 use super::service::wants_load_balancer;
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Informer, Informers, Key, Kind, Wiring};
+use crate::runner::{Informer, Informers, Key, TypedResource, Wiring};
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt;
@@ -77,7 +77,11 @@ impl NodeBalancers {
     }
 
     /// Enqueues all load balancers when the `relevant` part of an object changes.
-    fn resync_on<K: Kind, T: PartialEq + 'static>(&self, wiring: &Wiring, relevant: fn(&K) -> Option<T>) {
+    fn resync_on<K: TypedResource, T: PartialEq + 'static>(
+        &self,
+        wiring: &Wiring,
+        relevant: fn(&K) -> Option<T>,
+    ) {
         let services = self.services.clone();
         wiring.watch::<K>(move |change| {
             if change.old.as_deref().and_then(relevant) == change.new.as_deref().and_then(relevant) {

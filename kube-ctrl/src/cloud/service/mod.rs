@@ -4,7 +4,7 @@ mod address_owner;
 mod plan;
 
 use super::on_nodes::{NodeBalancers, Placement};
-use super::{CloudError, CloudProvider};
+use super::{CloudConfig, CloudError, CloudProvider};
 use crate::error::Result;
 use crate::objects::services::is_on_nodes;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -86,13 +86,10 @@ pub enum LoadBalancerReconcileInput {
         retry: Duration,
     },
     /// The load balancer is at the nodes' own addresses.
-    #[doc(hidden)]
     OnNodes(Arc<Service>, Placement),
     /// The status has the nodes' addresses, and must lose them.
-    #[doc(hidden)]
     LeavingNodes(Arc<Service>),
     /// The named field manager has replaced the addresses, and the provider has released its own.
-    #[doc(hidden)]
     Yielded(Arc<Service>, String),
 }
 
@@ -119,33 +116,17 @@ pub(super) fn is_backend_node(node: &Node) -> bool {
 }
 
 impl ServiceController {
-    /// Creates the controller for a cloud provider's load balancers.
-    pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>) -> Self {
+    /// Creates the controller for a cloud provider's load balancers. [`attach`](super::attach) does this too; call it
+    /// for a provider that is built from an informer, such as [`LocalBalancers`](super::LocalBalancers).
+    pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, config: &CloudConfig) -> Self {
         Self {
             services: informers.get(),
             nodes: informers.get(),
             cloud,
-            on_nodes: None,
-            address_owners: None,
+            on_nodes: config.load_balancers_on_nodes.then(|| NodeBalancers::new(informers)),
+            address_owners: config.yield_load_balancers.then(|| AddressOwners::new(informers.client())),
             cache: Mutex::default(),
         }
-    }
-
-    /// Puts load balancers at the addresses of the nodes on which their ports are free. Only a Service that requests
-    /// another address gets it from the provider.
-    ///
-    /// A node takes part by setting [`HOST_PORTS_ANNOTATION`](super::HOST_PORTS_ANNOTATION), and must forward the
-    /// traffic itself, as kube-netproxy's `Proxy::with_node_load_balancers` does.
-    #[must_use]
-    pub fn on_nodes(self, informers: &Arc<Informers>) -> Self {
-        Self { on_nodes: Some(NodeBalancers::new(informers)), ..self }
-    }
-
-    /// Gives a Service up once [another field manager](foreign_address_manager), such as MetalLB, has written its
-    /// addresses. The Service is taken back when its status has none.
-    #[must_use]
-    pub fn yielding(self, informers: &Arc<Informers>) -> Self {
-        Self { address_owners: Some(AddressOwners::new(informers.client())), ..self }
     }
 
     async fn foreign_manager(&self, key: &Key, service: &Service) -> Result<Option<String>> {
@@ -168,7 +149,9 @@ impl ServiceController {
         let answer = self.cloud.load_balancers()?.remove(&service).await;
         let retry = self.record_result(key, None, &answer);
         Some(match answer {
-            Ok(()) | Err(CloudError::Elsewhere) => LoadBalancerReconcileInput::Yielded(service, manager),
+            Ok(()) | Err(CloudError::ImplementedElsewhere) => {
+                LoadBalancerReconcileInput::Yielded(service, manager)
+            }
             Err(_) => LoadBalancerReconcileInput::Removed { service, answer, retry },
         })
     }
@@ -186,7 +169,7 @@ impl ServiceController {
         if let Some(balancers) = self.cloud.load_balancers().filter(|_| !is_on_nodes(&service)) {
             let answer = balancers.remove(&service).await;
             let retry = self.record_result(key, None, &answer);
-            if answer.as_ref().is_err_and(|error| *error != CloudError::Elsewhere) {
+            if answer.as_ref().is_err_and(|error| *error != CloudError::ImplementedElsewhere) {
                 return Some(LoadBalancerReconcileInput::Removed { service, answer, retry });
             }
         }
@@ -203,7 +186,7 @@ impl ServiceController {
         let mut cache = self.cache.lock();
         let cached = cache.entry(key.clone()).or_default();
         match result {
-            Err(CloudError::NotYet(_, after)) => return *after,
+            Err(CloudError::RetryAfter(_, after)) => return *after,
             Err(CloudError::Failed(_)) => cached.failures += 1,
             Err(CloudError::Revoked(_)) => {
                 *cached = CachedLoadBalancer { applied: None, failures: cached.failures + 1 }
@@ -286,7 +269,9 @@ impl Reconcile for ServiceController {
 
         Ok(match (wants_load_balancer(&service), has_finalizer(&service)) {
             (false, false) => None,
-            (true, false) if self.cloud.load_balancers().is_some_and(|all| all.is_elsewhere(&service)) => {
+            (true, false)
+                if self.cloud.load_balancers().is_some_and(|all| all.is_implemented_elsewhere(&service)) =>
+            {
                 None
             }
             (true, false) => Some(LoadBalancerReconcileInput::Unprotected(service)),

@@ -77,7 +77,9 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Tim
             event(service, Severity::Normal, "EnsuringLoadBalancer", "Ensuring load balancer"),
             set_finalizer(service, true),
         ]),
-        LoadBalancerReconcileInput::Balanced { answer: Err(CloudError::Elsewhere), .. } => Plan::nothing(),
+        LoadBalancerReconcileInput::Balanced { answer: Err(CloudError::ImplementedElsewhere), .. } => {
+            Plan::nothing()
+        }
         LoadBalancerReconcileInput::Balanced {
             service,
             answer: Err(error @ CloudError::Revoked(_)),
@@ -107,7 +109,7 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Tim
             Plan::of(empty.into_iter().chain(ensured_actions(service, status, *is_update)).collect())
         }
         LoadBalancerReconcileInput::Removed { service, answer: Err(error), retry }
-            if *error != CloudError::Elsewhere =>
+            if *error != CloudError::ImplementedElsewhere =>
         {
             let mut plan = failure_plan(service, "delete", error, *retry);
             plan.actions.insert(0, deleting_event(service));

@@ -30,7 +30,7 @@ const BY_OWNER: &str = "owner";
 
 /// Creates ResourceClaims from the ResourceClaimTemplates that pods reference.
 #[derive(Debug)]
-pub struct PodClaimsController {
+pub(crate) struct PodClaimsController {
     pods: Informer<Pod>,
     claims: Informer<ResourceClaim>,
     templates: Informer<ResourceClaimTemplate>,
@@ -38,7 +38,7 @@ pub struct PodClaimsController {
 
 /// A pod and its existing ResourceClaims.
 #[derive(Debug)]
-pub struct PodView {
+pub(crate) struct PodView {
     pod: Arc<Pod>,
     /// The ResourceClaims that the pod references or owns, by name.
     claims: HashMap<String, Arc<ResourceClaim>>,
@@ -48,7 +48,7 @@ pub struct PodView {
 
 /// Releases ResourceClaims that no pod uses any more.
 #[derive(Debug)]
-pub struct ClaimReleaseController {
+pub(crate) struct ClaimReleaseController {
     informers: Arc<Informers>,
     pods: Informer<Pod>,
     claims: Informer<ResourceClaim>,
@@ -56,7 +56,7 @@ pub struct ClaimReleaseController {
 
 /// A ResourceClaim and its remaining consumers.
 #[derive(Debug)]
-pub struct ClaimView {
+pub(crate) struct ClaimView {
     claim: Arc<ResourceClaim>,
     /// The `reservedFor` entries to keep: pods that run or will run, and consumers that are not pods.
     consumers: Vec<ResourceClaimConsumerReference>,
@@ -67,7 +67,7 @@ pub struct ClaimView {
 
 impl PodClaimsController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods = informers.get();
         let claims = informers.get();
         pods.index(BY_REFERENCE, references::reference_index_keys);
@@ -78,7 +78,7 @@ impl PodClaimsController {
 
 impl ClaimReleaseController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { informers: informers.clone(), pods: informers.get(), claims: informers.get() }
     }
 

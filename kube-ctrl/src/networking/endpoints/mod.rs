@@ -1,11 +1,8 @@
 //! Syncs the Endpoints object of each Service that has a selector with the pods it selects.
 
-mod full_pods;
 mod plan;
 #[cfg(test)]
 mod tests;
-
-pub use full_pods::{EndpointsController, ServiceEndpointsReconcileInput};
 
 use crate::error::Result;
 use crate::networking::backends;
@@ -17,10 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The `endpoint-controller` as the controller manager runs it, on the cache of pods with only the fields
-/// that controllers read.
+/// The `endpoint-controller`, which keeps each Service's Endpoints in sync with the pods it selects.
 #[derive(Debug)]
-pub(crate) struct EndpointsReconciler {
+pub(crate) struct EndpointsController {
     services: Informer<Service>,
     pods: Informer<Pod>,
     endpoints: Informer<Endpoints>,
@@ -37,7 +33,7 @@ pub(crate) enum EndpointsReconcileInput {
     Service(Arc<Service>, Vec<Arc<Pod>>, Option<Arc<Endpoints>>),
 }
 
-impl EndpointsReconciler {
+impl EndpointsController {
     /// Creates the controller from shared informers.
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         backends::add_indexes(&informers.get(), &informers.get());
@@ -50,7 +46,7 @@ impl EndpointsReconciler {
     }
 }
 
-impl Reconcile for EndpointsReconciler {
+impl Reconcile for EndpointsController {
     type View = EndpointsReconcileInput;
 
     fn name(&self) -> &'static str {

@@ -7,7 +7,6 @@ mod tests;
 pub(crate) mod trigger_time;
 
 use crate::config::Config;
-use crate::config::DEFAULT_MAX_ENDPOINTS_PER_SLICE;
 use crate::error::Result;
 use crate::metrics::MetricSample;
 use crate::networking::backends;
@@ -34,7 +33,7 @@ const BY_SERVICE: &str = "service";
 
 /// The `endpointslice-controller`, which manages the EndpointSlices of Services with a selector.
 #[derive(Debug)]
-pub struct EndpointSliceController {
+pub(crate) struct EndpointSliceController {
     services: Informer<Service>,
     pods: Informer<Pod>,
     nodes: Informer<Node>,
@@ -46,7 +45,7 @@ pub struct EndpointSliceController {
 
 /// A Service with its selected pods and its existing EndpointSlices.
 #[derive(Debug)]
-pub struct EndpointSliceReconcileInput {
+pub(crate) struct EndpointSliceReconcileInput {
     service: Arc<Service>,
     pods: Vec<Arc<Pod>>,
     /// The selected pods that are left out because their Node does not exist.
@@ -62,7 +61,7 @@ pub struct EndpointSliceReconcileInput {
 
 impl EndpointSliceController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let slices: Informer<EndpointSlice> = informers.get();
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
@@ -75,12 +74,8 @@ impl EndpointSliceController {
             nodes: informers.get(),
             slices,
             auto_topology: Mutex::default(),
-            max_endpoints_per_slice: DEFAULT_MAX_ENDPOINTS_PER_SLICE,
+            max_endpoints_per_slice: config.max_endpoints_per_slice,
         }
-    }
-
-    pub(crate) fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { max_endpoints_per_slice: config.max_endpoints_per_slice, ..Self::new(informers) }
     }
 
     fn has_node(&self, pod: &Pod) -> bool {

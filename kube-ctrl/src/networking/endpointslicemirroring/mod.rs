@@ -5,7 +5,6 @@ mod plan;
 mod tests;
 
 use crate::config::Config;
-use crate::config::DEFAULT_MAX_ENDPOINTS_PER_SUBSET;
 use crate::error::Result;
 use crate::metrics::MetricSample;
 use crate::networking::endpointslice::service_of;
@@ -23,7 +22,7 @@ const LEADER_ANNOTATION: &str = "control-plane.alpha.kubernetes.io/leader";
 /// The controller `endpointslice-mirroring-controller`. It skips Services with a selector, whose slices the
 /// EndpointSlice controller manages.
 #[derive(Debug)]
-pub struct EndpointSliceMirroringController {
+pub(crate) struct EndpointSliceMirroringController {
     services: Informer<Service>,
     endpoints: Informer<Endpoints>,
     slices: Informer<EndpointSlice>,
@@ -32,14 +31,14 @@ pub struct EndpointSliceMirroringController {
 
 /// The Endpoints to mirror, if any, and the existing mirrored EndpointSlices.
 #[derive(Debug)]
-pub struct MirroringReconcileInput {
+pub(crate) struct MirroringReconcileInput {
     endpoints: Option<Arc<Endpoints>>,
     slices: Vec<Arc<EndpointSlice>>,
 }
 
 impl EndpointSliceMirroringController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let slices: Informer<EndpointSlice> = informers.get();
         slices.index(BY_SERVICE, |slice| {
             service_of(slice, plan::MANAGER).map(|key| key.to_string()).into_iter().collect()
@@ -48,13 +47,8 @@ impl EndpointSliceMirroringController {
             services: informers.get(),
             endpoints: informers.get(),
             slices,
-            max_endpoints_per_subset: DEFAULT_MAX_ENDPOINTS_PER_SUBSET,
+            max_endpoints_per_subset: config.max_mirrored_endpoints,
         }
-    }
-
-    /// Creates the mirroring controller with the endpoint limit of `config`.
-    pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { max_endpoints_per_subset: config.max_mirrored_endpoints, ..Self::new(informers) }
     }
 }
 

@@ -26,21 +26,21 @@ const DELETION_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(10);
 
 /// The controller `service-cidr-controller`.
 #[derive(Debug)]
-pub struct ServiceCidrController {
+pub(crate) struct ServiceCidrController {
     ranges: Informer<ServiceCIDR>,
     addresses: Informer<IPAddress>,
 }
 
 /// A ServiceCIDR, and whether deleting it would orphan Service IPs.
 #[derive(Debug)]
-pub struct ServiceCidrReconcileInput {
+pub(crate) struct ServiceCidrReconcileInput {
     range: Arc<ServiceCIDR>,
     needed: bool,
 }
 
 impl ServiceCidrController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let ranges: Informer<ServiceCIDR> = informers.get();
         ranges.index(BY_REASON, |range| {
             let conditions = range.status.iter().flat_map(|status| status.conditions.iter().flatten());

@@ -4,9 +4,7 @@
 mod tests;
 mod usage;
 
-pub use crate::config::Pool;
-
-use crate::config::Config;
+use crate::config::{Config, Pool};
 use crate::error::Result;
 use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{
@@ -33,7 +31,7 @@ const BY_POD_CIDR: &str = "pod-cidr";
 /// The Node objects record the allocations, so there is nothing to rebuild after a restart. A single worker and
 /// read-your-writes caches keep two nodes from getting the same CIDR.
 #[derive(Debug)]
-pub struct NodeIpamController {
+pub(crate) struct NodeIpamController {
     nodes: Informer<Node>,
     pools: Vec<Pool>,
     usage: Mutex<PoolUsage>,
@@ -44,30 +42,15 @@ pub struct NodeIpamController {
 
 /// A node without a pod CIDR, and the first free subnet of each pool.
 #[derive(Debug)]
-pub struct NodeIpamReconcileInput {
+pub(crate) struct NodeIpamReconcileInput {
     node: Arc<Node>,
     free: Vec<Option<FreeSubnet>>,
 }
 
 impl NodeIpamController {
-    /// Creates a controller that allocates pod CIDRs from a pool.
-    pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {
-        Self::with_pools(
-            informers,
-            vec![pool],
-            &Config { service_cidrs: Vec::new(), ..Config::default() },
-            Metrics::default(),
-        )
-    }
-
     /// Creates a controller with one pool per IP family that excludes the Service CIDRs, and records
     /// allocations and releases in `metrics`.
-    pub(crate) fn with_pools(
-        informers: &Informers,
-        pools: Vec<Pool>,
-        config: &Config,
-        metrics: Metrics,
-    ) -> Self {
+    pub(crate) fn new(informers: &Informers, pools: Vec<Pool>, config: &Config, metrics: Metrics) -> Self {
         let nodes = informers.get::<Node>();
         let outdated = Arc::<Mutex<BTreeSet<Key>>>::default();
         nodes.index(BY_POD_CIDR, |node| {

@@ -10,7 +10,7 @@ use serde_json::json;
 fn check(cidr: &str, others: &[&str], expected: &[&str]) {
     let service_cidrs = vec!["10.96.0.0/23".parse().unwrap()];
     let config = Config { cluster_cidr: cidr.into(), service_cidrs, ..Config::default() };
-    let ipam = NodeIpamController::with_pools(
+    let ipam = NodeIpamController::new(
         &Informers::unresponsive(),
         config.pod_cidr_pools().unwrap(),
         &config,
@@ -38,9 +38,14 @@ async fn node_ipam_allocates_lowest_non_overlapping_cidrs() {
     check("10.0.0.0/16, fd00::/64", &["fd00::/64"], &[]);
 }
 
+fn controller() -> NodeIpamController {
+    let pools = vec![Pool::parse("10.0.0.0/16", 24).unwrap()];
+    NodeIpamController::new(&Informers::unresponsive(), pools, &Config::default(), Metrics::default())
+}
+
 #[tokio::test]
 async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
-    let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
+    let ipam = controller();
     let first_free = || ipam.first_free()[0].unwrap().cidr.to_string();
     let nodes = [("a", "10.0.0.0/23"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
         serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}}))
@@ -56,7 +61,7 @@ async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
 
 #[tokio::test]
 async fn node_ipam_skips_cidrs_of_relisted_nodes_before_handlers_have_run() {
-    let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
+    let ipam = controller();
     let nodes = [("a", "10.0.0.0/24"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
         serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}}))
             .unwrap()

@@ -4,36 +4,12 @@
 //! evicted. If most of a zone is unhealthy, evictions stop in a small zone and slow down in a large zone.
 
 use super::taints;
+use crate::config::EvictionRates;
 use crate::objects::nodes::{self, region_and_zone, zone_key};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use std::collections::HashMap;
 use std::time::Duration;
-
-/// Rate limits for evicting pods from the unhealthy nodes of a zone.
-#[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct EvictionRates {
-    /// The number of nodes per second whose pods are evicted while the zone is healthy. Default: 0.1.
-    #[doc(alias = "node-eviction-rate")]
-    pub usual: f64,
-    /// The number of nodes per second whose pods are evicted while a large zone is unhealthy. Default: 0.01.
-    #[doc(alias = "secondary-node-eviction-rate")]
-    pub reduced: f64,
-    /// The fraction of unhealthy nodes at which a zone counts as unhealthy, provided that more than two nodes
-    /// are unhealthy. Default: 0.55.
-    #[doc(alias = "unhealthy-zone-threshold")]
-    pub unhealthy: f64,
-    /// The node count up to which a zone is small; evictions stop while a small zone is unhealthy. Default: 50.
-    #[doc(alias = "large-cluster-size-threshold")]
-    pub small: usize,
-}
-
-impl Default for EvictionRates {
-    fn default() -> Self {
-        Self { usual: 0.1, reduced: 0.01, unhealthy: 0.55, small: 50 }
-    }
-}
 
 /// Whether the pods of a node may be evicted now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,11 +76,11 @@ impl EvictionLimiter {
         let [ready, failing] = ["ready", "failing"].map(|health| count(&zone_health_key(node, health)));
         let size = ready + failing;
         let is_zone_unhealthy =
-            failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy && ready > 0;
+            failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy_zone_threshold && ready > 0;
         let rate = match is_zone_unhealthy {
-            true if size <= self.rates.small => 0.0,
-            true => self.rates.reduced,
-            false => self.rates.usual,
+            true if size <= self.rates.large_cluster_size_threshold => 0.0,
+            true => self.rates.secondary_node_eviction_rate,
+            false => self.rates.node_eviction_rate,
         };
         let zone = region_and_zone(node).map(str::to_owned);
         // A rate of zero gives an infinite interval, so nothing is evicted.

@@ -7,8 +7,6 @@ mod taints;
 #[cfg(test)]
 mod tests;
 
-pub use eviction_limiter::EvictionRates;
-
 use crate::Clock;
 use crate::config::Config;
 use crate::error::Result;
@@ -35,7 +33,7 @@ type HeartbeatsByNode = HashMap<String, (Arc<Node>, health::ObservedHeartbeat)>;
 
 /// The `node-controller`, which updates node conditions, taints and pod readiness from node heartbeats.
 #[derive(Debug)]
-pub struct NodeLifecycleController {
+pub(crate) struct NodeLifecycleController {
     informers: Arc<Informers>,
     nodes: Informer<Node>,
     leases: Informer<Lease>,
@@ -51,7 +49,7 @@ pub struct NodeLifecycleController {
 
 /// A node, the time of its last heartbeat, and its pods.
 #[derive(Debug)]
-pub struct NodeLifecycleReconcileInput {
+pub(crate) struct NodeLifecycleReconcileInput {
     node: Arc<Node>,
     heartbeat: health::ObservedHeartbeat,
     grace: health::HeartbeatGracePeriods,
@@ -71,7 +69,7 @@ enum Registration {
 
 impl NodeLifecycleController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_NODE, pods::node_index_keys);
         let nodes: Informer<Node> = informers.get();
@@ -88,14 +86,8 @@ impl NodeLifecycleController {
             },
             period: config.node_monitor_period,
             heartbeats: Arc::default(),
-            eviction_limiter: Mutex::default(),
+            eviction_limiter: Mutex::new(EvictionLimiter::new(config.eviction_rates)),
         }
-    }
-
-    /// Sets the node eviction rates.
-    #[must_use]
-    pub fn evicting(self, rates: EvictionRates) -> Self {
-        Self { eviction_limiter: Mutex::new(EvictionLimiter::new(rates)), ..self }
     }
 
     /// Records a node's latest heartbeat, and returns it with whether the node is seen for the first time.

@@ -1,10 +1,10 @@
-use super::eviction_limiter::{EvictionDecision, EvictionLimiter, EvictionRates};
+use super::eviction_limiter::{EvictionDecision, EvictionLimiter};
 use super::health::{self, observe_heartbeat};
 use super::taints::{NoExecuteTaintUpdate, desired_taints};
 use crate::Clock;
-use crate::config::Config;
+use crate::config::{Config, EvictionRates};
 use crate::objects::nodes;
-use crate::runner::{Informers, Key, Reconcile};
+use crate::runner::{Action, Informers, Key, Reconcile};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -160,7 +160,8 @@ fn node_eviction_rate_limit_is_per_zone() {
     let east = placed("east", "Unknown");
     let west = placed("west", "Unknown");
     let all = [placed("east", "True"), east.clone(), east.clone(), east.clone(), west.clone()];
-    let mut limiter = EvictionLimiter::new(EvictionRates { small: 3, ..EvictionRates::default() });
+    let mut limiter =
+        EvictionLimiter::new(EvictionRates { large_cluster_size_threshold: 3, ..EvictionRates::default() });
     assert_eq!(limiter.allow(&east, health_counter(&all), at("00:00:00")), EvictionDecision::Allowed);
     assert_eq!(
         limiter.allow(&west, health_counter(&all), at("00:00:00")),
@@ -173,7 +174,8 @@ fn node_eviction_rate_limit_is_per_zone() {
         "most of a large zone is down"
     );
     assert_eq!(limiter.allow(&east, health_counter(&all), at("00:01:40")), EvictionDecision::Allowed);
-    let mut never = EvictionLimiter::new(EvictionRates { usual: 0.0, ..EvictionRates::default() });
+    let mut never =
+        EvictionLimiter::new(EvictionRates { node_eviction_rate: 0.0, ..EvictionRates::default() });
     assert_eq!(never.allow(&west, health_counter(&all), at("00:00:00")), EvictionDecision::RateLimited);
 }
 
@@ -189,7 +191,8 @@ fn node_eviction_ignores_excluded_nodes_and_skips_rate_limit_if_tainted() {
         "Unknown",
         json!({"spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}]}}),
     );
-    let mut limiter = EvictionLimiter::new(EvictionRates { usual: 0.0, ..EvictionRates::default() });
+    let mut limiter =
+        EvictionLimiter::new(EvictionRates { node_eviction_rate: 0.0, ..EvictionRates::default() });
     assert_eq!(
         limiter.allow(&down, health_counter(&[excluded, down.clone()]), at("00:00:00")),
         EvictionDecision::Disabled
@@ -218,7 +221,7 @@ async fn ready_node_is_next_checked_after_its_last_lease_renewal_expires() {
         let view = controller.observe(&Key::cluster("n")).await.unwrap().unwrap();
         controller.plan(&view, config.clock.now()).requeue.unwrap().as_secs()
     };
-    assert_eq!(seconds_to_next_check("True").await, 45);
+    assert_eq!(seconds_to_next_check("True").await, 55);
 
     for namespace in ["kube-node-lease", "other"] {
         tokio::time::advance(Duration::from_secs(10)).await;
@@ -226,6 +229,44 @@ async fn ready_node_is_next_checked_after_its_last_lease_renewal_expires() {
         let lease = json!({"metadata": {"namespace": namespace, "name": "n"}, "spec": spec});
         controller.leases.apply(serde_json::from_value(lease).unwrap());
     }
-    assert_eq!(seconds_to_next_check("True").await, 35);
+    assert_eq!(seconds_to_next_check("True").await, 45);
     assert_eq!(seconds_to_next_check("False").await, 5);
+}
+
+/// Returns a client of a 1.37 API server at which only the node `alive` renews its Lease.
+fn client_with_one_live_node(clock: Clock) -> kube::Client {
+    let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+        let body = match request.uri().path().rsplit('/').next().unwrap() {
+            "version" => json!({"major": "1", "minor": "37"}),
+            name => {
+                let spec = json!({"renewTime": (name == "alive").then(|| MicroTime(clock.now()))});
+                let metadata = json!({"namespace": "kube-node-lease", "name": name, "resourceVersion": "9"});
+                json!({"metadata": metadata, "spec": spec})
+            }
+        };
+        http::Response::builder().body(kube::client::Body::from(body.to_string().into_bytes()))
+    });
+    kube::Client::new(server, "default")
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_lease_cache_does_not_mark_node_not_ready() {
+    let config = Config { clock: Clock::anchored(at("00:10:00")), ..Config::default() };
+    // These informers are never started, so their Lease cache stays stale.
+    let informers = Arc::new(Informers::new(client_with_one_live_node(config.clock), 1));
+    let controller = super::NodeLifecycleController::new(&informers, &config);
+    let is_marked = async |name: &str| {
+        let view = controller.observe(&Key::cluster(name)).await.unwrap().unwrap();
+        let plan = controller.plan(&view, config.clock.now());
+        plan.actions.iter().any(|action| matches!(action, Action::UpdateStatus(_)))
+    };
+    for name in ["alive", "dead"] {
+        let mut ready = node(&[("Ready", "True")], json!([]));
+        ready.metadata.name = Some(name.into());
+        controller.nodes.apply(ready);
+        assert!(!is_marked(name).await);
+    }
+
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!([is_marked("alive").await, is_marked("dead").await], [false, true]);
 }

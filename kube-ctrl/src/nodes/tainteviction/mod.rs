@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// The controller `taint-eviction-controller`.
 #[derive(Debug)]
-pub struct TaintEvictionController {
+pub(crate) struct TaintEvictionController {
     nodes: Informer<Node>,
     pods: Informer<Pod>,
     clock: Clock,
@@ -37,7 +37,7 @@ struct ScheduledEviction {
 
 /// A pod on a node with `NoExecute` taints.
 #[derive(Debug)]
-pub struct TaintEvictionReconcileInput {
+pub(crate) struct TaintEvictionReconcileInput {
     pod: Arc<Pod>,
     /// The time of the eviction, or `None` if the pod may stay.
     due: Option<Timestamp>,
@@ -47,7 +47,7 @@ pub struct TaintEvictionReconcileInput {
 
 impl TaintEvictionController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_NODE, pods::node_index_keys);
         Self { nodes: informers.get(), pods, clock: config.clock, scheduled: Arc::default() }

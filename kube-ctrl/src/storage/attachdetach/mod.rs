@@ -14,7 +14,6 @@ mod tests;
 
 use crate::Clock;
 use crate::config::Config;
-use crate::config::DEFAULT_FORCE_DETACH_TIMEOUT;
 use crate::error::Result;
 use crate::metrics::MetricSample;
 use crate::objects::metadata::annotation;
@@ -41,7 +40,7 @@ const VOLUME_INDEX: &str = "volume";
 
 /// The `attachdetach-controller`, which manages the `VolumeAttachment`s of each node.
 #[derive(Debug)]
-pub struct AttachDetachController {
+pub(crate) struct AttachDetachController {
     nodes: Informer<Node>,
     pods: Informer<Pod>,
     claims: Informer<PersistentVolumeClaim>,
@@ -66,7 +65,7 @@ struct NodeAttachState {
 
 /// A node with its actual and desired volume attachments.
 #[derive(Debug)]
-pub struct AttachDetachReconcileInput {
+pub(crate) struct AttachDetachReconcileInput {
     name: String,
     node: Option<Arc<Node>>,
     /// The desired attachments, by `VolumeAttachment` name.
@@ -99,7 +98,7 @@ struct ActualAttachment {
 
 impl AttachDetachController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, clock: Clock) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let pods: Informer<Pod> = informers.get();
         let attachments: Informer<VolumeAttachment> = informers.get();
         pods.index(BY_NODE, pods::node_index_keys);
@@ -115,15 +114,10 @@ impl AttachDetachController {
             volumes: informers.get(),
             drivers: informers.get(),
             attachments,
-            clock,
-            force_detach_timeout: Some(DEFAULT_FORCE_DETACH_TIMEOUT),
+            clock: config.clock,
+            force_detach_timeout: config.force_detach_after,
             node_states: Mutex::default(),
         }
-    }
-
-    /// Creates the attach/detach controller with the clock and the force-detach timeout of `config`.
-    pub fn configured(informers: &Arc<Informers>, config: &Config) -> Self {
-        Self { force_detach_timeout: config.force_detach_after, ..Self::new(informers, config.clock) }
     }
 
     /// Returns the PV bound to a PVC.

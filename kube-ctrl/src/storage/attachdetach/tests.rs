@@ -64,7 +64,7 @@ fn view(
         desired,
         actual,
         new_failures,
-        force_detach_timeout: Some(super::DEFAULT_FORCE_DETACH_TIMEOUT),
+        force_detach_timeout: crate::Config::default().force_detach_after,
     }
 }
 

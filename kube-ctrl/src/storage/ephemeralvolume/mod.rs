@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// The controller `ephemeral_volume`: each PVC is named `POD-VOLUME`, is owned by the pod and is deleted with it.
 #[derive(Debug)]
-pub struct EphemeralVolumeController {
+pub(crate) struct EphemeralVolumeController {
     informers: Arc<Informers>,
     pods: Informer<Pod>,
     claims: Informer<PersistentVolumeClaim>,
@@ -27,14 +27,14 @@ pub struct EphemeralVolumeController {
 
 /// A pod, and the PVC of each of its ephemeral volumes.
 #[derive(Debug)]
-pub struct EphemeralVolumeReconcileInput {
+pub(crate) struct EphemeralVolumeReconcileInput {
     pod: Arc<Pod>,
     claims: Vec<(Volume, Option<Arc<PersistentVolumeClaim>>)>,
 }
 
 impl EphemeralVolumeController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods = informers.get();
         pods.index(BY_CLAIM, storage::claim_index_values);
         Self { informers: informers.clone(), pods, claims: informers.get() }

@@ -14,18 +14,18 @@ use std::fmt::Debug;
 /// A wrapper that keeps the data of deleted volumes. On a real node, delegate to `kube-node`'s `VolumeFolders`.
 ///
 /// ```
-/// use kube_ctrl::localpath::{MemoryFolders, VolumeDirectories};
+/// use kube_ctrl::localpath::{MemoryFolders, ProvisionRequest, VolumeDirectories};
 ///
 /// #[derive(Debug)]
 /// struct KeepData<D>(D);
 ///
 /// #[kube_ctrl::async_trait]
 /// impl<D: VolumeDirectories> VolumeDirectories for KeepData<D> {
-///     async fn make(&self, volume: &str) -> Result<String, String> {
-///         self.0.make(volume).await
+///     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
+///         self.0.provision(request).await
 ///     }
 ///
-///     async fn remove(&self, volume: &str) -> Result<(), String> {
+///     async fn remove_from(&self, _node: &str, volume: &str) -> Result<(), String> {
 ///         tracing::info!(volume, "leaving the directory to the archiver");
 ///         Ok(())
 ///     }
@@ -34,7 +34,7 @@ use std::fmt::Debug;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let directories = KeepData(MemoryFolders::default());
-/// directories.make("pvc-1").await?;
+/// directories.provision(&ProvisionRequest::new("n1", "pvc-1")).await?;
 /// directories.remove_from("n1", "pvc-1").await?;
 /// assert_eq!(directories.0.volumes(), ["pvc-1"]);
 /// # Ok(())
@@ -42,25 +42,13 @@ use std::fmt::Debug;
 /// ```
 #[async_trait]
 pub trait VolumeDirectories: Debug + Send + Sync + 'static {
-    /// Creates an empty, world-writable directory unless it exists, and returns its path on the node.
-    async fn make(&self, volume: &str) -> Result<String, String>;
+    /// Creates a volume on its node unless it exists, and returns its path there. A volume without a size is an empty,
+    /// world-writable directory. An implementation that cannot enforce [`ProvisionRequest::bytes`] must refuse a
+    /// request that has it.
+    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String>;
 
-    /// Removes a directory and its contents without following symlinks. Succeeds if there is none.
-    async fn remove(&self, volume: &str) -> Result<(), String>;
-
-    /// Creates a volume on a node unless it exists, and returns its path there. This is the method that the provisioner calls; by default
-    /// it refuses a volume with a size, and delegates to [`VolumeDirectories::make`].
-    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
-        match request.bytes {
-            Some(_) => Err("this node does not support sized volumes".to_owned()),
-            None => self.make(&request.volume).await,
-        }
-    }
-
-    /// Removes a volume from a node. This is the method that the provisioner calls; by default it delegates to [`VolumeDirectories::remove`].
-    async fn remove_from(&self, _node: &str, volume: &str) -> Result<(), String> {
-        self.remove(volume).await
-    }
+    /// Removes a volume and its contents from a node, without following symlinks. Succeeds if there is none.
+    async fn remove_from(&self, node: &str, volume: &str) -> Result<(), String>;
 }
 
 /// A volume to create.
@@ -79,6 +67,13 @@ pub struct ProvisionRequest {
     pub fs_type: String,
 }
 
+impl ProvisionRequest {
+    /// Creates the request for a plain directory.
+    pub fn new(node: impl Into<String>, volume: impl Into<String>) -> Self {
+        Self { node: node.into(), volume: volume.into(), ..Self::default() }
+    }
+}
+
 /// In-memory [`VolumeDirectories`], for simulated nodes and tests.
 #[derive(Debug, Default)]
 pub struct MemoryFolders {
@@ -94,16 +89,12 @@ impl MemoryFolders {
 
 #[async_trait]
 impl VolumeDirectories for MemoryFolders {
-    async fn make(&self, volume: &str) -> Result<String, String> {
-        self.volume_names.lock().insert(volume.to_owned());
-        Ok(format!("/simulated/{volume}"))
-    }
-
     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
-        self.make(&request.volume).await
+        self.volume_names.lock().insert(request.volume.clone());
+        Ok(format!("/simulated/{}", request.volume))
     }
 
-    async fn remove(&self, volume: &str) -> Result<(), String> {
+    async fn remove_from(&self, _node: &str, volume: &str) -> Result<(), String> {
         self.volume_names.lock().remove(volume);
         Ok(())
     }

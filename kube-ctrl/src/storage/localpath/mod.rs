@@ -25,6 +25,7 @@ mod directories;
 mod plan;
 #[cfg(test)]
 mod tests;
+mod view;
 
 pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
 
@@ -38,6 +39,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::Api;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use view::LocalPathReconcileInput;
 
 /// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";
@@ -58,29 +60,6 @@ pub struct LocalPathProvisioner {
     /// named in `served`.
     label: Option<String>,
     directories: Arc<dyn VolumeDirectories>,
-}
-
-/// The observed state of a PVC or PV that the local-path provisioner must act on.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum LocalPathReconcileInput {
-    /// A PVC that needs a PV, with the result of creating the PV's directory.
-    Wanted {
-        /// The PVC to provision a volume for.
-        claim: Arc<PersistentVolumeClaim>,
-        /// The PVC's StorageClass.
-        class: Arc<StorageClass>,
-        /// The hostname of the selected node.
-        host: String,
-        /// The directory's path, or the error.
-        folder: std::result::Result<String, String>,
-    },
-    /// A PVC requests more than its volume's capacity.
-    Grown(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
-    /// A volume was released; its directory has been removed, or removing it failed.
-    Released(Arc<PersistentVolume>, std::result::Result<(), String>),
-    /// A PV was deleted, and its directory is retained.
-    Parted(Arc<PersistentVolume>),
 }
 
 impl LocalPathProvisioner {

@@ -5,7 +5,7 @@ use crate::objects::metadata::annotation;
 use crate::objects::storage::{
     PROVISIONED_BY, SELECTED_NODE, claim_of, requested_class, requested_size, size,
 };
-use crate::runner::{Action, Delete, EventToRecord, Kind, Patch, Plan, Severity, Target, reference};
+use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Severity, Target, TypedResource, reference};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use serde_json::json;
@@ -98,7 +98,7 @@ pub(super) fn needs_expansion(claim: &PersistentVolumeClaim, volume: &Persistent
         && [volume_capacity, claim_capacity].into_iter().any(|size| size.is_some_and(|size| size < requested))
 }
 
-fn event<K: Kind>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
+fn event<K: TypedResource>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
     EventToRecord { about: reference(about), severity, reason, message }.into()
 }
 

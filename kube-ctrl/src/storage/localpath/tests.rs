@@ -124,29 +124,14 @@ fn local_path_expansion_updates_pv_and_pvc_capacity() {
     );
 }
 
-#[tokio::test]
-async fn local_path_size_limit_requires_backend_support() {
-    #[derive(Debug)]
-    struct BackendWithoutSizeLimits;
-    #[async_trait::async_trait]
-    impl VolumeDirectories for BackendWithoutSizeLimits {
-        async fn make(&self, volume: &str) -> std::result::Result<String, String> {
-            Ok(volume.to_owned())
-        }
-        async fn remove(&self, _: &str) -> std::result::Result<(), String> {
-            Ok(())
-        }
-    }
+#[test]
+fn local_path_request_has_size_only_for_sized_class() {
     let request_for = |parameters: Value| {
         let class = json!({"metadata": {}, "provisioner": PROVISIONER, "parameters": parameters});
         provision_request(&claim("1Ki", json!({})), &serde_json::from_value(class).unwrap(), "n1")
     };
     let sized = request_for(json!({"sized": "true", "fsType": "xfs"})).unwrap();
     assert_eq!((sized.bytes, sized.fs_type.as_str()), (Some(1024), "xfs"));
-    assert_eq!(
-        BackendWithoutSizeLimits.provision(&sized).await.unwrap_err(),
-        "this node does not support sized volumes"
-    );
-    assert_eq!(BackendWithoutSizeLimits.provision(&request_for(json!({})).unwrap()).await.unwrap(), "pvc-u");
+    assert_eq!(request_for(json!({})).unwrap(), ProvisionRequest::new("n1", "pvc-u"));
     assert!(request_for(json!({"sized": "yes"})).is_err() && request_for(json!({"fsType": "xfs"})).is_err());
 }

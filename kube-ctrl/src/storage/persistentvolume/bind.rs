@@ -6,14 +6,14 @@
 use super::find::{is_bound_to_claim, phase};
 use crate::objects::metadata::annotation;
 use crate::objects::storage::{BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, claim_of};
-use crate::runner::{Action, Kind, Patch, Target, reference};
+use crate::runner::{Action, Patch, Target, TypedResource, reference};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube_api_values::quantity::Quantity;
 use serde_json::{Value, json};
 
 /// Patches an object's status without a resourceVersion precondition, because an earlier action may have
 /// changed the object.
-pub(super) fn set_status<K: Kind>(object: &K, status: Value) -> Action {
+pub(super) fn set_status<K: TypedResource>(object: &K, status: Value) -> Action {
     let body = json!({"metadata": {"uid": object.meta().uid}, "status": status});
     Patch { target: Target::of(object), subresource: Some("status"), body }.amend()
 }

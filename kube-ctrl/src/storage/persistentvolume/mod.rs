@@ -14,8 +14,7 @@ mod recycle;
 mod tests;
 mod volume;
 
-pub use crate::config::RecyclerTemplates;
-pub use recycle::{RecycleView, Recycler};
+pub(crate) use recycle::Recycler;
 
 use crate::error::Result;
 use crate::objects::metadata::annotation;
@@ -41,7 +40,7 @@ const SCHEDULING_DELAY: Duration = Duration::from_secs(1);
 
 /// Binds PVCs to PVs.
 #[derive(Debug)]
-pub struct ClaimBinder {
+pub(crate) struct ClaimBinder {
     claims: Informer<PersistentVolumeClaim>,
     volumes: Informer<PersistentVolume>,
     classes: Informer<StorageClass>,
@@ -50,7 +49,7 @@ pub struct ClaimBinder {
 
 /// A PVC and the objects relevant to binding it.
 #[derive(Debug)]
-pub struct ClaimView {
+pub(crate) struct ClaimView {
     claim: Arc<PersistentVolumeClaim>,
     class: Option<Arc<StorageClass>>,
     /// The name of the default StorageClass, for a PVC that sets none.
@@ -63,7 +62,7 @@ pub struct ClaimView {
 
 /// Syncs each PV's phase with its PVC.
 #[derive(Debug)]
-pub struct VolumeBinder {
+pub(crate) struct VolumeBinder {
     informers: Arc<Informers>,
     claims: Informer<PersistentVolumeClaim>,
     volumes: Informer<PersistentVolume>,
@@ -71,7 +70,7 @@ pub struct VolumeBinder {
 
 /// A PV and the state of the PVC that it references.
 #[derive(Debug)]
-pub struct VolumeView {
+pub(crate) struct VolumeView {
     volume: Arc<PersistentVolume>,
     claim: ClaimRefState,
 }
@@ -126,7 +125,7 @@ fn must_yield(claim: &PersistentVolumeClaim, others: &[Arc<PersistentVolumeClaim
 
 impl ClaimBinder {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let claims = informers.get();
         let volumes = informers.get();
         let pods = informers.get();
@@ -253,7 +252,7 @@ impl Reconcile for ClaimBinder {
 
 impl VolumeBinder {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let claims = informers.get();
         claims.index(BY_BINDING, claim_index_keys);
         Self { informers: informers.clone(), claims, volumes: informers.get() }

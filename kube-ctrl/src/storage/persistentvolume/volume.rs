@@ -5,7 +5,7 @@ use super::find::{has_same_volume_mode, phase};
 use super::{ClaimRefState, VolumeView};
 use crate::objects::metadata::annotation;
 use crate::objects::storage::PROVISIONED_BY;
-use crate::runner::{Action, EventToRecord, Kind, Plan, Severity, reference};
+use crate::runner::{Action, EventToRecord, Plan, Severity, TypedResource, reference};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
 
@@ -90,7 +90,7 @@ fn reclaim_failure(volume: &PersistentVolume) -> Option<(&'static str, String)> 
     }
 }
 
-fn warning_event<K: Kind>(about: &K, reason: &'static str, message: String) -> Action {
+fn warning_event<K: TypedResource>(about: &K, reason: &'static str, message: String) -> Action {
     EventToRecord { about: reference(about), severity: Severity::Warning, reason, message }.into()
 }
 

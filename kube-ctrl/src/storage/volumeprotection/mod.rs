@@ -14,7 +14,7 @@ pub(crate) use unused::PvcUnusedConditionController;
 use crate::error::Result;
 use crate::objects::pods::{self, Pod};
 use crate::objects::storage;
-use crate::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
+use crate::runner::{Action, Informer, Informers, Key, Object, Plan, Reconcile, TypedResource, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::VolumeAttributesClass;
@@ -32,7 +32,7 @@ const BY_CLAIM: &str = "volume claims";
 
 /// Removes the protection finalizer from deleted PVCs that no pod uses.
 #[derive(Debug)]
-pub struct ClaimProtectionController {
+pub(crate) struct ClaimProtectionController {
     informers: Arc<Informers>,
     claims: Informer<PersistentVolumeClaim>,
     pods: Informer<Pod>,
@@ -41,13 +41,13 @@ pub struct ClaimProtectionController {
 
 /// Removes the protection finalizer from deleted PVs that are not bound to a PVC.
 #[derive(Debug)]
-pub struct VolumeProtectionController {
+pub(crate) struct VolumeProtectionController {
     volumes: Informer<PersistentVolume>,
 }
 
 /// Removes the protection finalizer from deleted VolumeAttributesClasses that no PV or PVC uses.
 #[derive(Debug)]
-pub struct ClassProtectionController {
+pub(crate) struct ClassProtectionController {
     classes: Informer<VolumeAttributesClass>,
     volumes: Informer<PersistentVolume>,
     claims: Informer<PersistentVolumeClaim>,
@@ -55,14 +55,14 @@ pub struct ClassProtectionController {
 
 /// An object whose protection finalizer must be added, or removed once the object is unused.
 #[derive(Debug)]
-pub struct ProtectedObject<K> {
+pub(crate) struct ProtectedObject<K> {
     object: Arc<K>,
     used: bool,
 }
 
 impl ClaimProtectionController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_CLAIM, |pod| claims_of(pod).iter().map(ToString::to_string).collect());
         Self {
@@ -76,14 +76,14 @@ impl ClaimProtectionController {
 
 impl VolumeProtectionController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { volumes: informers.get() }
     }
 }
 
 impl ClassProtectionController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let volumes = informers.get();
         let claims = informers.get();
         Informer::index(&volumes, BY_CLASS, classes_of_volume);
@@ -127,19 +127,22 @@ fn claims_of(pod: &Pod) -> Vec<Key> {
     storage::claims_of(pod).filter_map(used).collect()
 }
 
-fn is_terminating<K: Kind>(object: &K) -> bool {
+fn is_terminating<K: TypedResource>(object: &K) -> bool {
     object.meta().deletion_timestamp.is_some()
 }
 
 /// Returns the object if it is terminating and has `finalizer`, or is not terminating and lacks it.
-fn filter_needing_finalizer_change<K: Kind>(object: Option<Arc<K>>, finalizer: &str) -> Option<Arc<K>> {
+fn filter_needing_finalizer_change<K: TypedResource>(
+    object: Option<Arc<K>>,
+    finalizer: &str,
+) -> Option<Arc<K>> {
     object.filter(|object| {
         let has_finalizer = object.meta().finalizers.iter().flatten().any(|existing| existing == finalizer);
         has_finalizer == is_terminating(object.as_ref())
     })
 }
 
-fn plan<K: Kind>(view: &ProtectedObject<K>, finalizer: &str) -> Plan
+fn plan<K: TypedResource>(view: &ProtectedObject<K>, finalizer: &str) -> Plan
 where
     Object: From<K>,
 {

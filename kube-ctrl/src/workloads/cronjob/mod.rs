@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// The `cronjob-controller`, which creates Jobs on a cron schedule.
 #[derive(Debug)]
-pub struct CronJobController {
+pub(crate) struct CronJobController {
     cron_jobs: Informer<CronJob>,
     jobs: Informer<Job>,
     /// The queued CronJobs whose last change was to the schedule.
@@ -33,7 +33,7 @@ pub struct CronJobController {
 
 /// The observed state of one CronJob.
 #[derive(Debug)]
-pub struct CronJobReconcileInput {
+pub(crate) struct CronJobReconcileInput {
     cron_job: Arc<CronJob>,
     /// The Jobs that the CronJob controls.
     jobs: Vec<Arc<Job>>,
@@ -43,7 +43,7 @@ pub struct CronJobReconcileInput {
 
 impl CronJobController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let jobs: Informer<Job> = informers.get();
         jobs.index(BY_CONTROLLER, claim::controller_index_keys);
         Self { cron_jobs: informers.get(), jobs, rescheduled: Arc::default() }

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 /// The `daemonset-controller`, which runs one pod of each DaemonSet per eligible node.
 #[derive(Debug)]
-pub struct DaemonSetController {
+pub(crate) struct DaemonSetController {
     informers: Arc<Informers>,
     sets: Informer<DaemonSet>,
     pods: Informer<Pod>,
@@ -40,7 +40,7 @@ pub struct DaemonSetController {
 
 /// The observed state of one DaemonSet.
 #[derive(Debug)]
-pub struct DaemonSetReconcileInput {
+pub(crate) struct DaemonSetReconcileInput {
     set: Arc<DaemonSet>,
     pods: ClaimedObjects<Pod>,
     revisions: ClaimedObjects<ControllerRevision>,
@@ -53,7 +53,7 @@ pub struct DaemonSetReconcileInput {
 
 impl DaemonSetController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         let revisions: Informer<ControllerRevision> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);

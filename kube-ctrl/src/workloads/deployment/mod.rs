@@ -26,7 +26,7 @@ pub(crate) use plan::first_replica_set;
 
 /// The `deployment-controller`, which rolls out Deployments by scaling their ReplicaSets.
 #[derive(Debug)]
-pub struct DeploymentController {
+pub(crate) struct DeploymentController {
     informers: Arc<Informers>,
     deployments: Informer<Deployment>,
     replica_sets: Informer<ReplicaSet>,
@@ -35,7 +35,7 @@ pub struct DeploymentController {
 
 /// The observed state of one Deployment.
 #[derive(Debug)]
-pub struct DeploymentReconcileInput {
+pub(crate) struct DeploymentReconcileInput {
     deployment: Arc<Deployment>,
     claim: ClaimedObjects<ReplicaSet>,
     /// The existing ReplicaSet with the name that the new ReplicaSet would get, used to detect hash collisions.
@@ -46,7 +46,7 @@ pub struct DeploymentReconcileInput {
 
 impl DeploymentController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let sets: Informer<ReplicaSet> = informers.get();
         let pods: Informer<Pod> = informers.get();
         sets.index(BY_CONTROLLER, claim::controller_index_keys);

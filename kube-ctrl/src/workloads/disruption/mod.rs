@@ -19,9 +19,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The `disruption-controller`, which computes the status of PodDisruptionBudgets.
-#[doc(alias("PDB", "PodDisruptionBudget"))]
 #[derive(Debug)]
-pub struct DisruptionController {
+pub(crate) struct DisruptionController {
     budgets: Informer<PodDisruptionBudget>,
     pods: Informer<Pod>,
     owners: scale::ControllerFinder,
@@ -30,7 +29,7 @@ pub struct DisruptionController {
 /// The observed state that the disruption controller reconciles: a PDB, or a pod with a `DisruptionTarget`
 /// condition.
 #[derive(Debug)]
-pub struct DisruptionBudgetReconcileInput(PdbOrDisruptedPod);
+pub(crate) struct DisruptionBudgetReconcileInput(PdbOrDisruptedPod);
 
 #[derive(Debug)]
 enum PdbOrDisruptedPod {
@@ -45,7 +44,7 @@ const POD_KEY_PREFIX: char = '/';
 
 impl DisruptionController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let budgets: Informer<PodDisruptionBudget> = informers.get();
         let pods: Informer<Pod> = informers.get();
         budgets

@@ -1,7 +1,7 @@
 //! Looks up the desired replicas of the controllers that own a PDB's pods.
 
 use crate::objects::pods::Pod;
-use crate::runner::{Informer, Informers, Key, Kind, controller_of};
+use crate::runner::{Informer, Informers, Key, TypedResource, controller_of};
 use crate::workloads::scales::{ScaleClient, ScaleSubresourceError};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::ReplicationController;
@@ -32,7 +32,7 @@ pub(super) struct ControllerFinder {
 /// A controller's UID and desired replicas.
 type ControllerScale = (String, i32);
 
-fn cached_scale<K: Kind>(
+fn cached_scale<K: TypedResource>(
     informer: &Informer<K>,
     namespace: &str,
     owner: &OwnerReference,

@@ -19,7 +19,7 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 
-pub use crate::config::AutoscalingConfig;
+use crate::config::AutoscalingConfig;
 
 use crate::Clock;
 use crate::config::Config;
@@ -44,9 +44,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The `horizontal-pod-autoscaler-controller`, which scales workloads on their metrics.
-#[doc(alias = "HPA")]
 #[derive(Debug)]
-pub struct HorizontalPodAutoscalerController {
+pub(crate) struct HorizontalPodAutoscalerController {
     informers: Arc<Informers>,
     hpas: Informer<HorizontalPodAutoscaler>,
     pods: Informer<Pod>,
@@ -60,7 +59,7 @@ pub struct HorizontalPodAutoscalerController {
 
 /// The observed state of one HorizontalPodAutoscaler.
 #[derive(Debug)]
-pub struct AutoscalerReconcileInput {
+pub(crate) struct AutoscalerReconcileInput {
     hpa: Arc<HorizontalPodAutoscaler>,
     /// The scale target, or the error from reading its `scale` subresource.
     target: Result<ScaleTarget, String>,
@@ -102,7 +101,7 @@ fn is_paused(hpa: &HorizontalPodAutoscaler, target: &ScaleTarget) -> bool {
 
 impl HorizontalPodAutoscalerController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         label_index::index_labels(&informers.get::<Pod>());
         Self {
             informers: informers.clone(),

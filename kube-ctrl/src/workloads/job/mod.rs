@@ -47,7 +47,7 @@ const CONTROLLER_NAME: &str = "kubernetes.io/job-controller";
 
 /// The `job-controller`, which runs the pods of Jobs to completion.
 #[derive(Debug)]
-pub struct JobController {
+pub(crate) struct JobController {
     informers: Arc<Informers>,
     jobs: Informer<Job>,
     pods: Informer<Pod>,
@@ -57,7 +57,7 @@ pub struct JobController {
 
 /// The observed state of one Job.
 #[derive(Debug)]
-pub struct JobReconcileInput {
+pub(crate) struct JobReconcileInput {
     /// The Job and its pods, unless the Job is finished or deleted.
     running: Option<(Arc<Job>, ClaimedObjects<Pod>)>,
     /// Pods with the tracking finalizer that no Job will count.
@@ -94,7 +94,7 @@ fn tracking_index_keys(pod: &Pod) -> Vec<String> {
 
 impl JobController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         pods.index(BY_JOB, tracking_index_keys);

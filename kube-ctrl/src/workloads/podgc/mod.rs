@@ -23,7 +23,7 @@ const QUARANTINE: SignedDuration = SignedDuration::from_secs(40);
 
 /// The `pod-garbage-collector`, which force-deletes terminated, orphaned and unscheduled terminating pods.
 #[derive(Debug)]
-pub struct PodGcController {
+pub(crate) struct PodGcController {
     informers: Arc<Informers>,
     pods: Informer<Pod>,
     nodes: Informer<Node>,
@@ -34,7 +34,7 @@ pub struct PodGcController {
 
 /// All pods, and the names of deleted and out-of-service nodes.
 #[derive(Debug)]
-pub struct PodGcReconcileInput {
+pub(crate) struct PodGcReconcileInput {
     pods: Vec<Arc<Pod>>,
     threshold: usize,
     /// The nodes that pods are bound to and that the API server confirms do not exist.
@@ -45,7 +45,7 @@ pub struct PodGcReconcileInput {
 
 impl PodGcController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         informers.get::<Pod>().index(BY_NODE, pods::node_index_keys);
         Self {
             informers: informers.clone(),

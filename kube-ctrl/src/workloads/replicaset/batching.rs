@@ -4,7 +4,7 @@
 //! of these pods, for a loss of readiness, or for a change that may call for creating or deleting a pod.
 
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Change, Informer, Kind, controller_of};
+use crate::runner::{Change, Informer, TypedResource, controller_of};
 use std::time::Duration;
 
 const BATCH_PERIOD: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ pub(super) fn add_indexes(informer: &Informer<Pod>) {
 }
 
 /// Delays the reconcile after a status update, which would otherwise write the next status at once.
-pub(super) fn delay_for_set<S: Kind>(change: &Change<S>) -> Duration {
+pub(super) fn delay_for_set<S: TypedResource>(change: &Change<S>) -> Duration {
     let (Some(old), Some(new)) = (&change.old, &change.new) else { return Duration::ZERO };
     let [old, new] = [old.meta(), new.meta()];
 

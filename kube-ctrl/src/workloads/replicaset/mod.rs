@@ -25,13 +25,13 @@ pub(crate) use status::report;
 
 /// The `replicaset-controller`, which creates and deletes pods to match `spec.replicas`.
 #[derive(Debug)]
-pub struct ReplicaSetController {
+pub(crate) struct ReplicaSetController {
     caches: ReplicaSetInformers<ReplicaSet>,
 }
 
 /// The observed state of one ReplicaSet or ReplicationController.
 #[derive(Debug)]
-pub struct ReplicaSetReconcileInput<S = ReplicaSet> {
+pub(crate) struct ReplicaSetReconcileInput<S = ReplicaSet> {
     set: Arc<S>,
     claim: ClaimedObjects<Pod>,
     /// The number of owned pods that have never been decoded successfully.
@@ -56,7 +56,7 @@ pub(crate) fn dry_run<S: replicating::ReplicaSetLike>(set: &Arc<S>, active: usiz
 
 impl ReplicaSetController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { caches: ReplicaSetInformers::new(informers) }
     }
 }

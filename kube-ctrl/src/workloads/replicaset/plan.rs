@@ -4,7 +4,8 @@ use super::replicating::{ReplicaSetLike, ReplicaSpec};
 use super::{ReplicaSetReconcileInput, rank};
 use crate::objects::pods::Pod;
 use crate::runner::{
-    Action, Delete, Kind, Plan, SuccessFailureEvents, Target, burst_size, controller_reference, reference,
+    Action, Delete, Plan, SuccessFailureEvents, Target, TypedResource, burst_size, controller_reference,
+    reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
@@ -51,14 +52,14 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: T
 }
 
 /// Configures the `SuccessfulCreate` and `FailedCreate` Events for an owner's pod creation.
-pub(crate) fn pod_create_events<O: Kind>(owner: &O) -> SuccessFailureEvents {
+pub(crate) fn pod_create_events<O: TypedResource>(owner: &O) -> SuccessFailureEvents {
     let done = ("SuccessfulCreate", "Created pod: ");
     let failed = ("FailedCreate", "Error creating: ".into());
     SuccessFailureEvents { about: reference(owner), done: Some(done), failed }
 }
 
 /// Returns the action that deletes a pod and records an Event on its owner.
-pub(crate) fn delete_pod<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
+pub(crate) fn delete_pod<O: TypedResource>(owner: &O, pod: &Arc<Pod>) -> Action {
     let done = ("SuccessfulDelete", "Deleted pod: ");
     let failed = ("FailedDelete", "Error deleting: ".into());
     let announce = SuccessFailureEvents { about: reference(owner), done: Some(done), failed };
@@ -66,7 +67,10 @@ pub(crate) fn delete_pod<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
 }
 
 /// Builds a pod from its owner's template, with `generateName` and a controller ownerReference.
-pub(crate) fn pod_from_template<O: Kind>(owner: &O, template: Option<&PodTemplateSpec>) -> core::Pod {
+pub(crate) fn pod_from_template<O: TypedResource>(
+    owner: &O,
+    template: Option<&PodTemplateSpec>,
+) -> core::Pod {
     let meta = template.and_then(|template| template.metadata.clone()).unwrap_or_default();
     let metadata = ObjectMeta {
         generate_name: Some(format!("{}-", owner.meta().name.as_deref().unwrap_or_default())),

@@ -16,7 +16,7 @@ pub(crate) struct ReplicaSpec<'a> {
 }
 
 /// A ReplicaSet or ReplicationController, with its status converted to the ReplicaSet types.
-pub(crate) trait ReplicaSetLike: WorkloadWithSelector {
+pub(crate) trait ReplicaSetLike: WorkloadWithSelector + PartialEq {
     fn replica_spec(&self) -> Option<ReplicaSpec<'_>>;
     fn conditions(&self) -> Vec<ReplicaSetCondition>;
     #[must_use]

@@ -10,13 +10,13 @@ use std::sync::Arc;
 /// The `replicationcontroller-controller`, which reuses the ReplicaSet controller's logic for
 /// ReplicationControllers.
 #[derive(Debug)]
-pub struct ReplicationControllerController {
+pub(crate) struct ReplicationControllerController {
     caches: ReplicaSetInformers<ReplicationController>,
 }
 
 impl ReplicationControllerController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { caches: ReplicaSetInformers::new(informers) }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{StatefulSetReconcileInput, events, member};
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Action, EventToRecord, Kind, controller_of, controller_reference};
+use crate::runner::{Action, EventToRecord, TypedResource, controller_of, controller_reference};
 use crate::workloads::claim::owner_references_patch;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Volume};
@@ -98,7 +98,7 @@ pub(super) fn create_missing(view: &StatefulSetReconcileInput, ordinal: i32) -> 
     Ok(actions)
 }
 
-fn refers_to<O: Kind>(owner: &OwnerReference, object: &O) -> bool {
+fn refers_to<O: TypedResource>(owner: &OwnerReference, object: &O) -> bool {
     owner.api_version == O::api_version(&())
         && owner.kind == O::kind(&())
         && Some(&owner.name) == object.meta().name.as_ref()

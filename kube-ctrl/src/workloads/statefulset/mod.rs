@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 /// The controller `statefulset-controller`.
 #[derive(Debug)]
-pub struct StatefulSetController {
+pub(crate) struct StatefulSetController {
     informers: Arc<Informers>,
     sets: Informer<StatefulSet>,
     pods: Informer<Pod>,
@@ -43,7 +43,7 @@ pub struct StatefulSetController {
 
 /// The observed state of one StatefulSet.
 #[derive(Debug)]
-pub struct StatefulSetReconcileInput {
+pub(crate) struct StatefulSetReconcileInput {
     set: Arc<StatefulSet>,
     pods: ClaimedObjects<Pod>,
     revisions: ClaimedObjects<ControllerRevision>,
@@ -57,7 +57,7 @@ pub struct StatefulSetReconcileInput {
 
 impl StatefulSetController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         let revisions: Informer<ControllerRevision> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);

@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 /// The controller `ttl-after-finished-controller`.
 #[derive(Debug)]
-pub struct TtlAfterFinishedController {
+pub(crate) struct TtlAfterFinishedController {
     jobs: Informer<Job>,
 }
 
 impl TtlAfterFinishedController {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         Self { jobs: informers.get() }
     }
 }

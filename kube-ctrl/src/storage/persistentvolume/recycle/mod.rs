@@ -26,7 +26,7 @@ const RECYCLER_POD_PREFIX: &str = "recycler-for-";
 /// Makes a released `hostPath` or NFS volume available again once the pod `recycler-for-VOLUME` has scrubbed it. A
 /// failed pod is kept for its log; deleting it triggers another attempt.
 #[derive(Debug)]
-pub struct Recycler {
+pub(crate) struct Recycler {
     informers: Arc<Informers>,
     volumes: Informer<PersistentVolume>,
     pods: Informer<Pod>,
@@ -35,7 +35,7 @@ pub struct Recycler {
 
 /// A PV and the progress of its recycling.
 #[derive(Debug)]
-pub struct RecycleView {
+pub(crate) struct RecycleView {
     /// The PV, or `None` if it does not need recycling.
     volume: Option<Arc<PersistentVolume>>,
     /// The existing recycler pod, as a full object from the API server.
@@ -46,7 +46,7 @@ pub struct RecycleView {
 
 impl Recycler {
     /// Creates the controller from shared informers.
-    pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
         let templates = DefaultedRecyclerTemplates::new(&config.recycler_templates, &config.recycler_image);
         let pods = informers.get::<Pod>();
         pods.index(BY_CLAIM, storage::claim_index_values);
