@@ -1,6 +1,5 @@
-//! Internal crate: use `kube-ctrl` instead.
-//! The JSON encoders and decoders of common Kubernetes kinds, compiled once for all clients in a program. The
-//! crate adds no behaviour to `serde_json`.
+//! Internal crate, without a stable API: the JSON encoders and decoders of common Kubernetes kinds, compiled once for
+//! all clients in a program. It adds no behaviour to `serde_json`.
 //!
 //! ```
 //! use k8s_openapi::api::core::v1::Pod;
@@ -25,9 +24,4 @@ mod codec;
 mod instances;
 
 pub use codec::{from_str, from_value, to_string};
-#[doc(hidden)]
 pub use instances::INSTANCES;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;

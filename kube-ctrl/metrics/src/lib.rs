@@ -1,4 +1,5 @@
-//! Serves the resource metrics API, `metrics.k8s.io`, for `kubectl top` and HorizontalPodAutoscalers (HPAs).
+//! Internal crate, without a stable API: the resource metrics API, `metrics.k8s.io`, for `kubectl top` and
+//! HorizontalPodAutoscalers (HPAs).
 //!
 //! [`MetricsServer`] is an HTTP [`tower::Service`] to which an API server forwards that group's requests.
 //! [`MetricsServer::run`] scrapes every kubelet through the API server's `nodes/proxy` subresource. It does the job of
@@ -76,10 +77,3 @@ mod text;
 
 pub use config::Config;
 pub use server::{Body, MetricsServer};
-
-// Dependencies whose types appear in the API.
-pub use {bytes, futures, kube, tokio_util};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
