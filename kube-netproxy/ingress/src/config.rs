@@ -41,12 +41,16 @@ pub struct Config {
     pub announce: bool,
     /// Whether `ExternalName` Services and hand-written EndpointSlices reach the pods of another namespace only if
     /// their NetworkPolicies or a ReferenceGrant admit the requesting namespace, and `auth-url` only if the policies admit
-    /// that namespace or the proxy. Set it if namespaces that do not trust each other share the proxy. The
-    /// client then also needs permission to read NetworkPolicies and namespaces, and pods if a hand-written slice
-    /// names one. Default: false.
+    /// that namespace or the proxy. The client needs permission to read NetworkPolicies and namespaces, and pods if a
+    /// hand-written slice names one; without it, such backends are refused. Default: true.
     pub network_policies: bool,
-    /// The pod and Service CIDRs. Within these CIDRs, `auth-url` may reach only Services with a selector, and
-    /// their pods. Default: none.
+    /// The pod and Service CIDRs. Within them, `auth-url` and `ExternalName` Services may reach only Services with a
+    /// selector, and their pods.
+    ///
+    /// Default: none. With [`network_policies`](Self::network_policies), the proxy then takes the cluster IPs and the
+    /// `podCIDRs` of the Nodes, which it needs permission to read. A network plugin may use other ranges, so once the
+    /// cluster has a NetworkPolicy, every private address counts too, and any address if no `podCIDRs` are known. Set
+    /// this field to reach such hosts outside the cluster.
     pub cluster_networks: Vec<IpNet>,
     /// The proxy's external addresses, published in the status of each Ingress and Gateway. Default: none, nothing is
     /// published.
@@ -95,6 +99,12 @@ pub struct Config {
     pub access_log: bool,
 }
 
+impl Config {
+    pub(crate) fn learns_cluster_networks(&self) -> bool {
+        self.network_policies && self.cluster_networks.is_empty()
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -105,7 +115,7 @@ impl Default for Config {
             gateway_ports: None,
             secrets_by_name: false,
             announce: false,
-            network_policies: false,
+            network_policies: true,
             cluster_networks: Vec::new(),
             addresses: Vec::new(),
             fallback: None,

@@ -1,5 +1,5 @@
-//! An ingress controller for Kubernetes Ingresses and Gateways: proxies external HTTP, TLS, TCP and UDP traffic to
-//! Services.
+//! Public crate: an ingress controller for Kubernetes Ingresses and Gateways, which proxies external HTTP, TLS, TCP and
+//! UDP traffic to Services.
 //!
 //! # Start here
 //! - [`IngressProxy`] watches a cluster, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and
@@ -27,8 +27,8 @@
 //!
 //! # Access control
 //! The proxy implements ingress-nginx's common annotations. One that restricts access is either enforced, or the
-//! rules of its Ingress return 503 and an Event says why. If the proxy runs in a node's network, set
-//! [`Config::network_policies`] and [`Config::cluster_networks`], which restrict where tenants can make it connect.
+//! rules of its Ingress return 503 and an Event says why. A tenant cannot make the proxy connect to a pod that another
+//! namespace's NetworkPolicies close to it: see [`Config::network_policies`] and [`Config::cluster_networks`].
 //! With `CAP_NET_ADMIN` it tags its connections, so that `kube-netproxy` applies NetworkPolicies to it as to a pod.
 //!
 //! # Gateways
@@ -65,6 +65,8 @@ mod config;
 mod controller;
 mod error;
 mod forwarding;
+#[doc(hidden)]
+pub mod internal;
 mod metrics;
 mod protocol;
 mod resources;
@@ -74,15 +76,11 @@ mod server;
 mod tests;
 
 pub use backends::backend::Backend;
-pub use backends::policy_check::PolicyCheck;
-pub use config::{Config, ForwardedPort, Identity, Peer, Peers};
+pub use config::{Config, Identity, Peer, Peers};
 pub use controller::driver::IngressProxy;
 pub use error::Error;
 pub use metrics::Metrics;
-#[doc(hidden)]
-pub use resources::crds::REVISION_ANNOTATION as GATEWAY_CRD_REVISION_ANNOTATION;
 pub use resources::crds::{definitions as gateway_definitions, gateway_class};
-pub use resources::service::ServiceWithSlices;
 pub use routing::routes::Routes;
 
 // Dependencies whose types appear in the API.

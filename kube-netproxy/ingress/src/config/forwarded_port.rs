@@ -2,8 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// A load balancer port that this node forwards; see
-/// [`IngressProxy::with_forwarded_ports`](crate::IngressProxy::with_forwarded_ports).
+/// A load balancer port that this node forwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct ForwardedPort {

@@ -6,18 +6,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::OptionFuture;
-use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
+use futures::future::{OptionFuture, join3};
+use k8s_openapi::api::core::v1::{Namespace, Node, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::ListParams;
 use kube::{Client, Resource};
 use kube_ctrl_informer::{Cached, Informer, Key, Source};
 use tokio::sync::Notify;
 
-use super::watches::{ConfigMapWatches, decode_trimmed, is_list_forbidden};
-use crate::backends::destinations::{BackendAddressAuthorizer, DestinationInformers};
+use super::watches::{ConfigMapWatches, decode_trimmed};
+use crate::backends::destinations::{BackendAddressAuthorizer, DestinationInformers, decode_node_networks};
 use crate::config::Config;
 use crate::protocol::listener_key::SharedListenerPorts;
 use crate::resources::gateway_api::{
@@ -33,11 +32,9 @@ use crate::routing::secrets::CertificateCache;
 /// Maximum number of Gateway sockets, so that users who can create Gateways cannot exhaust the process's file
 /// descriptors.
 const MAX_GATEWAY_SOCKETS: usize = 512;
-/// How long the first route build waits for NetworkPolicies, which an older control plane may not permit the
-/// proxy to list.
+/// How long the first route build waits for NetworkPolicies, namespaces and Nodes. Without them, it refuses only the
+/// backends that depend on them.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a kind that has not synced is checked for missing permissions.
-const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The informers for all objects that the ingress proxy watches.
 #[derive(Default)]
@@ -74,8 +71,9 @@ pub(crate) struct GatewayCertAndRegexCache {
 impl IngressInformers {
     /// Runs all watches, notifying `changed` on every change. Never returns.
     pub(crate) async fn run_informers(&self, client: &Client, config: &Config, changed: &Arc<Notify>) {
-        let DestinationInformers { services, slices, namespaces, .. } = &self.caches;
+        let DestinationInformers { services, slices, namespaces, policies, .. } = &self.caches;
         let namespaces = || run_informer(namespaces, Source::all::<Namespace>(client.clone(), 12), changed);
+        let policies = || run_informer(policies, Source::all::<NetworkPolicy>(client.clone(), 13), changed);
         let seed = 11;
         let secrets = Source::all::<Secret>(client.clone(), seed).fields("type=kubernetes.io/tls");
         tokio::join!(
@@ -91,24 +89,25 @@ impl IngressInformers {
             OptionFuture::from(config.gateways.then(|| self.gateways.run_informers(client, changed))),
             OptionFuture::from(config.gateways.then(|| watch_kind(&self.caches.grants, client, changed))),
             OptionFuture::from((config.gateways || config.network_policies).then(namespaces)),
-            OptionFuture::from(config.network_policies.then(|| self.watch_policies(client, changed))),
+            OptionFuture::from(config.network_policies.then(policies)),
+            OptionFuture::from(config.learns_cluster_networks().then(|| self.watch_nodes(client, changed))),
         );
     }
 
-    async fn watch_policies(&self, client: &Client, changed: &Arc<Notify>) {
-        let policies = &self.caches.policies;
-        // An empty initial list triggers no change event, so notify explicitly once it has synced.
-        let listed = async {
-            policies.synced().await;
-            changed.notify_one();
-        };
-        tokio::join!(
-            run_informer(policies, Source::all::<NetworkPolicy>(client.clone(), 13), changed),
-            listed
-        );
+    async fn watch_nodes(&self, client: &Client, changed: &Arc<Notify>) {
+        let nodes = &self.caches.nodes;
+        let notify = changed.clone();
+        nodes.on_change(move |change| {
+            let versions = change.old.as_ref().zip(change.new.as_ref());
+            if versions.is_none_or(|(old, new)| old.spec != new.spec || old.status != new.status) {
+                notify.notify_one();
+            }
+        });
+        let source = Source::all::<Node>(client.clone(), 15);
+        tokio::join!(nodes.follow(source, decode_node_networks), notify_when_synced(nodes, changed));
     }
 
-    pub(crate) async fn wait_for_sync(&self, client: &Client, config: &Config) {
+    pub(crate) async fn wait_for_sync(&self, config: &Config) {
         tokio::join!(
             self.ingresses.settled(),
             self.classes.settled(),
@@ -119,14 +118,15 @@ impl IngressInformers {
             self.secrets.settled().await;
         }
         if config.gateways {
-            self.gateways.wait_for_sync(client).await;
+            self.gateways.wait_for_sync().await;
             self.caches.grants.settled().await;
-        }
-        if config.gateways || config.network_policies {
             self.caches.namespaces.settled().await;
         }
         if config.network_policies {
-            let _ = tokio::time::timeout(POLICY_TIMEOUT, self.caches.policies.settled()).await;
+            let nodes =
+                OptionFuture::from(config.learns_cluster_networks().then(|| self.caches.nodes.settled()));
+            let all = join3(self.caches.policies.settled(), self.caches.namespaces.settled(), nodes);
+            let _ = tokio::time::timeout(POLICY_TIMEOUT, all).await;
         }
     }
 
@@ -205,16 +205,16 @@ impl GatewayInformers {
     }
 
     /// Waits until each kind has been listed, or its CRD is known to be missing.
-    async fn wait_for_sync(&self, client: &Client) {
+    async fn wait_for_sync(&self) {
         tokio::join!(
             self.classes.settled(),
             self.gateways.settled(),
             self.http_routes.settled(),
             self.grpc_routes.settled(),
-            settled_or_forbidden(&self.tls_routes, client),
-            settled_or_forbidden(&self.tcp_routes, client),
-            settled_or_forbidden(&self.udp_routes, client),
-            settled_or_forbidden(&self.tls_policies, client),
+            self.tls_routes.settled(),
+            self.tcp_routes.settled(),
+            self.udp_routes.settled(),
+            self.tls_policies.settled(),
         );
     }
 
@@ -241,23 +241,18 @@ async fn watch_kind<S: GatewayApiSpec>(
     run_informer(informer, Source::all::<GatewayApiObject<S>>(client.clone(), 12), changed).await;
 }
 
-/// Waits for a kind that roles written for an earlier release do not cover. A timeout would not do: with a
-/// slow API server, backends that have a BackendTLSPolicy would get plaintext.
-async fn settled_or_forbidden<S: GatewayApiSpec>(informer: &Informer<GatewayApiObject<S>>, client: &Client) {
-    while tokio::time::timeout(PERMISSION_CHECK_INTERVAL, informer.settled()).await.is_err() {
-        if is_list_forbidden(client, GatewayApiObject::<S>::url_path(&(), None), ListParams::default()).await
-        {
-            return;
-        }
-    }
-}
-
 /// Runs an informer, notifying `changed` on every change. Never returns.
 async fn run_informer<K>(informer: &Informer<K>, source: Source, changed: &Arc<Notify>)
 where
     K: Cached + Resource + serde::de::DeserializeOwned,
 {
-    let changed = changed.clone();
-    informer.on_change(move |_| changed.notify_one());
-    informer.follow(source, decode_trimmed::<K>).await;
+    let notify = changed.clone();
+    informer.on_change(move |_| notify.notify_one());
+    tokio::join!(informer.follow(source, decode_trimmed::<K>), notify_when_synced(informer, changed));
+}
+
+/// Notifies `changed` of the first list, which causes no change event if it is empty.
+async fn notify_when_synced<K: Cached + Resource>(informer: &Informer<K>, changed: &Notify) {
+    informer.synced().await;
+    changed.notify_one();
 }

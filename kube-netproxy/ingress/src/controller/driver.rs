@@ -88,7 +88,8 @@ impl fmt::Debug for IngressProxy {
 impl IngressProxy {
     /// Creates a proxy, which does nothing until it is run. The client needs permission to read Ingresses,
     /// IngressClasses, Services, EndpointSlices and Secrets (those of type `kubernetes.io/tls` and those named in
-    /// annotations), and to write Events and Ingress status.
+    /// annotations), and to write Events and Ingress status. For [`Config::network_policies`] it also reads
+    /// NetworkPolicies, namespaces, pods and Nodes.
     ///
     /// # Errors
     /// Returns [`Error::Certificate`] if [`Config::fallback`] is invalid.
@@ -128,21 +129,6 @@ impl IngressProxy {
     #[must_use]
     pub fn with_peers(mut self, peers: watch::Receiver<Peers>) -> Self {
         self.peers = Some(peers);
-        self
-    }
-
-    /// Makes a Gateway wait to be `Programmed` until `ports` shows that this node forwards its dedicated address.
-    /// Default: it waits only for its sockets, its address and its EndpointSlice.
-    #[must_use]
-    pub fn with_forwarded_ports(mut self, ports: watch::Receiver<BTreeSet<ForwardedPort>>) -> Self {
-        self.forwarded_ports = Some(ports);
-        self
-    }
-
-    /// Gives an Ingress or route a warning Event while `check` denies one of its endpoints.
-    #[must_use]
-    pub fn with_policy_check(mut self, check: Arc<dyn PolicyCheck>) -> Self {
-        self.policy_check = Some(check);
         self
     }
 
@@ -227,4 +213,20 @@ impl IngressProxy {
         server.tasks.close();
         let _ = tokio::time::timeout(self.config.drain, server.tasks.wait()).await;
     }
+}
+
+/// Makes a Gateway wait to be `Programmed` until `ports` shows that this node forwards its dedicated address.
+/// Otherwise it waits only for its sockets, its address and its EndpointSlice.
+#[must_use]
+pub fn with_forwarded_ports(
+    proxy: IngressProxy,
+    ports: watch::Receiver<BTreeSet<ForwardedPort>>,
+) -> IngressProxy {
+    IngressProxy { forwarded_ports: Some(ports), ..proxy }
+}
+
+/// Gives an Ingress or route a warning Event while `check` denies one of its endpoints.
+#[must_use]
+pub fn with_policy_check(proxy: IngressProxy, check: Arc<dyn PolicyCheck>) -> IngressProxy {
+    IngressProxy { policy_check: Some(check), ..proxy }
 }

@@ -165,7 +165,7 @@ async fn wait_for_permission<K: Resource<DynamicType = ()>>(client: Client, key:
     }
 }
 
-pub(crate) async fn is_list_forbidden(client: &Client, path: String, params: ListParams) -> bool {
+async fn is_list_forbidden(client: &Client, path: String, params: ListParams) -> bool {
     let Ok(request) = Request::new(path).list(&params.limit(1)) else { return false };
     matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
 }

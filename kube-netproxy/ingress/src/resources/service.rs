@@ -7,7 +7,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::IngressServiceBackend;
 
 /// The result of looking up a Service: the Service, if it exists, and its EndpointSlices.
-pub type ServiceWithSlices = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
+pub(crate) type ServiceWithSlices = (Option<Arc<Service>>, Vec<Arc<EndpointSlice>>);
 
 /// Returns the TCP port of a Service that an Ingress names or numbers.
 pub(crate) fn find_port<'s>(

@@ -119,7 +119,8 @@ impl PathRoute {
 }
 
 impl Routes {
-    /// Builds the routes of the Ingresses whose class is served. `find` looks up a Service by namespace and name.
+    /// Builds the routes of the Ingresses whose class is served. `find` looks up a Service and its EndpointSlices,
+    /// by namespace and name.
     #[must_use]
     pub fn new(
         ingresses: &[Arc<Ingress>],

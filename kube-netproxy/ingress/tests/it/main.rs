@@ -98,6 +98,8 @@ struct ProxyFixtureOptions {
     config: Config,
     runtimes: Vec<Handle>,
     app_protocol: Option<&'static str>,
+    nodes: Vec<Value>,
+    network_policies: Vec<Value>,
 }
 
 async fn start_with(
@@ -121,6 +123,8 @@ async fn start_with(
         ("/services", vec![service("web"), service("empty")]),
         ("/endpointslices", slices.collect()),
         ("/secrets", secrets),
+        ("/nodes", setup.nodes),
+        ("/networkpolicies", setup.network_policies),
     ]);
     let addresses = vec!["192.0.2.1".parse().unwrap()];
     let config = Config { classless: true, addresses, ..setup.config };
@@ -163,6 +167,28 @@ async fn ingress_proxies_requests_and_skips_dead_endpoints() {
     assert_eq!(status_patch, json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}));
     let unreachable_proxy = start(&[dead], vec![]).await;
     assert_eq!(http_get(unreachable_proxy.http, "a.test", "/").await.0, StatusCode::BAD_GATEWAY);
+}
+
+/// The fixture's slice is hand-written, and names a backend on loopback that is no pod of its namespace.
+#[tokio::test]
+async fn default_config_learns_pod_cidrs_from_nodes() {
+    let backend = start_backend().await;
+    for (pod_cidrs, expected) in [
+        (vec!["127.0.0.0/24"], StatusCode::SERVICE_UNAVAILABLE),
+        (vec!["127.0.1.0/24"], StatusCode::OK),
+        (vec![], StatusCode::SERVICE_UNAVAILABLE),
+    ] {
+        let node = json!({"metadata": {"name": "n", "uid": "n"}, "spec": {"podCIDRs": pod_cidrs}});
+        let policy =
+            json!({"metadata": {"name": "p", "namespace": "bank", "uid": "p"}, "spec": {"podSelector": {}}});
+        let setup = ProxyFixtureOptions {
+            nodes: vec![node],
+            network_policies: vec![policy],
+            ..ProxyFixtureOptions::default()
+        };
+        let running = start_with(setup, &[backend], vec![]).await;
+        assert_eq!(http_get(running.http, "a.test", "/").await.0, expected, "{pod_cidrs:?}");
+    }
 }
 
 /// Starts a thread with its own runtime, which runs until the token is cancelled.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kube_netproxy_ingress::{ForwardedPort, Peer, Peers};
+use kube_netproxy_ingress::internal::{ForwardedPort, with_forwarded_ports};
+use kube_netproxy_ingress::{Peer, Peers};
 use tokio::sync::watch;
 
 use super::*;
@@ -35,7 +36,7 @@ impl Replica {
         let peers = watch::Sender::default();
         let forwarded = watch::Sender::default();
         let proxy = IngressProxy::new(cluster.client(), config).unwrap();
-        let proxy = proxy.with_peers(peers.subscribe()).with_forwarded_ports(forwarded.subscribe());
+        let proxy = with_forwarded_ports(proxy.with_peers(peers.subscribe()), forwarded.subscribe());
         let confirmed = proxy.confirmed_listeners();
         tokio::spawn(proxy.run(None, None, CancellationToken::new()));
         Self { cluster, peers, forwarded, confirmed }

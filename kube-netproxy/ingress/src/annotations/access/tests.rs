@@ -36,7 +36,7 @@ fn ingress(path: &str, annotations: &[(&str, &str)]) -> Arc<Ingress> {
     Arc::new(serde_json::from_value(json!({"metadata": metadata, "spec": {"rules": [rule]}})).unwrap())
 }
 
-fn find_service(_: &str, _: &str) -> crate::ServiceWithSlices {
+fn find_service(_: &str, _: &str) -> crate::resources::service::ServiceWithSlices {
     let service = json!({"spec": {"ports": [{"port": 80}]}});
     let slice = json!({"metadata": {}, "addressType": "IPv4", "ports": [{"port": 80}], "endpoints": [{"addresses": ["10.0.0.1"]}]});
     (

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Namespace, Service};
+use k8s_openapi::api::core::v1::{Namespace, Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
@@ -12,6 +12,7 @@ use kube_ctrl_informer::{Field, Informer, Key};
 
 use super::address::is_local;
 use super::index::{endpoint_ips, follows_selector, is_manually_managed};
+use super::networks::ClusterNetworks;
 use super::pods::PodsByIp;
 use crate::backends::resolver::HostResolver;
 use crate::config::Config;
@@ -30,6 +31,8 @@ pub(crate) struct DestinationInformers {
     pub(crate) services: Informer<Service>,
     pub(crate) slices: Informer<EndpointSlice>,
     pub(crate) namespaces: Informer<Namespace>,
+    /// Empty if [`Config::cluster_networks`] is set.
+    pub(crate) nodes: Informer<Node>,
     pub(crate) policies: Informer<NetworkPolicy>,
     pub(crate) grants: Informer<GatewayApiObject<ReferenceGrantSpec>>,
     /// Empty unless a [`PodWatch`](super::PodWatch) runs.
@@ -49,6 +52,7 @@ impl Default for DestinationInformers {
             slices,
             services: Informer::default(),
             namespaces: Informer::default(),
+            nodes: Informer::default(),
             policies: Informer::default(),
             grants: Informer::default(),
             pods: PodsByIp::default(),
@@ -63,12 +67,23 @@ impl DestinationInformers {
         (self.services.get(&Key::new(namespace, name)), slices)
     }
 
-    pub(super) fn node_ips(&self, config: &Config) -> HashSet<IpAddr> {
+    /// Returns the nodes that run the proxy, cluster DNS or an API server.
+    pub(super) fn component_ips(&self, config: &Config) -> HashSet<IpAddr> {
         let mut nodes: HashSet<_> = config.gateway_endpoint.into_iter().collect();
         for slice in NODE_BACKED_SERVICES.iter().flat_map(|(namespace, name)| self.find(namespace, name).1) {
             nodes.extend(endpoint_ips(&slice).filter(|_| is_manually_managed(&slice)));
         }
         nodes
+    }
+
+    /// Returns the addresses of all known nodes.
+    pub(super) fn node_ips(&self, config: &Config) -> HashSet<IpAddr> {
+        let mut ips = self.component_ips(config);
+        for node in self.nodes.list() {
+            let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+            ips.extend(listed.filter_map(|listed| listed.address.parse::<IpAddr>().ok()));
+        }
+        ips
     }
 
     /// Returns the endpoints whose owner only the pods can tell: the pods and nodes in slices that look hand-written,
@@ -79,9 +94,11 @@ impl DestinationInformers {
             return unverified;
         }
 
-        let is_internal = |ip: &IpAddr| config.cluster_networks.iter().any(|range| range.contains(ip));
+        let networks = ClusterNetworks::new(self, config);
         let nodes = self.node_ips(config);
-        let is_node = |ip: &IpAddr| !is_internal(ip) && (nodes.contains(ip) || is_local(*ip));
+        let is_node = |ip: &IpAddr| !networks.contains(*ip) && (nodes.contains(ip) || is_local(*ip));
+        let may_be_pod =
+            |ip: &IpAddr| networks.contains(*ip) || (networks.may_contain(*ip) && !nodes.contains(ip));
 
         let services = self.services.list();
         let mut claimants = HashMap::new();
@@ -93,7 +110,7 @@ impl DestinationInformers {
                 if !is_generated && !NODE_BACKED_SERVICES.contains(&(namespace, &name)) {
                     unverified.extend(endpoint_ips(&slice).filter(is_node));
                 }
-                for ip in endpoint_ips(&slice).filter(is_internal) {
+                for ip in endpoint_ips(&slice).filter(may_be_pod) {
                     if !is_generated || *claimants.entry(ip).or_insert(namespace) != namespace {
                         unverified.insert(ip);
                     }

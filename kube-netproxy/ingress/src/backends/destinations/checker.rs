@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
-use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{ObjectReference, Service};
 use k8s_openapi::api::discovery::v1::EndpointPort;
 use kube::{Resource, ResourceExt};
@@ -14,6 +13,7 @@ use parking_lot::Mutex;
 use super::DestinationInformers;
 use super::address::{is_forbidden_endpoint, is_local, is_special};
 use super::index::{ServicesByIp, cluster_ips, endpoint_ip, endpoint_ips, follows_selector, has_selector};
+use super::networks::ClusterNetworks;
 use super::pods::{host_port_targets, policy_target};
 use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
 use crate::backends::policy_check::PolicyCheck;
@@ -40,6 +40,10 @@ pub(crate) enum BackendAddressDenied {
     Node,
     #[error("it is an address in the cluster's network that belongs to no Service with a selector")]
     Internal,
+    #[error(
+        "it may be a pod that NetworkPolicies isolate, since the ingress proxy's `cluster_networks` are not set"
+    )]
+    PossiblyInternal,
     #[error("its NetworkPolicies admit neither this namespace nor the ingress proxy")]
     Isolated,
     #[error(
@@ -66,7 +70,7 @@ pub(crate) struct BackendAddressAuthorizer {
     purpose: Purpose,
     caches: DestinationInformers,
     checks_policies: bool,
-    cluster_networks: Vec<IpNet>,
+    cluster_networks: Arc<ClusterNetworks>,
     cluster_domain: String,
     /// The addresses of all replicas, so that an `ipBlock` gives each of them the same answer.
     proxy_addresses: Vec<IpAddr>,
@@ -83,9 +87,9 @@ pub(crate) struct BackendAddressAuthorizer {
 impl BackendAddressAuthorizer {
     pub(crate) fn new(caches: DestinationInformers, config: &Config, own_ports: SharedListenerPorts) -> Self {
         let nodes = caches.node_ips(config);
-        let proxy_addresses = config.addresses.iter().chain(&nodes).copied().collect();
+        let proxy_addresses = config.addresses.iter().copied().chain(caches.component_ips(config)).collect();
         let checks_policies = config.network_policies;
-        let cluster_networks = config.cluster_networks.clone();
+        let cluster_networks = Arc::new(ClusterNetworks::new(&caches, config));
         Self {
             cluster_ips: Arc::new(
                 caches.services.list().iter().flat_map(|service| cluster_ips(service)).collect(),
@@ -207,8 +211,10 @@ impl BackendAddressAuthorizer {
                 let services = self.index().resolve_external(address, "TCP");
                 services.into_iter().try_for_each(|service| self.check_forwarded(namespace, service, "TCP"))
             }
-            () if self.is_internal(ip) && self.index().pods(address, "TCP").next().is_none() => {
-                Err(BackendAddressDenied::Internal)
+            () if let Some(cause) = self.internal_error(ip)
+                && self.index().pods(address, "TCP").next().is_none() =>
+            {
+                Err(cause)
             }
             () => self.check_destination(namespace, address, "TCP"),
         }
@@ -275,7 +281,7 @@ impl BackendAddressAuthorizer {
         address: SocketAddr,
         protocol: &str,
     ) -> Result<(), BackendAddressDenied> {
-        if !self.may_isolate() || self.is_internal(address.ip()) {
+        if !self.may_isolate() || self.cluster_networks.contains(address.ip()) {
             return Ok(());
         }
         if self.caches.pods.awaits_list(address.ip()) {
@@ -324,18 +330,21 @@ impl BackendAddressAuthorizer {
             verdicts.retain(|claimant, _| !self.caches.pods.is_foreign(claimant, address.ip()));
         }
 
-        if verdicts.is_empty() && is_backend && self.is_internal(address.ip()) {
-            return Err(match self.caches.pods.awaits_list(address.ip()) {
-                true => BackendAddressDenied::PodsUnavailable,
-                false => BackendAddressDenied::Internal,
-            });
+        if verdicts.is_empty()
+            && is_backend
+            && let Some(cause) = self.internal_error(address.ip())
+        {
+            let awaits_pods = self.caches.pods.awaits_list(address.ip());
+            return Err(if awaits_pods { BackendAddressDenied::PodsUnavailable } else { cause });
         }
         verdicts.values().all(|is_admitted| *is_admitted).ok_or(self.isolation_error())
     }
 
     fn is_admitted(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
         let policies = self.caches.policies.in_namespace(pods.namespace);
-        let admits = |client| self.caches.policies.is_synced() && policies_admit(&policies, pods, &client);
+        // A selector with `NotIn` would admit a namespace whose labels are not known yet.
+        let is_synced = self.caches.policies.is_synced() && self.caches.namespaces.is_synced();
+        let admits = |client| is_synced && policies_admit(&policies, pods, &client);
         if pods.namespace == namespace || admits(self.policy_client(namespace)) {
             return true;
         }
@@ -362,8 +371,14 @@ impl BackendAddressAuthorizer {
         }
     }
 
-    fn is_internal(&self, ip: IpAddr) -> bool {
-        self.cluster_networks.iter().any(|range| range.contains(&ip))
+    /// Returns the reason to refuse an address whose pod is not known, if it is or may be inside the cluster.
+    fn internal_error(&self, ip: IpAddr) -> Option<BackendAddressDenied> {
+        if self.cluster_networks.contains(ip) {
+            return Some(BackendAddressDenied::Internal);
+        }
+        let may_be_isolated =
+            self.may_isolate() && self.cluster_networks.may_contain(ip) && !self.nodes.contains(&ip);
+        may_be_isolated.then_some(BackendAddressDenied::PossiblyInternal)
     }
 
     fn policy_client<'a>(&self, namespace: &'a str) -> NetworkPolicySource<'a> {

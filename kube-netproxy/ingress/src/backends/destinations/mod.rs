@@ -12,6 +12,7 @@ mod address;
 mod caches;
 mod checker;
 mod index;
+mod networks;
 mod pods;
 mod policy;
 #[cfg(test)]
@@ -20,4 +21,5 @@ mod tests;
 pub(crate) use caches::DestinationInformers;
 pub(crate) use checker::{BackendAddressAuthorizer, BackendAddressDenied};
 pub(crate) use index::{endpoint_ips, service_ips};
+pub(crate) use networks::decode_node_networks;
 pub(crate) use pods::PodWatch;

@@ -2,6 +2,7 @@
 //! it checks.
 
 mod backends;
+mod defaults;
 
 use std::sync::Arc;
 
@@ -71,7 +72,6 @@ fn caches(policies: Option<&[Value]>, own: Value) -> DestinationInformers {
 
 fn authorizer(caches: DestinationInformers) -> BackendAddressAuthorizer {
     let config = Config {
-        network_policies: true,
         cluster_networks: ["10.244.0.0/16", "10.96.0.0/12"].map(|range| range.parse().unwrap()).into(),
         gateway_endpoint: NODE.parse().ok(),
         ..Config::default()

@@ -79,7 +79,7 @@ impl IngressProxy {
         ports: SharedListenerPorts,
         mut reporter: WarningEventReporter,
     ) {
-        state.wait_for_sync(&self.client, &self.config).await;
+        state.wait_for_sync(&self.config).await;
         let mut this = RouteReconciler::new(self, state, server, ports);
         let mut forwarded_rx = self.forwarded_ports.clone();
         let mut peers_rx = self.peers.clone();

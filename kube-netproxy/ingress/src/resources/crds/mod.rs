@@ -21,7 +21,6 @@ const BUNDLE_VERSION: &str = "v1.6.1";
 /// Installed CRDs are replaced only by a higher revision, so raise this with every change of a schema.
 const REVISION: &str = "2";
 /// The annotation that holds the revision of the [bundled CRDs](definitions), a number.
-#[doc(hidden)]
 pub const REVISION_ANNOTATION: &str = "cluster.local/crd-revision";
 
 /// A printer column's name and JSONPath.
