@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube_netproxy::{Compiler, Config, Dataplane, Nftables};
+use kube_netproxy::internal::Compiler;
+use kube_netproxy::{Config, Dataplane, Nftables};
 use rustix::thread::UnshareFlags;
 use serde_json::json;
 use tokio::time::Instant;

@@ -14,8 +14,11 @@ pub struct Config {
     /// Name of the node this proxy serves; endpoints whose `nodeName` equals it are local. Default: empty, no endpoint is
     /// local.
     pub node_name: String,
-    /// The node's zone (its `topology.kubernetes.io/zone` label); endpoints with a topology hint for it are preferred.
-    /// Default: empty, zone hints are ignored.
+    /// Whether the proxy watches its own Node, for its zone and its eligibility for load balancers. The client then needs
+    /// permission to list and watch that Node. Default: true.
+    pub watch_node: bool,
+    /// The node's zone; endpoints with a topology hint for it are preferred. Default: empty, the
+    /// `topology.kubernetes.io/zone` label of the watched Node.
     pub zone: String,
     /// The node's IP addresses. If a Service's `loadBalancerSourceRanges` contain one, the node may also use the load
     /// balancer IP as its source address. Default: empty.
@@ -27,8 +30,11 @@ pub struct Config {
     /// on them counts as cluster-internal, whatever its source address. Default: empty, only the address decides.
     pub cluster_interfaces: Vec<String>,
     /// The Service CIDRs. Traffic to them that matches no Service never leaves this node: it is rejected if a Service
-    /// has the address but not the port, and dropped otherwise. Default: empty, such traffic follows the host's routes.
+    /// has the address but not the port, and dropped otherwise. Default: empty.
     pub service_cidrs: Vec<IpNet>,
+    /// Whether the cluster's ServiceCIDR objects apply in addition to [`service_cidrs`](Self::service_cidrs). A client
+    /// that may not list and watch them runs without them. Default: true.
+    pub watch_service_cidrs: bool,
     /// Masquerade all service traffic, whatever its source. Default: false.
     pub masquerade_all: bool,
     /// The fwmark bit that marks a packet for masquerading between the dataplane's hooks, 0 to 31. Default: 14.
@@ -53,11 +59,13 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             node_name: String::new(),
+            watch_node: true,
             zone: String::new(),
             node_ips: Vec::new(),
             cluster_cidrs: Vec::new(),
             cluster_interfaces: Vec::new(),
             service_cidrs: Vec::new(),
+            watch_service_cidrs: true,
             masquerade_all: false,
             masquerade_bit: 14,
             node_port_addresses: Vec::new(),

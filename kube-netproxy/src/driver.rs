@@ -1,14 +1,12 @@
 //! The Service proxy's main loop: watches the cluster and syncs a dataplane.
 
-mod excluded_networks;
-
-use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ipnet::IpNet;
 use kube::Client;
 use kube_ctrl_informer::events::Recorder;
@@ -17,12 +15,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::cidrs::subtract_cidrs;
 use crate::compile::NodeBalancer;
+use crate::health::HealthPorts;
 use crate::limits::LimitReporter;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::status::ProxySyncStatus;
 use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
-use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Protocol, Result, Ruleset};
+use crate::{Config, Dataplane, Error, Metrics, Protocol, Result, Ruleset, SyncStats};
 
 /// The Service proxy: watches Services and EndpointSlices and keeps a dataplane in sync with them.
 ///
@@ -34,8 +34,7 @@ use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Protocol, Result, Ru
 ///
 /// let config = Config { node_name: "node-1".into(), ..Config::default() };
 /// let dataplane = Arc::new(Nftables::new(config.clone())?);
-/// let proxy = Proxy::new(client, dataplane, config).with_node().with_service_cidrs();
-/// proxy.run(CancellationToken::new()).await
+/// Proxy::new(client, dataplane, config).run(CancellationToken::new()).await
 /// # }
 /// ```
 #[doc(alias = "kube-proxy")]
@@ -46,8 +45,6 @@ pub struct Proxy {
     status: watch::Sender<ProxySyncStatus>,
     metrics: Metrics,
     health: Option<HealthPorts>,
-    with_node: bool,
-    watch_service_cidrs: bool,
     /// The CIDRs from the cluster's ServiceCIDR objects.
     service_cidrs: Vec<IpNet>,
     excluded_networks: Option<watch::Receiver<Vec<IpNet>>>,
@@ -74,7 +71,8 @@ impl fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// Creates a proxy, which does nothing until it is run.
+    /// Creates a proxy, which does nothing until it is run. The client needs permission to list and watch Services,
+    /// EndpointSlices, ServiceCIDRs and the proxy's Node, as `system:node-proxier` has. It writes Events if it may.
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: Config) -> Self {
         Self {
@@ -84,8 +82,6 @@ impl Proxy {
             status: watch::Sender::default(),
             metrics: Metrics::default(),
             health: None,
-            with_node: false,
-            watch_service_cidrs: false,
             service_cidrs: Vec::new(),
             excluded_networks: None,
             host_ports: None,
@@ -94,22 +90,8 @@ impl Proxy {
         }
     }
 
-    /// Watches the proxy's own Node, whose zone then replaces [`Config::zone`].
-    #[must_use]
-    pub fn with_node(mut self) -> Self {
-        self.with_node = true;
-        self
-    }
-
-    /// Watches the cluster's ServiceCIDRs, which apply in addition to [`Config::service_cidrs`].
-    #[must_use]
-    pub fn with_service_cidrs(mut self) -> Self {
-        self.watch_service_cidrs = true;
-        self
-    }
-
-    /// Exempts a changing set of networks, such as the host's LAN, from the rule that blocks traffic to
-    /// unallocated addresses in the Service CIDRs.
+    /// Exempts a changing set of networks, such as those of a VPN, from the rule that blocks traffic to unallocated
+    /// addresses in the Service CIDRs. `Nftables` exempts the subnets that the host has at its creation anyway.
     #[must_use]
     pub fn with_excluded_networks(mut self, networks: watch::Receiver<Vec<IpNet>>) -> Self {
         self.excluded_networks = Some(networks);
@@ -118,20 +100,24 @@ impl Proxy {
 
     /// Serves load balancers at this node's own addresses: the ports that a Service's status lists for one of them
     /// with `ipMode: Proxy`. The `host_ports`, which the host itself uses, are never served. Implies
-    /// [`with_node`](Self::with_node).
+    /// [`Config::watch_node`].
     #[must_use]
     pub fn with_node_load_balancers(
         mut self,
         host_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
     ) -> Self {
         self.host_ports = Some(host_ports);
-        self.with_node()
+        self.config.watch_node = true;
+        self
     }
 
     /// Serves each Service's `healthCheckNodePort`, which tells load balancers whether this node has endpoints.
+    ///
+    /// The proxy listens on `addresses`, or on all of the node's for the unspecified address. It reports itself
+    /// unhealthy while a change waits longer than `sync_timeout` for a sync.
     #[must_use]
-    pub fn with_health_checks(mut self, ports: HealthPorts) -> Self {
-        self.health = Some(ports);
+    pub fn with_health_checks(mut self, addresses: Vec<IpAddr>, sync_timeout: Duration) -> Self {
+        self.health = Some(HealthPorts::new(addresses, sync_timeout));
         self
     }
 
@@ -177,11 +163,13 @@ impl Proxy {
         self.config.namespace_entries =
             self.config.namespace_entries.min(self.dataplane.max_namespace_entries());
         let seed = seed_for(&self.config.node_name);
-        let mut ranges = self.load_service_cidrs(seed).await?;
-        self.prepare().await?;
+        let mut ranges = ServiceCidrWatcher::new(&self.client, self.config.watch_service_cidrs, seed);
+        self.prepare(&mut ranges).await?;
         let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::ForProxies, seed);
-        let mut node = NodeWatcher::new(&self.client, self.with_node.then_some(&self.config.node_name));
+        let mut node =
+            NodeWatcher::new(&self.client, self.config.watch_node.then_some(&self.config.node_name));
         let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
+        tracker.compiler.set_service_cidrs(self.blocked_cidrs());
         // The next sync runs immediately after a quiet period, and otherwise once `min_sync_period` has passed.
         let mut dirty = true;
         let mut next_sync = Instant::now();
@@ -208,21 +196,23 @@ impl Proxy {
                 }
                 node_state = node.next() => if let Some(node_state) = node_state {
                     self.status.send_modify(|status| status.node_eligible = Some(node_state.eligible));
-                    tracker.compiler.set_zone(&node_state.zone);
+                    if self.config.zone.is_empty() {
+                        tracker.compiler.set_zone(&node_state.zone);
+                    }
                     self.node_addresses = node_state.addresses;
                     dirty = true;
                 },
                 cidrs = ranges.next() => {
                     self.service_cidrs = cidrs;
-                    self.sync_service_cidrs().await?;
+                    tracker.compiler.set_service_cidrs(self.blocked_cidrs());
                     dirty = true;
                 }
                 () = changed(&mut self.host_ports) => dirty = true,
                 () = changed(&mut self.excluded_networks) => {
-                    self.sync_service_cidrs().await?;
+                    tracker.compiler.set_service_cidrs(self.blocked_cidrs());
                     dirty = true;
                 }
-                () = dataplane.disturbed(), if !dirty => {
+                () = dataplane.modified(), if !dirty => {
                     tracing::warn!("Service rules were modified externally, restoring them");
                     // Delay the sync, so that two proxies that each restore their own rules do not busy-loop.
                     (dirty, next_sync) = (true, next_sync.max(Instant::now()) + self.config.min_sync_period);
@@ -230,20 +220,6 @@ impl Proxy {
                 }
             }
         }
-    }
-
-    async fn load_service_cidrs(&mut self, seed: u64) -> Result<ServiceCidrWatcher> {
-        let mut ranges = ServiceCidrWatcher::new(&self.client, self.watch_service_cidrs, seed);
-        if self.watch_service_cidrs
-            && let Ok(cidrs) = tokio::time::timeout(SERVICE_CIDR_SYNC_TIMEOUT, ranges.next()).await
-        {
-            self.service_cidrs = cidrs;
-        }
-
-        if !self.service_cidrs.is_empty() || self.excluded_networks.is_some() {
-            self.sync_service_cidrs().await?;
-        }
-        Ok(ranges)
     }
 
     fn mark_pending(&self) {
@@ -254,27 +230,26 @@ impl Proxy {
         });
     }
 
-    /// Passes the Service CIDRs, minus the excluded networks, to the dataplane, which blocks unallocated
-    /// cluster IPs.
-    async fn sync_service_cidrs(&self) -> Result<()> {
+    /// Returns the Service CIDRs, minus the excluded networks.
+    fn blocked_cidrs(&self) -> Vec<IpNet> {
         let all = self.service_cidrs.iter().chain(&self.config.service_cidrs).copied();
         let excluded =
             self.excluded_networks.as_ref().map(|excluded| excluded.borrow().clone()).unwrap_or_default();
-        let ranges = excluded_networks::subtract_cidrs(all, &excluded);
-        match self.dataplane.guard(&ranges).await {
-            Err(error) if is_permanent(&error) => Err(error),
-            Err(error) => {
-                tracing::warn!(%error, "failed to block traffic to unallocated cluster IPs");
-                Ok(())
-            }
-            Ok(()) => Ok(()),
-        }
+        subtract_cidrs(all, &excluded)
     }
 
     /// Blocks Service traffic from leaving the node until the rules are known. A transient failure is
     /// ignored, since the first sync follows.
-    async fn prepare(&self) -> Result<()> {
-        match self.dataplane.prepare().await {
+    async fn prepare(&mut self, ranges: &mut ServiceCidrWatcher) -> Result<()> {
+        // Configured CIDRs are blocked at once, even while the API server is down.
+        if self.config.watch_service_cidrs
+            && self.config.service_cidrs.is_empty()
+            && let Ok(cidrs) = tokio::time::timeout(SERVICE_CIDR_SYNC_TIMEOUT, ranges.next()).await
+        {
+            self.service_cidrs = cidrs;
+        }
+
+        match self.dataplane.prepare(&self.blocked_cidrs()).await {
             Err(error) if is_permanent(&error) => Err(error),
             Err(error) => {
                 tracing::warn!(%error, "failed to block Service traffic before the initial sync");
@@ -297,15 +272,16 @@ impl Proxy {
         tracker.compiler.report_oversized(reporter);
 
         let ruleset = tracker.compiler.ruleset();
-        if !self.dataplane.honours_sources() {
-            for service in ruleset.guarded_services() {
-                tracing::debug!(
-                    service,
-                    "dataplane does not support loadBalancerSourceRanges, dropping load balancer traffic"
-                );
+        let result = match self.dataplane.apply(ruleset).await {
+            Err(Error::UnsupportedFrontends(frontends)) => {
+                for (key, feature) in &frontends {
+                    tracker.compiler.report_unsupported(key, feature, reporter);
+                }
+                Ok(SyncStats::default())
             }
-        }
-        match self.dataplane.apply(ruleset).await {
+            result => result,
+        };
+        match result {
             Ok(applied) => {
                 self.sync_handlers.iter_mut().for_each(|handler| handler(ruleset));
                 let services = ruleset.len();

@@ -1,6 +1,10 @@
 //! The crate's error type.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
+
+use crate::FrontendKey;
 
 /// Errors of this crate, grouped by what the caller can do about them.
 #[derive(Debug, thiserror::Error)]
@@ -20,12 +24,20 @@ pub enum Error {
         /// The operation that was denied.
         action: &'static str,
     },
-    /// The kernel has no support for something the dataplane needs; use another dataplane.
-    #[error("the kernel does not support {what}")]
+    /// The dataplane or its kernel lacks something that the operation needs; use another dataplane.
+    #[error("the dataplane or the kernel does not support {what}")]
     Unsupported {
-        /// The missing kernel feature.
+        /// The missing feature.
         what: &'static str,
     },
+    /// A [`Dataplane`](crate::Dataplane) has applied a ruleset, but does not serve these frontends. Each is listed with
+    /// the feature that it needs, such as `"SCTP"`.
+    #[error("the dataplane does not support {} of the Service ports", .0.len())]
+    UnsupportedFrontends(BTreeMap<FrontendKey, &'static str>),
+    /// A [`PolicyDataplane`](crate::policy::PolicyDataplane) has applied the rules, but cannot enforce those of the pods
+    /// with these IPs. Each is listed with the feature that it needs, such as `"egress rules"`.
+    #[error("the dataplane does not support the NetworkPolicies of {} of the pods", .0.len())]
+    UnsupportedPolicies(BTreeMap<IpAddr, &'static str>),
     /// The kernel rejected a transaction. None of it was applied; a retry does a full rebuild.
     #[error("kernel rejected the netlink transaction at message {message}: {source}")]
     Refused {

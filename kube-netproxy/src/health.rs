@@ -25,7 +25,7 @@ const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves the health-check node ports of services with `externalTrafficPolicy: Local`, for a [`Proxy`](crate::Proxy).
 #[derive(Debug)]
-pub struct HealthPorts {
+pub(crate) struct HealthPorts {
     addresses: Vec<IpAddr>,
     sync_timeout: Duration,
     listeners: BTreeMap<String, HealthListener>,
@@ -39,10 +39,7 @@ struct HealthListener {
 }
 
 impl HealthPorts {
-    /// Creates a server that will listen on these node addresses, or on all of them for the unspecified
-    /// address. The proxy reports itself unhealthy when a change waits longer than `sync_timeout` for a sync.
-    #[must_use]
-    pub fn new(addresses: Vec<IpAddr>, sync_timeout: Duration) -> Self {
+    pub(crate) fn new(addresses: Vec<IpAddr>, sync_timeout: Duration) -> Self {
         Self { addresses, sync_timeout, listeners: BTreeMap::new() }
     }
 

@@ -1,4 +1,4 @@
-//! The Service proxy (kube-proxy), NetworkPolicy enforcement and cluster DNS for Kubernetes.
+//! Public crate: the Service proxy (kube-proxy), NetworkPolicy enforcement and cluster DNS for Kubernetes.
 //!
 //! This crate does not allocate cluster IPs or node ports, create EndpointSlices, or connect pods to each
 //! other: that is the job of the API server, the controllers and the pod network. Ingresses and Gateways are
@@ -8,7 +8,8 @@
 //! - [`Proxy`] watches a cluster and keeps a dataplane in sync with its Services, as a [`Config`] specifies.
 //! - A [`Dataplane`] applies the difference from the previous rules in a single transaction. Use [`Nftables`] or
 //!   [`Userspace`], or implement your own.
-//! - [`policy::Enforcer`] does for NetworkPolicies what the proxy does for Services.
+//! - [`policy::Enforcer`] does for NetworkPolicies what the proxy does for Services, with a
+//!   [`policy::PolicyDataplane`] such as [`Nftables`].
 //! - [`dns::Dns`] serves cluster DNS.
 //! - [`compile()`] turns Services and EndpointSlices into a [`Ruleset`], a plain value, without a cluster:
 //!
@@ -34,22 +35,24 @@
 //!
 //! | module | what belongs there |
 //! |---|---|
+//! | `ruleset` | the compiled rules of Services and NetworkPolicies as plain values, and the journal of changes |
+//! | `cidrs` | reading and subtracting lists of CIDRs |
 //! | `error`, `config`, `settings` | [`Error`], [`Config`], and [`Settings`], a `KubeProxyConfiguration` |
 //! | `limits` | the machine's resources, each namespace's share of them, and Events for objects beyond it |
-//! | `ruleset` | the compiled rules of Services and NetworkPolicies as plain values, and the journal of changes |
-//! | `compile` | pure compilation of Services and EndpointSlices to rules; [`Compiler`] does it incrementally |
-//! | `dataplane` | the backend trait |
+//! | `compile` | pure compilation of Services and EndpointSlices to rules, one Service at a time |
+//! | `dataplane` | the backend traits |
 //! | `netlink`, `nftables` | [`Nftables`]: nftables over netlink, and clearing stale conntrack entries |
 //! | `userspace` | [`Userspace`]: an unprivileged socket proxy, which does not enforce network policies |
-//! | `testing` (feature) | an in-memory dataplane and the conformance suite |
-//! | `metrics`, `status`, `health` | [`Metrics`], [`ProxySyncStatus`], and [`HealthPorts`] for load balancers |
+//! | `testing` (feature) | an in-memory dataplane and the conformance suites |
+//! | `metrics`, `status`, `health` | [`Metrics`], [`ProxySyncStatus`], and the health check ports for load balancers |
 //! | `service_watcher`, `trackers` | the watches of Services, EndpointSlices, the Node and ServiceCIDRs |
 //! | `driver` | [`Proxy`], the sync loop |
 //! | [`policy`], [`dns`] | NetworkPolicy evaluation and enforcement, and cluster DNS; each is usable on its own |
 //! | `announce` (Linux) | virtual IPs that move between the machines of a LAN, by ARP and NDP |
 
 #[cfg(target_os = "linux")]
-pub mod announce;
+mod announce;
+mod cidrs;
 mod compile;
 mod config;
 mod dataplane;
@@ -57,6 +60,8 @@ pub mod dns;
 mod driver;
 mod error;
 mod health;
+#[doc(hidden)]
+pub mod internal;
 mod limits;
 mod metrics;
 #[cfg(target_os = "linux")]
@@ -73,20 +78,19 @@ pub mod testing;
 mod trackers;
 mod userspace;
 
-pub use compile::{Compiler, HealthCheck, compile, compile_service};
+pub use compile::compile;
 pub use config::Config;
 pub use dataplane::{Dataplane, SyncStats};
 pub use driver::Proxy;
 pub use error::{Error, Result};
-pub use health::HealthPorts;
 pub use metrics::Metrics;
 #[cfg(target_os = "linux")]
 pub use nftables::Nftables;
 pub use ruleset::{
-    Backend, Change, Changes, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade,
-    Protocol, Ruleset, ServiceRules, SourceRangeFilter, Version,
+    Backend, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol, Ruleset,
+    SourceRangeFilter, Version,
 };
-pub use settings::{ConntrackSettings, LocalTraffic, Mode, NodePorts, Settings};
+pub use settings::Settings;
 pub use status::ProxySyncStatus;
 pub use userspace::{Userspace, UserspaceConfig};
 

@@ -21,13 +21,13 @@ pub struct ProxySyncStatus {
     pub changes: u64,
     /// The time at which the oldest unsynced change arrived.
     pub pending_since: Option<Instant>,
-    /// Whether load balancers should send traffic to this node, if the Node is [watched](crate::Proxy::with_node).
+    /// Whether load balancers should send traffic to this node, if the Node is [watched](crate::Config::watch_node).
     pub node_eligible: Option<bool>,
 }
 
 impl ProxySyncStatus {
     /// Whether the proxy is healthy: no change has been waiting for a sync for as long as `timeout`.
-    #[doc(alias("is_well", "healthz"))]
+    #[doc(alias = "healthz")]
     #[must_use]
     pub fn is_healthy(&self, timeout: Duration) -> bool {
         self.pending_since.is_none_or(|since| since.elapsed() < timeout)

@@ -12,8 +12,9 @@ use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::Client;
 use kube_ctrl_informer::{Event, Source, decode, seed_for};
 
+use crate::compile::Compiler;
 use crate::service_watcher::{ServiceSink, TRIGGER_TIME_ANNOTATION};
-use crate::{Compiler, Config, Metrics};
+use crate::{Config, Metrics};
 
 /// Maximum number of EndpointSlice `last-change-trigger-time` values recorded per sync, for the network
 /// programming latency metric.

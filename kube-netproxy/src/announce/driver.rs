@@ -28,18 +28,12 @@ const MAX_FRAMES_PER_TICK: usize = 4096;
 
 /// Takes part in the election for each address in `offered`, and releases the held addresses on `shutdown`.
 ///
-/// # Errors
-/// Fails if the sockets cannot be opened. Later failures are logged and retried.
-pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: CancellationToken) -> Result<()> {
-    run_with_status(offered, watch::Sender::default(), shutdown).await
-}
-
-/// Like [`run`], and publishes in `settled` the offered addresses whose first election is over: some machine has
-/// claimed them, or this one is not on their subnet and takes no part.
+/// Publishes in `settled` the offered addresses whose first election is over: some machine has claimed them, or this
+/// one is not on their subnet and takes no part.
 ///
 /// # Errors
-/// Fails if the sockets cannot be opened.
-pub async fn run_with_status(
+/// Fails if the sockets cannot be opened. Later failures are logged and retried.
+pub async fn run(
     offered: watch::Receiver<BTreeSet<IpAddr>>,
     settled: watch::Sender<BTreeSet<IpAddr>>,
     shutdown: CancellationToken,

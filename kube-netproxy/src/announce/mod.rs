@@ -23,5 +23,5 @@ mod frame;
 mod link;
 mod probe;
 
-pub use driver::{run, run_with_status};
+pub use driver::run;
 pub use probe::{ForeignHost, probe};

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -10,8 +11,8 @@ use kube::Resource;
 use super::NodeBalancer;
 use super::health::{HealthCheck, NoLocalEndpointsCounts};
 use super::service::{CompiledService, compile_all, count_entries};
-use crate::limits::{LimitReporter, NamespaceShares, Oversized};
-use crate::{Config, Ruleset};
+use crate::limits::{LimitReporter, NamespaceShares, Rejection};
+use crate::{Config, FrontendKey, Ruleset};
 
 /// The EndpointSlice label that names its Service.
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
@@ -62,6 +63,8 @@ impl Compiler {
     /// Creates an empty compiler.
     #[must_use]
     pub fn new(config: Config) -> Self {
+        let mut ruleset = Ruleset::default();
+        ruleset.set_service_cidrs(config.service_cidrs.clone());
         Self {
             shares: NamespaceShares::new(config.namespace_entries),
             config,
@@ -70,7 +73,7 @@ impl Compiler {
             slices: HashMap::new(),
             slice_owners: HashMap::new(),
             dirty: BTreeSet::new(),
-            ruleset: Ruleset::default(),
+            ruleset,
             health_checks: BTreeMap::new(),
             unserved: HashMap::new(),
             unserved_sum: NoLocalEndpointsCounts::default(),
@@ -78,11 +81,16 @@ impl Compiler {
     }
 
     /// Sets the node's zone. A change marks all Services for recompilation.
-    pub fn set_zone(&mut self, zone: &str) {
+    pub(crate) fn set_zone(&mut self, zone: &str) {
         if self.config.zone != zone {
             zone.clone_into(&mut self.config.zone);
             self.dirty.extend(self.services.keys().cloned());
         }
+    }
+
+    /// Replaces the Service CIDRs, which start as [`Config::service_cidrs`].
+    pub(crate) fn set_service_cidrs(&mut self, cidrs: Vec<IpNet>) {
+        self.ruleset.set_service_cidrs(cidrs);
     }
 
     pub(crate) fn set_node_balancer(&mut self, balancer: NodeBalancer) {
@@ -190,9 +198,22 @@ impl Compiler {
                     self.config.node_name,
                     self.shares.limit()
                 );
-                Some(Oversized { object: self.services.get(name)?.object_ref(&()), message })
+                Some(Rejection { object: self.services.get(name)?.object_ref(&()), message })
             });
         }
+    }
+
+    /// Reports the Service of a frontend that the dataplane does not serve, because it lacks `feature`.
+    pub(crate) fn report_unsupported(&self, key: &FrontendKey, feature: &str, reporter: &mut LimitReporter) {
+        let Some(frontend) = self.ruleset.frontend(key) else { return };
+        let Some((name, _)) = frontend.service.rsplit_once(':') else { return };
+        reporter.report_unsupported(name, || {
+            let message = format!(
+                "port {} is not served on node {}: its dataplane does not support {feature}",
+                key.port, self.config.node_name
+            );
+            Some(Rejection { object: self.services.get(name)?.object_ref(&()), message })
+        });
     }
 
     fn store_compiled(&mut self, name: &str, compiled: Option<CompiledService>) {
@@ -216,8 +237,7 @@ impl Compiler {
 
     /// Returns the load balancer health checks by the Service's `namespace/name`, as of the last
     /// [`Compiler::refresh`].
-    #[must_use]
-    pub fn health_checks(&self) -> &BTreeMap<String, HealthCheck> {
+    pub(crate) fn health_checks(&self) -> &BTreeMap<String, HealthCheck> {
         &self.health_checks
     }
 

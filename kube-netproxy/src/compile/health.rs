@@ -5,14 +5,12 @@ use k8s_openapi::api::core::v1::ServiceSpec;
 use crate::Family;
 
 /// A Service's load balancer health check, which reports whether this node has local endpoints.
-#[doc(alias = "healthCheckNodePort")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HealthCheck {
+pub(crate) struct HealthCheck {
     /// The `healthCheckNodePort`, served over HTTP.
-    pub port: u16,
+    pub(crate) port: u16,
     /// The number of ready endpoints on this node.
-    pub local_endpoints: usize,
+    pub(crate) local_endpoints: usize,
 }
 
 impl HealthCheck {

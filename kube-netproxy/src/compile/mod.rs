@@ -9,11 +9,9 @@ mod service;
 
 pub(crate) use compiler::key;
 pub use compiler::{Compiler, compile};
-pub use health::HealthCheck;
-pub(crate) use health::{NoLocalEndpointsCounts, PortCountsByIpFamily};
+pub(crate) use health::{HealthCheck, NoLocalEndpointsCounts, PortCountsByIpFamily};
 pub(crate) use node_balancer::NodeBalancer;
 pub(crate) use service::SOURCE_RANGES_ANNOTATION;
-pub use service::compile_service;
 
 #[cfg(test)]
 mod limit_tests;

@@ -161,7 +161,7 @@ fn actual_outcome(
     let port = if address == "node" { 30080 } else { 80 };
     let key = FrontendKey { destination, protocol: Protocol::Tcp, port };
     let Some(open) = ruleset.frontend(&key) else { return ConnectionOutcome::NoService };
-    let frontend: &Frontend = match ruleset.guarded(&key) {
+    let frontend: &Frontend = match ruleset.source_range_filter(&key) {
         None => open,
         Some(guarded) if guarded.sources.iter().any(|range: &IpNet| range.contains(&source)) => {
             &guarded.frontend

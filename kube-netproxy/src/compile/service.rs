@@ -12,8 +12,9 @@ use kube_ctrl_informer::Field;
 use super::NodeBalancer;
 use super::endpoints::PortEndpoints;
 use super::health::{HealthCheck, NoLocalEndpointsCounts};
+use crate::ruleset::ServiceRules;
 use crate::{
-    Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol, ServiceRules,
+    Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol,
     SourceRangeFilter,
 };
 
@@ -36,20 +37,6 @@ pub(super) struct CompiledService {
 }
 
 /// Compiles one Service with its EndpointSlices; `None` if this proxy has nothing to do for it.
-///
-/// Addresses restricted by `loadBalancerSourceRanges` drop all traffic in the result; a [`crate::Compiler`] also
-/// records the allowed sources.
-#[must_use]
-pub fn compile_service(
-    service: &Service,
-    slices: &[&EndpointSlice],
-    config: &Config,
-) -> Option<ServiceRules> {
-    compile_all(service, slices, config, &NodeBalancer::default()).map(|compiled| compiled.rules)
-}
-
-/// Like [`compile_service`], but also returns the source ranges, the health check and the counts of ports
-/// without local endpoints.
 pub(super) fn compile_all(
     service: &Service,
     slices: &[&EndpointSlice],

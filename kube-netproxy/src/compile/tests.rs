@@ -211,7 +211,7 @@ fn source_ranges_restrict_load_balancer_ip() {
         let ruleset = compile([&balanced], [&slice("web-1", "web", two_endpoints())], config);
         let (key, closed) = ruleset.frontends().nth(1).unwrap();
         assert_eq!(closed.target, FrontendAction::Drop, "for those who do not know of sources");
-        let guarded = ruleset.guarded(key).unwrap();
+        let guarded = ruleset.source_range_filter(key).unwrap();
         assert_eq!(guarded.frontend.target.backends().len(), 2);
         guarded.sources.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
@@ -219,7 +219,8 @@ fn source_ranges_restrict_load_balancer_ip() {
     assert_eq!(sources(&here), ["10.1.0.0/16", "192.0.2.1/32", "192.168.0.0/24"]);
     balanced.spec.as_mut().unwrap().load_balancer_source_ranges =
         Some(vec!["0.0.0.0/0".into(), "10.0.0.0/8".into()]);
-    assert_eq!(compile([&balanced], [], &config()).guarded_services().count(), 0, "everybody");
+    let open = compile([&balanced], [], &config());
+    assert!(open.frontends().all(|(key, _)| open.source_range_filter(key).is_none()), "everybody");
 }
 
 #[test]
@@ -236,7 +237,8 @@ fn source_ranges_annotation_stands_in_for_an_empty_field() {
 
         let ruleset = compile([&balanced], [&slice("web-1", "web", two_endpoints())], &config());
         let (key, _) = ruleset.frontends().nth(1).unwrap();
-        let sources = Vec::from_iter(ruleset.guarded(key).unwrap().sources.iter().map(ToString::to_string));
+        let sources =
+            Vec::from_iter(ruleset.source_range_filter(key).unwrap().sources.iter().map(ToString::to_string));
         assert_eq!(sources.join(" "), expected);
     }
 }
@@ -437,16 +439,8 @@ fn apply_changes(
     ruleset: &Ruleset,
     base: Option<crate::Version>,
 ) {
-    let keys: Vec<_> = match ruleset.changes_since(base) {
-        crate::Changes::All => ruleset.frontends().map(|(key, _)| *key).collect(),
-        crate::Changes::These(these) => these
-            .into_iter()
-            .filter_map(|change| match change {
-                crate::Change::Frontend(key) => Some(key),
-                crate::Change::LocalEndpoint(_) => None,
-            })
-            .collect(),
-    };
+    let keys =
+        ruleset.changed_frontends(base).unwrap_or_else(|| ruleset.frontends().map(|(key, _)| *key).collect());
     for key in keys {
         match ruleset.frontend(&key) {
             Some(frontend) => mirror.insert(key, frontend.clone()),

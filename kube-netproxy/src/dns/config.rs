@@ -22,10 +22,12 @@ pub struct Config {
     pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
     /// The extent of server-side search path resolution (autopath) for [watched
     /// pods](super::Dns::with_pods_of). Default: cluster names only.
-    pub shortcuts: AutopathMode,
+    pub autopath: AutopathMode,
     /// The node's search domains, which follow the cluster's in its pods' search path. Default: none.
     pub search_domains: Vec<String>,
-    /// CIDRs of the allowed clients; queries from others are refused. Default: empty, all clients are allowed.
+    /// CIDRs of the allowed clients; queries from others are refused. Default: empty, the clients are the server's own
+    /// host and the addresses and `podCIDRs` of the cluster's Nodes, which the API client must be allowed to list and watch.
+    /// Set it if the network plugin gives pods other addresses; `0.0.0.0/0` and `::/0` allow everybody.
     pub clients: Vec<IpNet>,
     /// TTL of cluster records, in seconds. Default: 30.
     pub ttl: u32,
@@ -56,7 +58,6 @@ pub struct Config {
 /// A pod in `shop` that resolves `db.other` first queries `db.other.shop.svc.cluster.local`. The response is a CNAME to
 /// the name at which its search would end, with that name's addresses. If it has none of the queried family, the response
 /// is empty. Names below a Service in the pod's own namespace are always taken literally.
-#[doc(alias = "autopath")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AutopathMode {
@@ -77,7 +78,7 @@ impl Default for Config {
             cluster_domain: "cluster.local".into(),
             upstreams: Vec::new(),
             stub_domains: BTreeMap::new(),
-            shortcuts: AutopathMode::default(),
+            autopath: AutopathMode::default(),
             search_domains: Vec::new(),
             clients: Vec::new(),
             ttl: 30,
@@ -135,7 +136,7 @@ impl Config {
             .iter()
             .map(String::as_str)
             .chain(["."])
-            .filter(|_| self.shortcuts == AutopathMode::All);
+            .filter(|_| self.autopath == AutopathMode::All);
         let names: std::result::Result<_, _> = domains.map(Name::from_ascii).collect();
         names.map_err(|error| Error::Invalid { field: "search_domains", reason: error.to_string() })
     }

@@ -23,8 +23,8 @@ impl Config {
         {
             self.upstreams = parse_nameservers("upstreamNameservers", listed)?;
         }
-        self.shortcuts = match data.get("shortcuts").map(|text| text.trim()) {
-            None => self.shortcuts,
+        self.autopath = match data.get("shortcuts").map(|text| text.trim()) {
+            None => self.autopath,
             Some("None") => AutopathMode::None,
             Some("Cluster") => AutopathMode::Cluster,
             Some("All") => AutopathMode::All,

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, OptionFuture};
-use k8s_openapi::api::core::v1::Pod;
+use futures::future::{BoxFuture, OptionFuture, join};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Client;
 use kube_ctrl_informer::events::Recorder;
 use kube_ctrl_informer::{Clock, Pacer, Source, seed_for};
@@ -25,7 +25,7 @@ use crate::limits::LimitReporter;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::{Error, Result};
 
-/// How long readiness waits for the ConfigMaps, which an older control plane may not permit the server to read.
+/// How long readiness waits for the ConfigMaps and Nodes, which the client may lack permission to read.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest delay of an endpoint's records that sustained changes cause.
 const MAX_REFRESH_PAUSE: Duration = Duration::from_millis(500);
@@ -77,8 +77,9 @@ impl fmt::Debug for Dns {
 }
 
 impl Dns {
-    /// Creates a server, which does nothing until it is run. IDs of forwarded queries come from an unpredictable random
-    /// number generator.
+    /// Creates a server, which does nothing until it is run. The client needs permission to list and watch Services and
+    /// EndpointSlices, and Nodes unless [`Config::clients`] is set. IDs of forwarded queries come from an unpredictable
+    /// random number generator.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the configuration is invalid.
@@ -112,7 +113,7 @@ impl Dns {
     pub fn with_clients(mut self, clients: watch::Receiver<Vec<IpAddr>>) -> Self {
         // The resolver is not shared until the server runs, so `get_mut` succeeds.
         if let Some(resolver) = Arc::get_mut(&mut self.resolver) {
-            resolver.extra_clients = Some(clients);
+            resolver.clients.extra = Some(clients);
         }
         self
     }
@@ -126,15 +127,7 @@ impl Dns {
         self
     }
 
-    /// Takes [`Config::upstreams`] and [`Config::search_domains`] from a watch channel, following its updates.
-    #[must_use]
-    pub fn with_upstreams(mut self, mut upstreams: watch::Receiver<Upstreams>) -> Self {
-        upstreams.mark_changed();
-        self.settings.upstreams = Some(upstreams);
-        self
-    }
-
-    /// Watches the pods of `node`, which enables server-side search path resolution ([`Config::shortcuts`])
+    /// Watches the pods of `node`, which enables server-side search path resolution ([`Config::autopath`])
     /// for their queries.
     #[must_use]
     pub fn with_pods_of(mut self, node: &str) -> Self {
@@ -151,7 +144,7 @@ impl Dns {
     /// |---|---|---|
     /// | `stubDomains` | `{"corp.example": ["192.0.2.53", "192.0.2.54:5353"]}` | adds to [`Config::stub_domains`] |
     /// | `upstreamNameservers` | `["192.0.2.1"]` | replaces [`Config::upstreams`] |
-    /// | `shortcuts` | `None`, `Cluster` or `All` | replaces [`Config::shortcuts`] |
+    /// | `shortcuts` | `None`, `Cluster` or `All` | replaces [`Config::autopath`] |
     #[must_use]
     pub fn with_config_map(mut self, namespace: &str, name: &str) -> Self {
         self.settings.overrides = Some(self.config_map_source(namespace, name));
@@ -181,22 +174,6 @@ impl Dns {
         self
     }
 
-    /// Publishes snapshots for [`serve_snapshot`](super::serve_snapshot), from readiness until shutdown.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_snapshots(mut self, snapshots: watch::Sender<Vec<u8>>) -> Self {
-        self.snapshots = Some(snapshots);
-        self
-    }
-
-    /// Reads no query until the server is ready, because another process answers on the same sockets.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_deferred_start(mut self) -> Self {
-        self.serves_before_ready = false;
-        self
-    }
-
     /// Returns a receiver that becomes true once the initial sync is complete. Until then queries for cluster
     /// names get `SERVFAIL`.
     #[must_use]
@@ -219,17 +196,25 @@ impl Dns {
     }
 
     async fn serve(mut self, udp: UdpSocket, tcp: TcpListener, shutdown: CancellationToken) -> Result<()> {
+        if let (Some(resolver), Ok(address)) = (Arc::get_mut(&mut self.resolver), udp.local_addr()) {
+            resolver.clients.allow_own_address(address.ip());
+        }
+        let nodes = Source::all::<Node>(self.client.clone(), self.resolver.random.lock().get_seed() ^ 2);
         let pods = self.pods.take();
         let sources = std::mem::take(&mut self.settings);
         let (recorder, events) =
             self.event_clock.take().map(|clock| Recorder::new(self.client.clone(), clock)).unzip();
         let has_records = watch::Sender::default();
         let has_settings = watch::Sender::default();
+        let has_clients = watch::Sender::default();
         let background = futures::future::join5(
-            watches::watch_pods(pods, &self.resolver),
+            join(
+                watches::watch_pods(pods, &self.resolver),
+                watches::watch_nodes(nodes, &self.resolver, &has_clients),
+            ),
             watch_settings(sources, &self.resolver, recorder.as_ref(), &has_settings),
             OptionFuture::from(events.map(|events| events.run(shutdown.clone()))),
-            self.announce_ready(has_records.subscribe(), has_settings.subscribe()),
+            self.announce_ready(has_records.subscribe(), has_settings.subscribe(), has_clients.subscribe()),
             self.listen(udp, tcp),
         );
         let result = tokio::select! {
@@ -249,14 +234,19 @@ impl Dns {
         listen::serve(udp, tcp, self.resolver.clone(), &self.config).await;
     }
 
-    /// Reports readiness once the records and settings are loaded, and publishes snapshots from then on.
+    /// Reports readiness once the records, settings and clients are loaded, and publishes snapshots from then on.
     async fn announce_ready(
         &self,
         mut has_records: watch::Receiver<bool>,
         mut has_settings: watch::Receiver<bool>,
+        mut has_clients: watch::Receiver<bool>,
     ) {
         _ = has_records.wait_for(|synced| *synced).await;
-        _ = tokio::time::timeout(SETTINGS_TIMEOUT, has_settings.wait_for(|loaded| *loaded)).await;
+        let optional = async {
+            _ = has_settings.wait_for(|loaded| *loaded).await;
+            _ = has_clients.wait_for(|loaded| *loaded).await;
+        };
+        _ = tokio::time::timeout(SETTINGS_TIMEOUT, optional).await;
         self.resolver.synced.store(true, Ordering::Relaxed);
         self.ready.send_replace(true);
         if let Some(snapshots) = &self.snapshots {
@@ -295,4 +285,24 @@ impl Dns {
             }
         }
     }
+}
+
+/// Takes [`Config::upstreams`] and [`Config::search_domains`] from a watch channel, following its updates.
+#[must_use]
+pub fn with_upstreams(mut server: Dns, mut upstreams: watch::Receiver<Upstreams>) -> Dns {
+    upstreams.mark_changed();
+    server.settings.upstreams = Some(upstreams);
+    server
+}
+
+/// Publishes snapshots for `serve_snapshot`, from readiness until shutdown.
+#[must_use]
+pub fn with_snapshots(server: Dns, snapshots: watch::Sender<Vec<u8>>) -> Dns {
+    Dns { snapshots: Some(snapshots), ..server }
+}
+
+/// Reads no query until the server is ready, because another process answers on the same sockets.
+#[must_use]
+pub fn with_deferred_start(server: Dns) -> Dns {
+    Dns { serves_before_ready: false, ..server }
 }

@@ -1,8 +1,8 @@
 //! Cluster DNS: records for Services and pods, following version 1.1.0 of the Kubernetes DNS specification.
 //!
-//! This module is usable without the rest of the crate. [`Records`] only answers queries from the objects it
-//! holds; [`Dns`] watches a cluster to keep the records up to date, serves DNS on sockets that the caller
-//! opened, and forwards all other queries upstream.
+//! This module is usable without the rest of the crate. [`Dns`] watches a cluster, serves DNS on sockets that the
+//! caller opened, and forwards all other queries upstream. It answers only the cluster's own nodes and pods, unless
+//! [`Config::clients`] names others.
 //!
 //! Upstream responses are cached for up to 30 s, including `NXDOMAIN`. An upstream that does not respond is tried last
 //! for a while. Stub domains have their own nameservers. A [ConfigMap](Dns::with_config_map) can configure all these
@@ -27,10 +27,11 @@
 
 mod autopath;
 mod cache;
+mod clients;
 mod config;
 mod config_map;
 mod custom;
-mod driver;
+pub(crate) mod driver;
 mod entry;
 mod fairness;
 mod forward;
@@ -40,14 +41,12 @@ mod metrics;
 mod records;
 mod resolver;
 mod settings;
-mod snapshot;
-mod upstreams;
+pub(crate) mod snapshot;
+pub(crate) mod upstreams;
 mod watches;
 
 pub use config::{AutopathMode, Config};
 pub use driver::Dns;
 pub use metrics::Metrics;
-pub use records::{Answer, Records};
-#[doc(hidden)]
-pub use snapshot::serve_snapshot;
-pub use upstreams::Upstreams;
+use records::{Answer, Records};
+use upstreams::Upstreams;

@@ -13,7 +13,7 @@ use super::Config;
 use super::entry::{PtrTarget, ServiceDnsEntry, ServiceDnsTarget, SrvPort, SrvTarget};
 use crate::Result;
 use crate::compile::key;
-use crate::limits::{LimitReporter, NamespaceShares, Oversized};
+use crate::limits::{LimitReporter, NamespaceShares, Rejection};
 use crate::service_watcher::ServiceSink;
 
 /// Version of the Kubernetes DNS specification, served as the `dns-version` TXT record.
@@ -27,11 +27,10 @@ const MAX_ANSWERS: usize = 4096;
 
 /// The result of looking up a name in the cluster's records.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub(super) enum Answer {
     /// The name is outside the cluster's zones; an upstream may know it.
     Foreign,
     /// The name does not exist (`NXDOMAIN`).
-    #[doc(alias = "NXDOMAIN")]
     NoName,
     /// The matching records; empty if the name exists but has none of the queried type (NODATA).
     Records {
@@ -41,7 +40,6 @@ pub enum Answer {
         additionals: Vec<Record>,
     },
     /// The name is an alias (CNAME) of a name outside the cluster.
-    #[doc(alias = "CNAME")]
     Alias {
         /// The CNAME records.
         answers: Vec<Record>,
@@ -52,7 +50,7 @@ pub enum Answer {
 
 /// The cluster's DNS records, derived from Services and EndpointSlices.
 #[derive(Debug, Clone)]
-pub struct Records {
+pub(super) struct Records {
     pub(super) domain: Name,
     ttl: u32,
     pub(super) serial: u32,
@@ -72,7 +70,7 @@ impl Records {
     ///
     /// # Errors
     /// Returns [`crate::Error::Invalid`] if the cluster domain is invalid.
-    pub fn new(config: &Config) -> Result<Self> {
+    pub(super) fn new(config: &Config) -> Result<Self> {
         Ok(Self {
             domain: config.domain()?,
             ttl: config.ttl,
@@ -89,28 +87,16 @@ impl Records {
     }
 
     /// Adds or updates a Service.
-    pub fn set_service(&mut self, service: Service) {
+    pub(super) fn set_service(&mut self, service: Service) {
         let name = key(&service.metadata);
         self.services.insert(name.clone(), service);
         self.refresh_with_displaced(&name);
     }
 
     /// Removes a Service, by `namespace/name`.
-    pub fn remove_service(&mut self, name: &str) {
+    pub(super) fn remove_service(&mut self, name: &str) {
         self.services.remove(name);
         self.refresh_with_displaced(name);
-    }
-
-    /// Adds or updates an EndpointSlice.
-    pub fn set_slice(&mut self, slice: EndpointSlice) {
-        self.stage_slice(slice);
-        self.refresh_outdated();
-    }
-
-    /// Removes an EndpointSlice, by `namespace/name`.
-    pub fn remove_slice(&mut self, name: &str) {
-        self.stage_slice_removal(name);
-        self.refresh_outdated();
     }
 
     /// Rebuilds the entries of the Services with staged changes, each once however many of its slices changed.
@@ -188,7 +174,7 @@ impl Records {
                      namespace may have {} together",
                     self.shares.limit()
                 );
-                Some(Oversized { object: self.services.get(name)?.object_ref(&()), message })
+                Some(Rejection { object: self.services.get(name)?.object_ref(&()), message })
             });
         }
     }
@@ -227,8 +213,7 @@ impl Records {
     }
 
     /// Looks up the records of type `kind` for `name`, following CNAMEs within the cluster.
-    #[must_use]
-    pub fn lookup(&self, name: &Name, kind: RecordType) -> Answer {
+    pub(super) fn lookup(&self, name: &Name, kind: RecordType) -> Answer {
         let mut answers = Vec::new();
         let mut name = name.clone();
         for _ in 0..MAX_CNAME_CHAIN {
@@ -436,8 +421,7 @@ impl Records {
     }
 
     /// Returns the SOA record sent with negative responses, which sets how long they may be cached.
-    #[must_use]
-    pub fn soa(&self) -> Record {
+    pub(super) fn soa(&self) -> Record {
         let below = |label: &str| self.domain.prepend_label(label).unwrap_or_else(|_| self.domain.clone());
         let server = below("dns").prepend_label("ns").unwrap_or_else(|_| self.domain.clone());
         let ttl = self.ttl.min(30);

@@ -10,11 +10,11 @@ use futures::future::BoxFuture;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::CNAME;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::autopath::{self, SearchPathResult};
+use super::clients::AllowedClients;
 use super::config_map::ConfigMapData;
 use super::custom::{HostsAnswer, ServerBlock};
 use super::forward::{DnsForwarder, UpstreamQuery};
@@ -29,12 +29,11 @@ const MAX_ALIAS_DEPTH: u8 = 4;
 pub(super) struct DnsResolver {
     pub(super) records: RwLock<Records>,
     pub(super) synced: AtomicBool,
-    /// Notified when the records or the forwarder have changed.
+    /// Notified when the records, the clients or the forwarder have changed.
     pub(super) changed: Notify,
     pub(super) random: Mutex<fastrand::Rng>,
     pub(super) metrics: Option<Metrics>,
-    clients: Vec<IpNet>,
-    pub(super) extra_clients: Option<watch::Receiver<Vec<IpAddr>>>,
+    pub(super) clients: AllowedClients,
     /// Maps a pod IP to its namespace, for pods that use the default search path.
     pub(super) pod_namespaces: RwLock<HashMap<IpAddr, String>>,
     /// The forwarder to upstream nameservers. It is replaced when the settings change, which also drops the
@@ -69,8 +68,7 @@ impl DnsResolver {
             synced: AtomicBool::new(false),
             changed: Notify::new(),
             random: Mutex::new(random.fork()),
-            clients: config.clients.clone(),
-            extra_clients: None,
+            clients: AllowedClients::new(&config.clients),
             metrics: None,
             pod_namespaces: RwLock::default(),
             forwarder: RwLock::new(Arc::new(DnsForwarder::new(config.clone(), custom, random)?.0)),
@@ -79,17 +77,11 @@ impl DnsResolver {
 
     pub(super) fn resolve(&self, client: IpAddr, request: Message, query: Query) -> QueryResolution {
         let client = client.to_canonical();
-        if !self.is_allowed(client) {
+        if !self.clients.admit(client) {
             return QueryResolution::Ready(empty_response(&request, ResponseCode::Refused));
         }
         let forwarder = self.forwarder.read().clone();
         Lookup { resolver: self, forwarder: &forwarder, client, request, alias_depth: 0 }.resolve(query)
-    }
-
-    fn is_allowed(&self, client: IpAddr) -> bool {
-        let is_extra_client =
-            || self.extra_clients.as_ref().is_some_and(|more| more.borrow().contains(&client));
-        self.clients.is_empty() || self.clients.iter().any(|net| net.contains(&client)) || is_extra_client()
     }
 }
 
@@ -207,7 +199,7 @@ impl Lookup<'_> {
                 QueryResolution::Ready(autopath_response(query.name, name, found))
             }
             Some(SearchPathResult::External(relative_name))
-                if self.forwarder.config.shortcuts == AutopathMode::All =>
+                if self.forwarder.config.autopath == AutopathMode::All =>
             {
                 let forwarder = self.forwarder.clone();
                 let request = self.request;
@@ -225,7 +217,7 @@ impl Lookup<'_> {
 
     fn search_cluster(&self, query: &Query) -> Option<SearchPathResult> {
         let is_enabled =
-            query.query_type.is_ip_addr() && self.forwarder.config.shortcuts != AutopathMode::None;
+            query.query_type.is_ip_addr() && self.forwarder.config.autopath != AutopathMode::None;
         let pod_namespaces = self.resolver.pod_namespaces.read();
         let namespace = pod_namespaces.get(&self.client).filter(|_| is_enabled)?;
         autopath::search_cluster(&self.resolver.records.read(), namespace, &query.name)

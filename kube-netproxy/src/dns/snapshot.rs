@@ -36,10 +36,8 @@ struct Snapshot<Entries> {
 
 pub(super) fn encode(resolver: &DnsResolver) -> Vec<u8> {
     let forwarder = resolver.forwarder.read().clone();
-    let Config { cluster_domain, ttl, mut clients, upstreams, stub_domains, .. } = forwarder.config.clone();
-    if let Some(extra) = resolver.extra_clients.as_ref().filter(|_| !clients.is_empty()) {
-        clients.extend(extra.borrow().iter().copied().map(IpNet::from));
-    }
+    let Config { cluster_domain, ttl, upstreams, stub_domains, .. } = forwarder.config.clone();
+    let clients = resolver.clients.networks();
     let custom = forwarder.custom_data.clone();
     let records = resolver.records.read();
     let snapshot =
@@ -49,7 +47,7 @@ pub(super) fn encode(resolver: &DnsResolver) -> Vec<u8> {
 
 /// Publishes a snapshot at once, and after every change. Never returns.
 pub(super) async fn publish(resolver: &DnsResolver, snapshots: &watch::Sender<Vec<u8>>) {
-    let mut extra_clients = resolver.extra_clients.clone();
+    let mut extra_clients = resolver.clients.extra.clone();
     loop {
         let snapshot = encode(resolver);
         let intervals = u32::try_from(1 + snapshot.len() / BYTES_PER_INTERVAL).unwrap_or(u32::MAX);
@@ -62,7 +60,7 @@ pub(super) async fn publish(resolver: &DnsResolver, snapshots: &watch::Sender<Ve
     }
 }
 
-/// Returns a future that serves DNS from a snapshot of [`Dns::with_snapshots`](super::Dns::with_snapshots) until
+/// Returns a future that serves DNS from a snapshot of `with_snapshots` until
 /// it is dropped. Pods walk their search path themselves meanwhile.
 ///
 /// # Errors

@@ -1,16 +1,32 @@
-//! The DNS server's watches of pods, Services and EndpointSlices.
+//! The DNS server's watches of Nodes, pods, Services and EndpointSlices.
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_ctrl_informer::{Source, WatchedMap};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use super::Records;
 use super::autopath::autopath_client;
+use super::clients::node_networks;
 use super::resolver::DnsResolver;
 use crate::service_watcher::ServiceSink;
+
+/// Keeps the allowed clients up to date, unless they are configured. Never returns.
+pub(super) async fn watch_nodes(source: Source, resolver: &DnsResolver, has_clients: &watch::Sender<bool>) {
+    if !resolver.clients.follows_nodes() {
+        has_clients.send_replace(true);
+        return std::future::pending().await;
+    }
+    let mut nodes = WatchedMap::<Node, _>::of(source, node_networks);
+    loop {
+        resolver.clients.set_nodes(nodes.changed(None).await.values().flatten().copied());
+        resolver.changed.notify_one();
+        has_clients.send_replace(true);
+    }
+}
 
 /// Keeps the resolver's map from pod IP to namespace up to date. Never returns.
 pub(super) async fn watch_pods(source: Option<Source>, resolver: &DnsResolver) {

@@ -6,5 +6,5 @@ mod shares;
 
 pub(crate) use kube_shared_transport::open_file_limit;
 pub(crate) use machine::memory_share;
-pub(crate) use reporter::{LimitReporter, Oversized};
+pub(crate) use reporter::{LimitReporter, Rejection};
 pub(crate) use shares::NamespaceShares;

@@ -1,4 +1,4 @@
-//! Reports the objects that exceed the share of their namespace.
+//! Reports the objects that exceed the share of their namespace, or what the dataplane supports.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -14,12 +14,12 @@ const MAX_REPORTS: usize = 16;
 
 /// An object that is not served in full.
 #[derive(Debug)]
-pub(crate) struct Oversized {
+pub(crate) struct Rejection {
     pub(crate) object: ObjectReference,
     pub(crate) message: String,
 }
 
-/// Logs oversized objects, and gives them a warning Event.
+/// Logs rejected objects, and gives them a warning Event.
 pub(crate) struct LimitReporter {
     component: &'static str,
     recorder: Option<Recorder>,
@@ -33,8 +33,18 @@ impl LimitReporter {
         Self { component, recorder, reported: HashMap::new(), since: Instant::now() }
     }
 
-    /// Reports the object `namespace/name`, unless it or too many others of its namespace were reported recently.
-    pub(crate) fn report(&mut self, name: &str, describe: impl FnOnce() -> Option<Oversized>) {
+    /// Reports the object `namespace/name` as too large.
+    pub(crate) fn report(&mut self, name: &str, describe: impl FnOnce() -> Option<Rejection>) {
+        self.report_as("TooLarge", name, describe);
+    }
+
+    /// Reports that the dataplane does not support the object `namespace/name`.
+    pub(crate) fn report_unsupported(&mut self, name: &str, describe: impl FnOnce() -> Option<Rejection>) {
+        self.report_as("Unsupported", name, describe);
+    }
+
+    /// Reports an object, unless it or too many others of its namespace were reported recently.
+    fn report_as(&mut self, reason: &'static str, name: &str, describe: impl FnOnce() -> Option<Rejection>) {
         if self.since.elapsed() >= REPORT_INTERVAL {
             self.reported.clear();
             self.since = Instant::now();
@@ -50,10 +60,10 @@ impl LimitReporter {
         }
         self.reported.entry(namespace.to_owned()).or_default().insert(name.to_owned());
 
-        let Some(Oversized { object, message }) = describe() else { return };
+        let Some(Rejection { object, message }) = describe() else { return };
         tracing::warn!(kind = object.kind, object = name, "{message}");
         if let Some(recorder) = &self.recorder {
-            recorder.record(EventRecord::new(self.component, object, Severity::Warning, "TooLarge", message));
+            recorder.record(EventRecord::new(self.component, object, Severity::Warning, reason, message));
         }
     }
 }

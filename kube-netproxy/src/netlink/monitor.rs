@@ -52,9 +52,13 @@ impl NftablesMonitor {
         }
     }
 
-    /// Waits until a socket other than `own_port_id` has changed one of `tables`, or may have because events
+    /// Waits until a socket other than `own_port_id` has changed a watched table, or may have because events
     /// were lost. Requires a tokio runtime.
-    pub(crate) async fn changed(&self, own_port_id: u32, tables: &[&str]) -> std::io::Result<()> {
+    pub(crate) async fn changed(
+        &self,
+        own_port_id: u32,
+        is_watched: impl Fn(&str) -> bool,
+    ) -> std::io::Result<()> {
         // Tokio has no netlink socket type. `UnixDatagram` works as a stand-in because only read readiness is used.
         let socket = tokio::net::UnixDatagram::from_std(UnixDatagram::from(
             self.socket.as_fd().try_clone_to_owned()?,
@@ -63,7 +67,7 @@ impl NftablesMonitor {
             socket.readable().await?;
             let mut external = false;
             let _: std::io::Result<()> = socket.try_io(Interest::READABLE, || {
-                external = self.drain_events(own_port_id, tables);
+                external = self.drain_events(own_port_id, &is_watched);
                 Err(ErrorKind::WouldBlock.into())
             });
             if external {
@@ -72,14 +76,14 @@ impl NftablesMonitor {
         }
     }
 
-    /// Drains the queued events, and returns whether any is an external change to one of `tables`.
-    fn drain_events(&self, own_port_id: u32, tables: &[&str]) -> bool {
+    /// Drains the queued events, and returns whether any is an external change to a watched table.
+    fn drain_events(&self, own_port_id: u32, is_watched: &impl Fn(&str) -> bool) -> bool {
         let mut buffer = vec![0; 64 * 1024];
         let mut external = false;
         let overflowed = self.socket.receive(&mut buffer, |message| {
             external |= message.sender != own_port_id
                 && message.kind != NEW_GENERATION
-                && table_name(message).is_some_and(|table| tables.contains(&table));
+                && table_name(message).is_some_and(is_watched);
         });
         external || overflowed.unwrap_or(false)
     }

@@ -1,4 +1,4 @@
-//! The `Dataplane` implementation for nftables.
+//! The `Dataplane` and `PolicyDataplane` implementations for nftables.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use kube_netproxy_netlink::message::{Ack, NetlinkBatch};
 use kube_netproxy_netlink::table::SUBSYSTEM;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::conntrack::{ConntrackSweeper, StaleConntrackEntries, delete_with_filters};
 use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTableChange};
@@ -16,16 +17,18 @@ use super::ingress_proxy::HostNetwork;
 use super::object::{POLICY_TABLE, TABLE};
 use super::policy::PolicyTable;
 use super::worker::WorkerThread;
+use crate::cidrs::subtract_cidrs;
+use crate::dataplane::PolicyDataplane;
 use crate::netlink::{NetfilterSocket, NftablesMonitor, ethernet_subnets};
 use crate::ruleset::PolicyRules;
-use crate::{
-    Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, SyncStats, Version,
-};
+use crate::{Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, SyncStats, Version};
 
 /// The nftables dataplane, in the network namespace of the thread that created it.
 ///
 /// Needs `CAP_NET_ADMIN` in that namespace and a kernel of 5.13 or newer with `nf_tables` and its NAT, FIB, REJECT and NUMGEN
-/// expressions. Rules stay in force when the value is dropped; [`Dataplane::cleanup`] removes them.
+/// expressions. Rules stay in force when the value is dropped; [`Dataplane::cleanup`] removes them, those of
+/// NetworkPolicies too. Where a Service CIDR overlaps a subnet that an Ethernet interface has at creation, unallocated
+/// addresses in that subnet stay reachable.
 ///
 /// A table that is created with at least 4,096 Service ports is sized for four times as many ports and endpoints.
 /// Beyond that it is rebuilt in one transaction: connections survive, but session affinity is reset. While anything
@@ -51,14 +54,14 @@ pub struct Nftables {
 struct TableOwnership {
     managed: AtomicBool,
     /// Whether another process modified the tables.
-    modified: AtomicBool,
+    modified: watch::Sender<bool>,
 }
 
 impl TableOwnership {
     /// Marks the tables as managed, and returns and clears the flag for external modification.
     fn claim(&self) -> bool {
         self.managed.store(true, Ordering::Relaxed);
-        self.modified.swap(false, Ordering::Relaxed)
+        self.modified.send_replace(false)
     }
 }
 
@@ -66,7 +69,9 @@ impl TableOwnership {
 struct NftablesState {
     socket: NetfilterSocket,
     monitor: Arc<NftablesMonitor>,
+    /// Its `service_cidrs` are the requested ones, without the host's subnets.
     config: Config,
+    requested_service_cidrs: Vec<IpNet>,
     state: CachedServiceTables,
     /// The network policy tables for IPv4 and IPv6.
     policies: [PolicyTable; 2],
@@ -111,6 +116,8 @@ impl Nftables {
     /// [`Error::Unsupported`] without kernel support.
     pub fn new(config: Config) -> Result<Self> {
         config.validate()?;
+        // The Service CIDRs come with the ruleset.
+        let config = Config { service_cidrs: Vec::new(), ..config };
         let socket = NetfilterSocket::open()?;
         let monitor = Arc::new(NftablesMonitor::open()?);
         let port_id = socket.port_id()?;
@@ -125,6 +132,7 @@ impl Nftables {
             monitor: monitor.clone(),
             state: CachedServiceTables::new(&config),
             config,
+            requested_service_cidrs: Vec::new(),
             policies: Default::default(),
             host: HostNetwork { subnets, may_set_ttl: true },
         };
@@ -148,30 +156,36 @@ impl Nftables {
         let inner = self.inner.clone();
         self.worker.run(move || work(&mut inner.lock())).await.ok_or(Error::Stopped)?
     }
+
+    /// Waits until the tables of `owner` are modified externally. A proxy and an enforcer may share this value, and
+    /// the one that reads an event tells the other.
+    async fn wait_for_modification(&self, owner: &TableOwnership) {
+        let mut modified = owner.modified.subscribe();
+        let managed = || {
+            let all = [(&self.services, TABLE), (&self.policies, POLICY_TABLE)];
+            all.into_iter().filter(|(ownership, _)| ownership.managed.load(Ordering::Relaxed))
+        };
+        let is_managed = |table: &str| managed().any(|(_, name)| name == table);
+        tokio::select! {
+            _ = modified.wait_for(|modified| *modified) => {}
+            // If nftables events are unavailable, the next sync detects an external change to the tables instead.
+            Ok(()) = self.monitor.changed(self.port_id, is_managed) => {
+                for (ownership, _) in managed() {
+                    ownership.modified.send_replace(true);
+                }
+            }
+        }
+    }
 }
 
 #[async_trait]
 impl Dataplane for Nftables {
-    async fn prepare(&self) -> Result<()> {
-        let _sync_guard = self.sync_lock.lock().await;
-        self.blocking(NftablesState::prepare).await
-    }
-
-    async fn guard(&self, ranges: &[IpNet]) -> Result<()> {
-        let _sync_guard = self.sync_lock.lock().await;
-        let mut inner = self.inner.lock();
-        if inner.config.service_cidrs != ranges {
-            inner.config.service_cidrs = ranges.to_vec();
-            inner.invalidate();
-        }
-        Ok(())
-    }
-
     async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         let _sync_guard = self.sync_lock.lock().await;
         if self.services.claim() {
             self.inner.lock().invalidate();
         }
+        self.inner.lock().set_service_cidrs(ruleset.service_cidrs());
         let base = self.inner.lock().state.version;
         let job = RulesetSyncJob::new(ruleset, base);
         let result = match self.blocking(move |inner| inner.run(job)).await {
@@ -189,88 +203,68 @@ impl Dataplane for Nftables {
         Ok(applied)
     }
 
-    fn honours_sources(&self) -> bool {
-        true
+    async fn cleanup(&self) -> Result<()> {
+        let _sync_guard = self.sync_lock.lock().await;
+        self.blocking(NftablesState::cleanup).await
     }
 
-    fn honours_egress_to_node(&self) -> bool {
-        true
+    async fn modified(&self) {
+        self.wait_for_modification(&self.services).await;
     }
 
-    fn honours_ingress_proxy(&self) -> bool {
-        true
+    async fn prepare(&self, service_cidrs: &[IpNet]) -> Result<()> {
+        let _sync_guard = self.sync_lock.lock().await;
+        self.inner.lock().set_service_cidrs(service_cidrs);
+        self.blocking(NftablesState::prepare).await
     }
 
     fn max_namespace_entries(&self) -> usize {
         self.max_transaction_bytes / (2 * ELEMENT_BYTES)
     }
+}
 
-    fn max_namespace_rules(&self) -> usize {
-        self.max_transaction_bytes / RULE_BYTES
-    }
-
+#[async_trait]
+impl PolicyDataplane for Nftables {
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
         let _sync_guard = self.sync_lock.lock().await;
-        let disturbed = self.policies.claim();
+        let is_modified = self.policies.claim();
         let rules = rules.clone();
         self.blocking(move |inner| {
-            if disturbed {
+            if is_modified {
                 inner.policies = Default::default();
             }
             match inner.apply_policies(&rules) {
                 // The kernel rejected the transaction, so the tables were modified externally and the
                 // nftables event has not arrived yet.
-                Err(Error::Refused { .. }) if !disturbed => inner.apply_policies(&rules),
+                Err(Error::Refused { .. }) if !is_modified => inner.apply_policies(&rules),
                 result => result,
             }
         })
         .await
     }
 
-    async fn disturbed(&self) {
-        let ownership = [(&self.services, TABLE), (&self.policies, POLICY_TABLE)];
-        let managed: Vec<_> =
-            ownership.iter().filter(|(ownership, _)| ownership.managed.load(Ordering::Relaxed)).collect();
-        let names: Vec<_> = managed.iter().map(|(_, name)| *name).collect();
-        // If nftables events are unavailable, the next sync detects an external change to the tables instead.
-        if self.monitor.changed(self.port_id, &names).await.is_err() {
-            std::future::pending::<()>().await;
-        }
-        managed.iter().for_each(|(ownership, _)| ownership.modified.store(true, Ordering::Relaxed));
+    async fn policies_modified(&self) {
+        self.wait_for_modification(&self.policies).await;
     }
 
-    async fn cleanup(&self) -> Result<()> {
-        let _sync_guard = self.sync_lock.lock().await;
-        self.blocking(NftablesState::cleanup).await
+    fn max_namespace_rules(&self) -> usize {
+        self.max_transaction_bytes / RULE_BYTES
     }
 }
 
 impl RulesetSyncJob {
     fn new(ruleset: &Ruleset, base: Option<Version>) -> Self {
-        let version = ruleset.version();
-        let (changes, complete) = match ruleset.changes_since(base) {
-            Changes::These(these) => {
-                (these.into_iter().map(|change| desired_change(ruleset, change)).collect(), false)
-            }
-            Changes::All => {
-                let frontends =
-                    ruleset.frontends().map(|(key, _)| desired_change(ruleset, Change::Frontend(*key)));
-                let endpoints = ruleset
-                    .local_endpoints()
-                    .map(|address| ServiceTableChange::LocalEndpoint(*address, true));
-                (frontends.chain(endpoints).collect(), true)
-            }
-        };
-        Self { version, changes, is_full: complete }
-    }
-}
+        let changed = ruleset.changed_frontends(base).zip(ruleset.changed_local_endpoints(base));
+        let is_full = changed.is_none();
+        let (keys, addresses) = changed.unwrap_or_else(|| {
+            (ruleset.frontends().map(|(key, _)| *key).collect(), ruleset.local_endpoints().copied().collect())
+        });
 
-fn desired_change(ruleset: &Ruleset, change: Change) -> ServiceTableChange {
-    match change {
-        Change::Frontend(key) => ServiceTableChange::Frontend(key, desired_frontend(ruleset, &key)),
-        Change::LocalEndpoint(address) => {
-            ServiceTableChange::LocalEndpoint(address, ruleset.is_local_endpoint(&address))
-        }
+        let frontends =
+            keys.iter().map(|key| ServiceTableChange::Frontend(*key, desired_frontend(ruleset, key)));
+        let endpoints =
+            addresses.iter().map(|ip| ServiceTableChange::LocalEndpoint(*ip, ruleset.is_local_endpoint(ip)));
+        Self { version: ruleset.version(), changes: frontends.chain(endpoints).collect(), is_full }
     }
 }
 
@@ -278,7 +272,7 @@ fn desired_frontend(ruleset: &Ruleset, key: &FrontendKey) -> Option<DesiredFront
     let open = || {
         ruleset.frontend(key).map(|frontend| DesiredFrontend { frontend: frontend.clone(), sources: None })
     };
-    let guarded = ruleset.guarded(key).cloned();
+    let guarded = ruleset.source_range_filter(key).cloned();
     guarded
         .map(|guarded| DesiredFrontend { frontend: guarded.frontend, sources: Some(guarded.sources) })
         .or_else(open)
@@ -291,6 +285,15 @@ impl NftablesState {
     /// Discards the cached state of the Service tables, which forces a rebuild.
     fn invalidate(&mut self) {
         self.state = CachedServiceTables::new(&self.config);
+    }
+
+    /// The static rules contain the Service CIDRs, so a change forces a rebuild.
+    fn set_service_cidrs(&mut self, cidrs: &[IpNet]) {
+        if self.requested_service_cidrs != cidrs {
+            self.requested_service_cidrs = cidrs.to_vec();
+            self.config.service_cidrs = subtract_cidrs(cidrs.iter().copied(), &self.host.subnets);
+            self.invalidate();
+        }
     }
 
     fn run(&mut self, job: RulesetSyncJob) -> Result<(SyncStats, StaleConntrackEntries)> {

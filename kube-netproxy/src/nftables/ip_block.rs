@@ -62,8 +62,8 @@ fn bounds(range: &IpNet) -> (u128, u128) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange};
-    use crate::{Config, Dataplane, Nftables, Protocol};
+    use crate::policy::{AllowRule, Peers, PolicyDataplane, PolicyRules, PortRange};
+    use crate::{Config, Nftables, Protocol};
 
     #[test]
     fn ip_block_intervals_leave_out_nested_adjacent_and_final_exceptions() {

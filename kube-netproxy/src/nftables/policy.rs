@@ -56,7 +56,6 @@ struct PolicyTableContents {
     senders: BTreeMap<IpAddr, String>,
     receivers: BTreeMap<IpAddr, String>,
     proxy_backends: BTreeMap<IpAddr, String>,
-    egress_to_node: bool,
 }
 
 /// The traffic that a pod's chain checks.
@@ -75,7 +74,7 @@ fn hashed_name(kind: &str, definition: &impl Hash) -> String {
 
 impl PolicyTableContents {
     fn from_rules(rules: &PolicyRules, host: &HostNetwork, family: Family) -> Self {
-        let mut image = Self { egress_to_node: rules.egress_to_node, ..Self::default() };
+        let mut image = Self::default();
         for (pods, kind) in [
             (&rules.egress, ChainKind::Egress),
             (&rules.ingress, ChainKind::Ingress),
@@ -147,9 +146,7 @@ impl PolicyTable {
             return ElementChangeCount::default();
         }
         let mut writer = TableWriter { batch, family, table: POLICY_TABLE };
-        let is_reusable = |old: &PolicyTableContents| {
-            !old.is_empty() && old.egress_to_node == new.egress_to_node && !old.is_mostly_stale(&new)
-        };
+        let is_reusable = |old: &PolicyTableContents| !old.is_empty() && !old.is_mostly_stale(&new);
         let old = self.snapshot.take().filter(|old| !new.is_empty() && is_reusable(old));
         let Some(old) = old else {
             // Delete any previous table, including one left by an earlier process, in the same transaction.
@@ -205,18 +202,18 @@ fn create_table(
     }
     // The base chains come last, because they refer to sets.
     let cost = change(&PolicyTableContents::default(), new, writer);
-    create_base_chains(new, host, writer);
+    create_base_chains(host, writer);
     cost
 }
 
-fn create_base_chains(new: &PolicyTableContents, host: &HostNetwork, writer: &mut TableWriter<'_>) {
+fn create_base_chains(host: &HostNetwork, writer: &mut TableWriter<'_>) {
     let family = writer.family;
-    let forwarded = [
+    let checks = [
         ("egress-check", hooks::EGRESS, AddressField::Source, SENDERS),
         (INGRESS_CHECK, hooks::INGRESS, AddressField::Destination, RECEIVERS),
+        (NODE_CHECK, hooks::INPUT, AddressField::Source, SENDERS),
     ];
-    let local = new.egress_to_node.then_some((NODE_CHECK, hooks::INPUT, AddressField::Source, SENDERS));
-    for (chain, hook, side, pod_map) in forwarded.into_iter().chain(local) {
+    for (chain, hook, side, pod_map) in checks {
         let width = if family == Family::V4 { 1 } else { 4 };
         writer.chain(chain, Some(hook));
         if chain == INGRESS_CHECK {

@@ -62,7 +62,6 @@ impl Policies {
             namespace.add_to(&mut rules);
         }
 
-        rules.egress_to_node = self.egress_to_node;
         rules.ingress_proxy = self.ingress_proxy_rules(node, &oversized);
         rules.groups = budget.groups;
         (rules, oversized)

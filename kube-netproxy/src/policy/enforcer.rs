@@ -1,7 +1,8 @@
 //! Watches the cluster and enforces NetworkPolicies on one node.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,47 +20,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::budget::default_namespace_rules;
 use super::builtin::{MANAGED_BY, NAMESPACE};
 use super::gate::{PodStartGate, PolicyEnforcementRequest};
 use super::policies::Policies;
-use super::sync::{PolicySync, sync_policies};
+use super::sync::{PolicySync, report_unsupported, sync_policies};
+use super::{EnforcerConfig, PolicyDataplane};
 use crate::compile::key;
 use crate::limits::LimitReporter;
-use crate::{Dataplane, Error, Result};
-
-/// Settings of an [`Enforcer`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EnforcerConfig {
-    /// Name of the node on which policies are enforced.
-    pub node_name: String,
-    /// Minimum interval between two rule syncs; changes in between are batched. Sustained
-    /// changes that are expensive to sync stretch it to a second, except for new pods. Default: 10 ms.
-    pub min_sync_period: Duration,
-    /// Delay before a failed sync is retried. Default: 1 s.
-    pub retry_period: Duration,
-    /// Maximum time for which the [`PodStartGate`] delays a new pod's startup while its policies are applied.
-    /// Default: 20 s.
-    #[doc(alias = "timeout")]
-    pub patience: Duration,
-    /// The most rules for the pods of one namespace on this node. Beyond it, the largest policies isolate their pods but
-    /// allow nothing, and get an Event. A policy takes one rule for each port of each peer and `except` entry, and one for
-    /// every 16 peer pods; pods with the same policies share them. Default: one for each 64 KiB of memory, from 4,096 to
-    /// 65,536.
-    pub namespace_rules: usize,
-}
-
-impl Default for EnforcerConfig {
-    fn default() -> Self {
-        Self {
-            node_name: String::new(),
-            min_sync_period: Duration::from_millis(10),
-            retry_period: Duration::from_secs(1),
-            patience: Duration::from_secs(20),
-            namespace_rules: default_namespace_rules(),
-        }
-    }
-}
+use crate::{Error, Result};
 
 /// Capacity of the queue of new pods that wait for their NetworkPolicies to be enforced. Further callers
 /// block until there is space.
@@ -72,7 +40,7 @@ const MAX_SYNC_PAUSE: Duration = Duration::from_secs(1);
 /// Enforces a cluster's NetworkPolicies for the pods of one node.
 pub struct Enforcer {
     client: Client,
-    dataplane: Arc<dyn Dataplane>,
+    dataplane: Arc<dyn PolicyDataplane>,
     config: EnforcerConfig,
     gate: PodStartGate,
     admissions: mpsc::Receiver<PolicyEnforcementRequest>,
@@ -126,9 +94,9 @@ impl Enforcer {
     /// Namespaces and NetworkPolicies, and for [built-in DNS and ingress](Policies::set_endpoint_slice) the
     /// Nodes and the EndpointSlices in `kube-system`. It writes Events if it may.
     #[must_use]
-    pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
+    pub fn new(client: Client, dataplane: Arc<dyn PolicyDataplane>, config: EnforcerConfig) -> Self {
         let (sender, admissions) = mpsc::channel(ADMISSION_QUEUE_SIZE);
-        let gate = PodStartGate { admissions: sender, admission_timeout: config.patience };
+        let gate = PodStartGate { admissions: sender, admission_timeout: config.pod_start_timeout };
         let ready = watch::Sender::default();
         Self { client, dataplane, config, gate, admissions, ready, policies: watch::Sender::default() }
     }
@@ -155,7 +123,7 @@ impl Enforcer {
     /// Runs the enforcer until `shutdown` is cancelled. The rules stay installed afterwards.
     ///
     /// # Errors
-    /// Returns only permanent errors: [`Error::Denied`], [`Error::Unsupported`].
+    /// Returns only permanent errors: [`Error::Invalid`], [`Error::Denied`], [`Error::Unsupported`].
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
@@ -169,23 +137,13 @@ impl Enforcer {
     }
 
     async fn sync_loop(mut self, mut reporter: LimitReporter, shutdown: CancellationToken) -> Result<()> {
+        self.config.validate()?;
         let mut events = self.events();
         let mut state = EnforcerState { policies: self.policies.clone(), ..EnforcerState::default() };
         let mut dirty = true;
         let mut next_sync = Instant::now();
         let dataplane = self.dataplane.clone();
         let mut pacer = Pacer::new(MAX_SYNC_PAUSE);
-        match dataplane.honours_egress_to_node() {
-            true => state.policies.send_modify(Policies::restrict_egress_to_node),
-            false => tracing::warn!(
-                "dataplane does not enforce egress policies on traffic from pods to their node"
-            ),
-        }
-        if !dataplane.honours_ingress_proxy() {
-            tracing::warn!(
-                "dataplane does not tell the ingress proxy from its node, so it passes policies there"
-            );
-        }
 
         loop {
             let synced = state.has_synced();
@@ -201,12 +159,12 @@ impl Enforcer {
                     next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause };
                 }
                 Some((pod, done)) = self.admissions.recv() => {
+                    state.waiting.push(WaitingPod { ips: pod.ips.clone(), done });
                     // No Service leads to the pod yet, so the receivers are not notified.
                     state.policies.send_if_modified(|policies| {
                         policies.admit(pod, &self.config.node_name);
                         false
                     });
-                    state.waiting.push(done);
                     // A new pod should not wait out the retry delay of an earlier failed sync.
                     (dirty, next_sync) = (true, next_sync.min(Instant::now() + self.config.min_sync_period));
                 }
@@ -216,7 +174,7 @@ impl Enforcer {
                 () = tokio::time::sleep_until(optional_deadline.unwrap_or(next_sync)), if optional_deadline.is_some() => {
                     state.give_up_optional_lists();
                 }
-                () = dataplane.disturbed(), if !dirty => {
+                () = dataplane.policies_modified(), if !dirty => {
                     tracing::warn!("NetworkPolicy rules were modified externally, restoring them");
                     (dirty, next_sync) = (true, next_sync.max(Instant::now()) + self.config.min_sync_period);
                 }
@@ -261,19 +219,26 @@ impl Enforcer {
                 Some(state.policies.borrow().policies.get(&name)?.describe_oversized(node, limit))
             });
         }
-        match result {
-            Ok(_) => {
-                state.outage.recovered();
-                self.ready.send_replace(true);
-                state.waiting.drain(..).for_each(|waiter| _ = waiter.send(()));
-                Ok(true)
-            }
-            Err(error @ (Error::Denied { .. } | Error::Unsupported { .. })) => Err(error),
+        let unsupported = match result {
+            Ok(_) => BTreeMap::new(),
+            Err(Error::UnsupportedPolicies(pods)) => pods,
+            Err(error @ (Error::Denied { .. } | Error::Unsupported { .. })) => return Err(error),
             Err(error) => {
                 state.outage.failed("sync the NetworkPolicy rules", &error);
-                Ok(false)
+                return Ok(false);
             }
+        };
+        for (ip, feature) in &unsupported {
+            report_unsupported(&state.policies.borrow(), *ip, feature, reporter);
         }
+
+        state.outage.recovered();
+        self.ready.send_replace(true);
+        for WaitingPod { ips, done } in state.waiting.drain(..) {
+            let missing = ips.iter().find_map(|ip| unsupported.get(ip).copied());
+            _ = done.send(missing.map_or(Ok(()), |what| Err(Error::Unsupported { what })));
+        }
+        Ok(true)
     }
 
     /// Processes deleted policies. A policy that was deleted on its own is removed immediately. A policy
@@ -307,12 +272,17 @@ struct EnforcerState {
     policies: watch::Sender<Policies>,
     /// Deleted policies that stay enforced until their namespace has been checked.
     deleted: BTreeSet<String>,
-    waiting: Vec<oneshot::Sender<()>>,
+    waiting: Vec<WaitingPod>,
     /// Indexed by [`ResourceKind`].
     lists: [ListProgress; 5],
     /// When pods, namespaces and policies were all listed for the first time.
     required_listed_at: Option<Instant>,
     outage: kube_shared_base::Outage,
+}
+
+struct WaitingPod {
+    ips: Vec<IpAddr>,
+    done: oneshot::Sender<Result<()>>,
 }
 
 #[derive(Default)]
@@ -433,71 +403,4 @@ fn concerns_policies(event: &Event<WatchedObject>, kind: ResourceKind, policies:
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn receive(state: &mut EnforcerState, kind: ResourceKind, object: &Value) -> bool {
-        let text = object.to_string();
-        let object = match kind {
-            ResourceKind::Pod => WatchedObject::Pod(serde_json::from_str(&text).unwrap()),
-            ResourceKind::Node => WatchedObject::Node(serde_json::from_str(&text).unwrap()),
-            _ => WatchedObject::Namespace(serde_json::from_str(&text).unwrap()),
-        };
-        state.receive(kind, Event::Applied(object))
-    }
-
-    #[test]
-    fn policy_rules_are_compiled_only_for_changes_that_they_depend_on() {
-        let address = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]});
-        for (kind, field, relevant) in [
-            (ResourceKind::Pod, "status", json!({"podIP": "10.244.0.2"})),
-            (ResourceKind::Node, "status", address),
-            (ResourceKind::Namespace, "metadata", json!({"name": "a", "labels": {"team": "b"}})),
-        ] {
-            let mut state = EnforcerState::default();
-            let mut object = json!({"metadata": {"name": "a"}});
-            assert!(receive(&mut state, kind, &object), "{kind:?}");
-
-            object["metadata"]["annotations"] = json!({"note": "b"});
-            assert!(!receive(&mut state, kind, &object), "{kind:?}");
-
-            object[field] = relevant;
-            assert!(receive(&mut state, kind, &object), "{kind:?}");
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn enforcer_waits_for_nodes_from_when_the_api_server_answers() {
-        let mut state = EnforcerState::default();
-        tokio::time::sleep(OPTIONAL_SYNC_TIMEOUT * 10).await;
-
-        for kind in [ResourceKind::Pod, ResourceKind::Namespace, ResourceKind::Policy] {
-            assert_eq!(state.optional_deadline(), None);
-            state.receive(kind, Event::Absent);
-        }
-
-        assert_eq!(state.optional_deadline(), Some(Instant::now() + OPTIONAL_SYNC_TIMEOUT));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn deleted_policies_of_a_namespace_share_one_lookup() {
-        let (requests, mut received) = mpsc::unbounded_channel();
-        let server = tower::service_fn(move |request: http::Request<kube::client::Body>| {
-            _ = requests.send(request.uri().path().to_owned());
-            async {
-                http::Response::builder().body(kube::client::Body::from(br#"{"metadata": {}}"#.to_vec()))
-            }
-        });
-        let dataplane = Arc::new(crate::Userspace::new(crate::UserspaceConfig::default()));
-        let enforcer = Enforcer::new(Client::new(server, "default"), dataplane, EnforcerConfig::default());
-        let deleted = ["a/1", "a/2", "a/3", "b/1"].map(String::from).into();
-        let mut state = EnforcerState { deleted, ..EnforcerState::default() };
-
-        enforcer.process_deletions(&mut state).await;
-        let paths = Vec::from_iter(std::iter::from_fn(|| received.try_recv().ok()));
-        assert_eq!(paths, ["/api/v1/namespaces/a", "/api/v1/namespaces/b"]);
-        assert_eq!(state.deleted, BTreeSet::new());
-    }
-}
+mod tests;

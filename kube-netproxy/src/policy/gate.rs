@@ -23,7 +23,7 @@ pub struct NewPod {
 }
 
 /// A new pod, and the channel to notify once its policies are enforced.
-pub(super) type PolicyEnforcementRequest = (NewPod, oneshot::Sender<()>);
+pub(super) type PolicyEnforcementRequest = (NewPod, oneshot::Sender<Result<()>>);
 
 /// Blocks a new pod's startup until its network policies are enforced. Clones refer to the same
 /// [`Enforcer`](super::Enforcer).
@@ -38,13 +38,14 @@ impl PodStartGate {
     /// network and before starting its first process.
     ///
     /// # Errors
-    /// Returns [`Error::Unready`] after the enforcer's configured timeout, and [`Error::Stopped`] if the
-    /// enforcer has stopped. The pod must not start then; a retry may succeed.
+    /// Returns [`Error::Unready`] after the enforcer's configured timeout, [`Error::Unsupported`] if the dataplane
+    /// cannot enforce the pod's policies, and [`Error::Stopped`] if the enforcer has stopped. The pod must not start
+    /// then; a retry may succeed.
     pub async fn admit(&self, pod: NewPod) -> Result<()> {
         let (done, enforced) = oneshot::channel();
         let wait = async {
             self.admissions.send((pod, done)).await.map_err(|_| Error::Stopped)?;
-            enforced.await.map_err(|_| Error::Stopped)
+            enforced.await.map_err(|_| Error::Stopped)?
         };
         timeout(self.admission_timeout, wait)
             .await

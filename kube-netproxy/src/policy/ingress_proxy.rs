@@ -7,7 +7,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
-use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 
@@ -17,6 +16,7 @@ use super::compile::{RulesKey, Selection};
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
 use super::rule::{ParsedRule, RulePeer};
+use crate::cidrs::pod_cidrs;
 use crate::ruleset::{AllowRule, IngressProxyRules, Protocol};
 
 static PROXY_POD: LazyLock<PodInfo> = LazyLock::new(|| builtin_pod(INGRESS_LABELS));
@@ -32,10 +32,9 @@ impl NodeAddresses {
     pub(super) fn from_node(node: &Node) -> Self {
         let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let internal = addresses.filter(|address| address.type_ == "InternalIP");
-        let pod_cidrs = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten());
         Self {
             node_ips: internal.filter_map(|address| address.address.parse().ok()).collect(),
-            tunnel_ips: pod_cidrs.filter_map(|cidr| Some(cidr.parse::<IpNet>().ok()?.network())).collect(),
+            tunnel_ips: pod_cidrs(node).map(|cidr| cidr.network()).collect(),
         }
     }
 }
@@ -50,28 +49,28 @@ pub struct IngressProxyDenial {
     pub rule_to_add: String,
 }
 
-impl Policies {
-    /// Returns why the built-in ingress proxy may not connect to an endpoint, or `None` if it may.
-    #[must_use]
-    pub fn ingress_proxy_denial(
-        &self,
-        endpoint: SocketAddr,
-        protocol: Protocol,
-    ) -> Option<IngressProxyDenial> {
-        let (_, pod) = self.pod_with_ip(endpoint.ip())?;
-        let selecting = self.selecting_policies(pod, PolicyDirection::Ingress);
-        let (first, _) = selecting.first()?;
+/// Returns why the built-in ingress proxy may not connect to an endpoint, or `None` if it may.
+#[must_use]
+pub fn ingress_proxy_denial(
+    policies: &Policies,
+    endpoint: SocketAddr,
+    protocol: Protocol,
+) -> Option<IngressProxyDenial> {
+    let (_, pod) = policies.pod_with_ip(endpoint.ip())?;
+    let selecting = policies.selecting_policies(pod, PolicyDirection::Ingress);
+    let (first, _) = selecting.first()?;
 
-        let mut rules = selecting.iter().flat_map(|(_, rules)| *rules);
-        let port = endpoint.port();
-        if rules
-            .any(|rule| rule.allows_port(Some(pod), protocol, port) && self.admits_proxy(rule, &pod.node_ips))
-        {
-            return None;
-        }
-        Some(IngressProxyDenial { policy: first.name.clone(), rule_to_add: rule_to_add(protocol, port) })
+    let mut rules = selecting.iter().flat_map(|(_, rules)| *rules);
+    let port = endpoint.port();
+    if rules
+        .any(|rule| rule.allows_port(Some(pod), protocol, port) && policies.admits_proxy(rule, &pod.node_ips))
+    {
+        return None;
     }
+    Some(IngressProxyDenial { policy: first.name.clone(), rule_to_add: rule_to_add(protocol, port) })
+}
 
+impl Policies {
     /// Compiles the proxy's rules for `node`, without those of the `oversized` policies.
     pub(super) fn ingress_proxy_rules(
         &self,

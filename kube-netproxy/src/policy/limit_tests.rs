@@ -2,9 +2,9 @@ use rustix::io::Errno;
 use serde_json::{Value, json};
 
 use super::sync::{RuleLimit, sync_policies};
-use super::{Flow, Policies};
+use super::{Flow, Policies, PolicyDataplane};
 use crate::ruleset::PolicyRules;
-use crate::{Dataplane, Error, Result, Ruleset, SyncStats};
+use crate::{Error, Result, SyncStats};
 
 /// Adds the pod 10.0.0.`host`, with a label of its own like the pods of a StatefulSet.
 fn add_pod(policies: &mut Policies, namespace: &str, host: u8) {
@@ -110,15 +110,7 @@ fn refused_policy_gives_back_its_rules_and_groups() {
 struct SmallBufferDataplane;
 
 #[async_trait::async_trait]
-impl Dataplane for SmallBufferDataplane {
-    async fn apply(&self, _: &Ruleset) -> Result<SyncStats> {
-        Ok(SyncStats::default())
-    }
-
-    async fn cleanup(&self) -> Result<()> {
-        Ok(())
-    }
-
+impl PolicyDataplane for SmallBufferDataplane {
     fn max_namespace_rules(&self) -> usize {
         800
     }

@@ -2,7 +2,7 @@
 //!
 //! [`Policies`] holds pods, namespaces and policies, and [`Policies::decide`], a pure function, evaluates a
 //! connection against them. [`Policies::rules_for`] compiles them into the [`PolicyRules`] of one node, which
-//! a [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] watches a cluster and does this continuously, and
+//! a [`PolicyDataplane`] enforces. [`Enforcer`] watches a cluster and does this continuously, and
 //! its [`PodStartGate`] blocks a new pod until its policies are enforced.
 //!
 //! ```
@@ -31,9 +31,7 @@
 //!   traffic is allowed if any rule of any policy that selects the pod allows it.
 //! - Policies apply after Service translation (DNAT): traffic to a Service counts as traffic to its endpoint.
 //! - A pod always reaches itself, and its node always reaches it, so that probes work.
-//! - With [`Policies::restrict_egress_to_node`], which an [`Enforcer`] sets if its dataplane supports it,
-//!   egress to a pod's own node must be allowed by an `ipBlock`, like any other address. Otherwise every pod
-//!   can reach its node.
+//! - Egress to a pod's own node must be allowed by an `ipBlock`, like any other address.
 //! - Where cluster DNS and the ingress proxy run as node processes, egress rules treat them as pods in `kube-system`:
 //!   see [`Policies::set_endpoint_slice`].
 //! - Ingress rules treat the ingress proxy as such a pod too, even on its own node and for established connections. An
@@ -43,14 +41,16 @@
 //! - A policy that is deleted with its namespace stays enforced until the namespace's last pod is gone.
 //! - An invalid selector selects every pod in the policy's namespace; as a peer it matches nothing.
 //! - A policy beyond [`EnforcerConfig::namespace_rules`] isolates its pods, but its compiled rules allow nothing.
+//! - A pod whose policies the dataplane cannot enforce does not pass the [`PodStartGate`].
 //! - A reused pod IP belongs to the pod that was assigned it most recently.
 
 mod budget;
 mod builtin;
 mod compile;
+mod config;
 mod enforcer;
 mod gate;
-mod ingress_proxy;
+pub(crate) mod ingress_proxy;
 #[cfg(test)]
 mod limit_tests;
 mod namespace_rules;
@@ -62,10 +62,11 @@ mod sync;
 mod tests;
 mod verdict;
 
-pub use enforcer::{Enforcer, EnforcerConfig};
+pub use config::EnforcerConfig;
+pub use enforcer::Enforcer;
 pub use gate::{NewPod, PodStartGate};
-pub use ingress_proxy::IngressProxyDenial;
 pub use policies::Policies;
-pub use verdict::{Decision, Verdict};
+pub use verdict::{PolicyDecision, Verdict};
 
+pub use crate::dataplane::PolicyDataplane;
 pub use crate::ruleset::{AllowRule, Flow, IngressProxyRules, Peers, PolicyRules, PortRange};

@@ -13,7 +13,7 @@ use super::gate::NewPod;
 use super::ingress_proxy::NodeAddresses;
 use super::pod_info::PodInfo;
 use super::rule::{Labels, ParsedPolicy, ParsedRule};
-use super::verdict::{Decision, Verdict};
+use super::verdict::{PolicyDecision, Verdict};
 use crate::compile::key;
 use crate::ruleset::Flow;
 
@@ -37,17 +37,11 @@ pub struct Policies {
     retired: BTreeSet<Arc<str>>,
     /// The built-in cluster DNS and ingress proxy, keyed by the `namespace/name` of their EndpointSlice.
     pub(super) builtins: BTreeMap<String, BuiltinComponent>,
-    pub(super) egress_to_node: bool,
 }
 
 static NO_LABELS: Labels = Labels::new();
 
 impl Policies {
-    /// Makes egress policies also apply to traffic from a pod to its own node.
-    pub fn restrict_egress_to_node(&mut self) {
-        self.egress_to_node = true;
-    }
-
     /// Adds or updates an EndpointSlice. It is ignored unless it is in `kube-system`, is managed by `cluster`, and
     /// belongs to one of these Services:
     ///
@@ -295,15 +289,15 @@ impl Policies {
         (address, other): (IpAddr, Option<(&String, &PodInfo)>),
         receiver: Option<(&String, &PodInfo)>,
         flow: &Flow,
-    ) -> Decision {
-        let Some((_, pod)) = pod else { return Decision::NoPod };
-        let is_exempt = direction == PolicyDirection::Ingress || !self.egress_to_node;
-        if flow.from == flow.to || (is_exempt && pod.node_ips.contains(&address)) {
-            return Decision::Near;
+    ) -> PolicyDecision {
+        let Some((_, pod)) = pod else { return PolicyDecision::NoPod };
+        let is_from_node = direction == PolicyDirection::Ingress && pod.node_ips.contains(&address);
+        if flow.from == flow.to || is_from_node {
+            return PolicyDecision::Near;
         }
         let selecting = self.selecting_policies(pod, direction);
         if selecting.is_empty() {
-            return Decision::Open;
+            return PolicyDecision::Open;
         }
         let other = other.map(|(_, pod)| (pod, self.labels_of(&pod.namespace)));
         let receiver = receiver.map(|(_, pod)| pod);
@@ -313,10 +307,10 @@ impl Policies {
                     || (direction == PolicyDirection::Egress && self.allows_builtin(rule, flow))
             };
             if let Some(rule) = rules.iter().position(allows) {
-                return Decision::Allowed { policy: policy.name.clone(), rule };
+                return PolicyDecision::Allowed { policy: policy.name.clone(), rule };
             }
         }
-        Decision::Denied { policies: selecting.iter().map(|(policy, _)| policy.name.clone()).collect() }
+        PolicyDecision::Denied { policies: selecting.iter().map(|(policy, _)| policy.name.clone()).collect() }
     }
 
     /// Whether a flow goes to the built-in DNS or ingress proxy, and `rule` allows egress to the pod that

@@ -16,7 +16,7 @@ use kube::core::{Selector, SelectorExt};
 use super::pod_info::PodInfo;
 use super::sync::RuleLimit;
 use crate::Protocol;
-use crate::limits::Oversized;
+use crate::limits::Rejection;
 
 const SELECTOR_BYTES_PER_RULE: usize = 1024;
 
@@ -96,15 +96,18 @@ impl ParsedPolicy {
         }
     }
 
-    pub(super) fn describe_oversized(&self, node: &str, limit: RuleLimit) -> Oversized {
-        let object = ObjectReference {
+    pub(super) fn object_ref(&self) -> ObjectReference {
+        ObjectReference {
             api_version: Some("networking.k8s.io/v1".into()),
             kind: Some("NetworkPolicy".into()),
             namespace: Some(self.namespace.clone()),
             name: self.name.split_once('/').map(|(_, name)| name.to_owned()),
             uid: self.uid.clone(),
             ..ObjectReference::default()
-        };
+        }
+    }
+
+    pub(super) fn describe_oversized(&self, node: &str, limit: RuleLimit) -> Rejection {
         let remedy = match limit {
             RuleLimit::Configured(_) => "",
             RuleLimit::SendBuffer(_) => "; raise net.core.wmem_max on the node to allow more",
@@ -114,7 +117,7 @@ impl ParsedPolicy {
              policies multiply to more than {} rules{remedy}",
             limit.rules()
         );
-        Oversized { object, message }
+        Rejection { object: self.object_ref(), message }
     }
 
     pub(super) fn selects(&self, pod: &PodInfo) -> bool {

@@ -1,12 +1,15 @@
 //! Applies the policy rules, under a lower limit if they do not fit into one transaction.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustix::io::Errno;
 
-use crate::ruleset::PolicyRules;
-use crate::{Dataplane, Error, Result, SyncStats};
+use super::policies::{Policies, PolicyDirection};
+use super::{PolicyDataplane, PolicyRules};
+use crate::limits::{LimitReporter, Rejection};
+use crate::{Error, Result, SyncStats};
 
 /// The limit below which a transaction is too large for another reason than the rules of a namespace.
 const MIN_RULES: usize = 32;
@@ -37,7 +40,7 @@ pub(super) struct PolicySync {
 /// The limit drops only after the kernel has refused a transaction. An estimate beforehand would refuse policies that
 /// work, since rules differ in size and most transactions hold only changes.
 pub(super) async fn sync_policies(
-    dataplane: &dyn Dataplane,
+    dataplane: &dyn PolicyDataplane,
     configured: usize,
     compile: impl Fn(usize) -> (PolicyRules, BTreeSet<Arc<str>>),
 ) -> PolicySync {
@@ -52,6 +55,28 @@ pub(super) async fn sync_policies(
         let estimate = dataplane.max_namespace_rules();
         limit = RuleLimit::SendBuffer(if estimate < limit.rules() { estimate } else { limit.rules() / 2 });
         tracing::debug!(?limit, "the policy rules exceed the send buffer, retrying with fewer");
+    }
+}
+
+/// Reports the policies of a pod for which the dataplane lacks `feature`.
+pub(super) fn report_unsupported(
+    policies: &Policies,
+    ip: IpAddr,
+    feature: &str,
+    reporter: &mut LimitReporter,
+) {
+    let Some((name, pod)) = policies.pod_with_ip(ip) else { return };
+    for direction in [PolicyDirection::Egress, PolicyDirection::Ingress] {
+        for (policy, _) in policies.selecting_policies(pod, direction) {
+            reporter.report_unsupported(&policy.name, || {
+                let message = format!(
+                    "the policies of pod {name} cannot be enforced, and no such pod starts on node {}: its \
+                     dataplane does not support {feature}",
+                    pod.node
+                );
+                Some(Rejection { object: policy.object_ref(), message })
+            });
+        }
     }
 }
 

@@ -2,6 +2,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use serde_json::{Value, json};
 
+use super::ingress_proxy::ingress_proxy_denial;
 use super::*;
 use crate::Protocol;
 
@@ -140,10 +141,10 @@ fn policy_verdict_lists_policies_that_allow_or_deny() {
 }
 
 #[test]
-fn policy_always_allows_node_and_self_traffic() {
+fn policy_always_allows_traffic_from_node_and_self_but_not_to_node() {
     let state = cluster_with(&[policy("shop", "p", json!({"policyTypes": ["Ingress", "Egress"]}))]);
     assert!(state.decide(&Flow::tcp([192, 168, 0, 1].into(), [10, 0, 0, 2].into(), 80)).is_allowed());
-    assert!(state.decide(&Flow::tcp([10, 0, 0, 2].into(), [192, 168, 0, 1].into(), 80)).is_allowed());
+    assert!(!state.decide(&Flow::tcp([10, 0, 0, 2].into(), [192, 168, 0, 1].into(), 80)).is_allowed());
     assert!(!state.decide(&Flow::tcp([192, 168, 0, 2].into(), [10, 0, 0, 2].into(), 80)).is_allowed());
     assert!(state.decide(&flow(2, 2, 80)).is_allowed());
 }
@@ -207,7 +208,6 @@ fn policy_ignores_host_network_and_terminated_pods() {
 fn assert_egress_to_node(egress: Value, expected: [bool; 4]) {
     let mut state =
         cluster_with(&[policy("shop", "p", json!({"policyTypes": ["Egress"], "egress": egress}))]);
-    state.restrict_egress_to_node();
     let labels = json!({"kubernetes.io/metadata.name": "kube-system"});
     state.set_namespace(
         &serde_json::from_value(json!({"metadata": {"name": "kube-system", "labels": labels}})).unwrap(),
@@ -282,7 +282,7 @@ fn assert_proxy(ingress: Value, expected: bool) {
     }
 
     let db = flow(1, 2, 8002).to;
-    assert_eq!(state.ingress_proxy_denial((db, 8002).into(), Protocol::Tcp).is_none(), expected);
+    assert_eq!(ingress_proxy_denial(&state, (db, 8002).into(), Protocol::Tcp).is_none(), expected);
 
     let compiled =
         PolicyRules { ingress: state.rules_for("here").ingress_proxy.allowed, ..Default::default() };
@@ -318,7 +318,7 @@ fn ingress_proxy_is_a_pod_of_kube_system_with_the_addresses_of_all_nodes() {
 #[test]
 fn rule_of_ingress_proxy_denial_admits_the_proxy() {
     let state = cluster_with(&[policy("shop", "p", json!({"podSelector": {}}))]);
-    let denial = state.ingress_proxy_denial(([10, 0, 0, 2], 8002).into(), Protocol::Tcp).unwrap();
+    let denial = ingress_proxy_denial(&state, ([10, 0, 0, 2], 8002).into(), Protocol::Tcp).unwrap();
     assert_eq!(&*denial.policy, "shop/p");
 
     let rule: Value = denial.rule_to_add.parse().unwrap();
@@ -335,4 +335,10 @@ fn pod_at_first_address_of_pod_cidr_is_not_the_ingress_proxy() {
 
     state.set_pod(&pod("other", "first", 0, json!({})));
     assert!(state.rules_for("here").ingress_proxy.tunnel_ips.is_empty());
+}
+
+#[test]
+fn enforcer_config_without_node_name_is_invalid() {
+    let error = super::EnforcerConfig::default().validate().unwrap_err();
+    assert!(matches!(error, crate::Error::Invalid { field: "node_name", .. }), "{error}");
 }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 /// The policy decision for one side of a flow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Decision {
+pub enum PolicyDecision {
     /// The address on this side of the flow belongs to no known pod.
     NoPod,
     /// No policy selects the pod for this direction: it is non-isolated.
     Open,
-    /// Traffic from a pod to itself, or between a pod and its node where that is exempt from policies.
+    /// Traffic from a pod to itself, or from its node to the pod.
     Near,
     /// A policy rule allows the flow.
     Allowed {
@@ -34,18 +34,18 @@ pub struct Verdict {
     /// The source pod, as `namespace/name`.
     pub sender: Option<String>,
     /// The decision of the source pod's egress policies.
-    pub egress: Decision,
+    pub egress: PolicyDecision,
     /// The destination pod, as `namespace/name`.
     pub receiver: Option<String>,
     /// The decision of the destination pod's ingress policies.
-    pub ingress: Decision,
+    pub ingress: PolicyDecision,
 }
 
 impl Verdict {
     /// Whether both the egress and the ingress side allow the connection.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
-        ![&self.egress, &self.ingress].iter().any(|side| matches!(side, Decision::Denied { .. }))
+        ![&self.egress, &self.ingress].iter().any(|side| matches!(side, PolicyDecision::Denied { .. }))
     }
 }
 
@@ -57,15 +57,17 @@ impl fmt::Display for Verdict {
         for (index, (pod, side, verb)) in known.enumerate() {
             f.write_str(if index == 0 { ": " } else { "; " })?;
             match side {
-                Decision::Allowed { policy, rule } => {
+                PolicyDecision::Allowed { policy, rule } => {
                     write!(f, "{pod} may {verb} it by rule {rule} of {policy}")?;
                 }
-                Decision::Denied { policies } => {
+                PolicyDecision::Denied { policies } => {
                     let names = policies.join(", ");
                     write!(f, "{pod} may not {verb} it: no rule of {names} allows it")?;
                 }
-                Decision::Near => write!(f, "{pod} may {verb} it, as both are the same or on one node")?,
-                Decision::Open | Decision::NoPod => {
+                PolicyDecision::Near => {
+                    write!(f, "{pod} may {verb} it, as both are the same or on one node")?
+                }
+                PolicyDecision::Open | PolicyDecision::NoPod => {
                     write!(f, "{pod} may {verb} it, as no policy is about that")?
                 }
             }

@@ -16,21 +16,11 @@ pub struct Version {
 
 /// One difference between two versions of a ruleset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Change {
+pub(crate) enum Change {
     /// A frontend was added, changed or removed.
     Frontend(FrontendKey),
     /// The address of a node-local endpoint was added or removed.
     LocalEndpoint(IpAddr),
-}
-
-/// The differences between a ruleset and an earlier version of it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Changes {
-    /// The earlier version is unknown or too old, so a full sync is needed.
-    All,
-    /// Only the listed frontends (Service addresses and ports) and local endpoints may have changed, so an
-    /// incremental sync is enough.
-    These(BTreeSet<Change>),
 }
 
 /// The most recent changes of a ruleset.
@@ -41,7 +31,7 @@ pub(super) struct ChangeJournal {
     entries: VecDeque<Change>,
 }
 
-/// Number of journal entries kept. Older versions get [`Changes::All`].
+/// Number of journal entries kept. Older versions need a full sync.
 const CAPACITY: usize = 8192;
 
 impl ChangeJournal {
@@ -57,18 +47,11 @@ impl ChangeJournal {
         Version { origin: self.origin, number: self.number }
     }
 
-    pub(super) fn since(&self, base: Option<Version>) -> Changes {
-        let Some(base) = base.filter(|base| base.origin == self.origin) else {
-            return Changes::All;
-        };
-        let behind = self.number.saturating_sub(base.number);
-        match usize::try_from(behind) {
-            Ok(behind) if behind <= self.entries.len() => {
-                let skipped = self.entries.len() - behind;
-                Changes::These(self.entries.iter().skip(skipped).copied().collect())
-            }
-            _ => Changes::All,
-        }
+    pub(super) fn since(&self, base: Option<Version>) -> Option<BTreeSet<Change>> {
+        let base = base.filter(|base| base.origin == self.origin)?;
+        let behind = usize::try_from(self.number.saturating_sub(base.number)).ok()?;
+        let skipped = self.entries.len().checked_sub(behind)?;
+        Some(self.entries.iter().skip(skipped).copied().collect())
     }
 }
 

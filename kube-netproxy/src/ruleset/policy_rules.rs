@@ -1,4 +1,4 @@
-//! Compiled NetworkPolicy rules, which a [`crate::Dataplane`] enforces.
+//! Compiled NetworkPolicy rules, which a [`crate::policy::PolicyDataplane`] enforces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,14 +18,12 @@ use super::{Flow, IngressProxyRules, Protocol};
 pub struct PolicyRules {
     /// The allowed ingress traffic, by pod IP.
     pub ingress: BTreeMap<IpAddr, Arc<[AllowRule]>>,
-    /// The allowed egress traffic, by pod IP.
+    /// The allowed egress traffic, by pod IP. It also applies to traffic from a pod to its own node.
     pub egress: BTreeMap<IpAddr, Arc<[AllowRule]>>,
-    /// Whether `egress` also applies to traffic from a pod to its own node; see
-    /// [`Dataplane::honours_egress_to_node`](crate::Dataplane::honours_egress_to_node).
-    pub egress_to_node: bool,
     /// The addresses of each [`Peers::Group`].
     pub groups: BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
-    /// The rules that replace `ingress` for the traffic of the built-in ingress proxy.
+    /// The rules that replace `ingress` for the traffic of the built-in ingress proxy. A dataplane may ignore them only
+    /// in a cluster whose nodes do not run that proxy.
     pub ingress_proxy: IngressProxyRules,
 }
 

@@ -1,26 +1,28 @@
 //! The complete set of Service rules for a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ipnet::IpNet;
+
 use super::changes::ChangeJournal;
-use super::{Change, Changes, Frontend, FrontendKey, SourceRangeFilter, Version};
+use super::{Change, Frontend, FrontendKey, SourceRangeFilter, Version};
 
 /// The rules of one Service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ServiceRules {
+pub(crate) struct ServiceRules {
     /// The Service's frontends.
-    pub frontends: BTreeMap<FrontendKey, Arc<Frontend>>,
+    pub(crate) frontends: BTreeMap<FrontendKey, Arc<Frontend>>,
     /// Addresses of the Service's local endpoints, sorted and deduplicated: they may reach themselves through
     /// the Service (hairpin traffic).
-    pub local_endpoints: Vec<IpAddr>,
+    pub(crate) local_endpoints: Vec<IpAddr>,
 }
 
 /// A Service's `namespace/name` and the frontend that it requests for an address and port.
 type ServiceFrontendCandidate = (Arc<str>, Arc<Frontend>);
 
-/// All Service rules of a node, updated one Service at a time.
+/// All Service rules of a node, as [`compile`](crate::compile()) or a [`Proxy`](crate::Proxy) computes them.
 ///
 /// If two Services claim the same address and port, the one whose `namespace/name` sorts first wins, regardless of
 /// arrival order; the other takes over as soon as the first releases it.
@@ -31,18 +33,28 @@ pub struct Ruleset {
     /// Source-restricted frontends, keyed by the Service's `namespace/name`.
     guarded: BTreeMap<Arc<str>, BTreeMap<FrontendKey, SourceRangeFilter>>,
     local_endpoints: BTreeMap<IpAddr, usize>,
+    service_cidrs: Vec<IpNet>,
     journal: ChangeJournal,
 }
 
 impl PartialEq for Ruleset {
     fn eq(&self, other: &Self) -> bool {
-        self.services == other.services && self.guarded == other.guarded
+        self.services == other.services
+            && self.guarded == other.guarded
+            && self.service_cidrs == other.service_cidrs
     }
 }
 
 impl Ruleset {
+    /// Replaces the rules of a Service (`namespace/name`) by those in `other`, or removes them if that has none. Unlike
+    /// a newly compiled ruleset, this one then [knows what has changed](Self::changed_frontends).
+    pub fn update_service(&mut self, service: &str, other: &Self) {
+        self.set(service, other.service(service).cloned());
+        self.set_guarded(service, other.guarded.get(service).cloned().unwrap_or_default());
+    }
+
     /// Replaces the rules of a Service (`namespace/name`); `None` removes them.
-    pub fn set(&mut self, service: &str, rules: Option<ServiceRules>) {
+    pub(crate) fn set(&mut self, service: &str, rules: Option<ServiceRules>) {
         let name: Arc<str> = Arc::from(service);
         let new = rules.map(Arc::new);
         let old = match &new {
@@ -68,7 +80,7 @@ impl Ruleset {
 
     /// Replaces a Service's source-restricted frontends. Each needs a frontend at the same address in the Service's
     /// [`ServiceRules`], for dataplanes that do not support source ranges.
-    pub fn set_guarded(&mut self, service: &str, guarded: BTreeMap<FrontendKey, SourceRangeFilter>) {
+    pub(crate) fn set_guarded(&mut self, service: &str, guarded: BTreeMap<FrontendKey, SourceRangeFilter>) {
         let old = match guarded.is_empty() {
             true => self.guarded.remove(service),
             false => self.guarded.insert(Arc::from(service), guarded.clone()),
@@ -77,6 +89,16 @@ impl Ruleset {
         let keys = old.keys().chain(guarded.keys().filter(|key| !old.contains_key(*key)));
         for key in keys.filter(|key| old.get(*key) != guarded.get(*key)) {
             self.journal.push(Change::Frontend(*key));
+        }
+    }
+
+    /// Replaces the Service CIDRs. They concern every cluster IP, so a change needs a full sync.
+    pub(crate) fn set_service_cidrs(&mut self, mut cidrs: Vec<IpNet>) {
+        cidrs.sort_unstable();
+        cidrs.dedup();
+        if self.service_cidrs != cidrs {
+            self.service_cidrs = cidrs;
+            self.journal = ChangeJournal::default();
         }
     }
 
@@ -120,9 +142,13 @@ impl Ruleset {
         }
     }
 
-    /// Returns the rules of a Service, by `namespace/name`.
+    /// Returns the Service CIDRs, sorted. Traffic to them that matches no frontend must not leave this node.
     #[must_use]
-    pub fn service(&self, service: &str) -> Option<&ServiceRules> {
+    pub fn service_cidrs(&self) -> &[IpNet] {
+        &self.service_cidrs
+    }
+
+    pub(crate) fn service(&self, service: &str) -> Option<&ServiceRules> {
         self.services.get(service).map(Arc::as_ref)
     }
 
@@ -147,17 +173,12 @@ impl Ruleset {
     /// Returns the frontend that `loadBalancerSourceRanges` restricts at an address and port, if any. For
     /// such a key, [`Ruleset::frontend`] returns a fallback that drops all traffic.
     #[must_use]
-    pub fn guarded(&self, key: &FrontendKey) -> Option<&SourceRangeFilter> {
+    pub fn source_range_filter(&self, key: &FrontendKey) -> Option<&SourceRangeFilter> {
         if self.guarded.is_empty() {
             return None;
         }
         let (owner, _) = self.claims.get(key)?.first()?;
         self.guarded.get(owner)?.get(key)
-    }
-
-    /// The Services that have source-restricted frontends.
-    pub fn guarded_services(&self) -> impl Iterator<Item = &str> {
-        self.guarded.keys().map(AsRef::as_ref)
     }
 
     /// Returns all effective frontends, sorted by key.
@@ -176,15 +197,35 @@ impl Ruleset {
         self.local_endpoints.keys()
     }
 
-    /// Returns the current version, for a later call to [`Ruleset::changes_since`].
+    /// Returns the current version, for a later call to [`Ruleset::changed_frontends`].
     #[must_use]
     pub fn version(&self) -> Version {
         self.journal.version()
     }
 
-    /// Returns the frontends and local endpoints that may have changed since version `base`.
+    /// Returns the frontends that may have been added, changed or removed since version `base`. Returns `None` if a
+    /// full sync is needed, because that version is unknown or too old, or has other Service CIDRs.
     #[must_use]
-    pub fn changes_since(&self, base: Option<Version>) -> Changes {
+    pub fn changed_frontends(&self, base: Option<Version>) -> Option<Vec<FrontendKey>> {
+        let frontend = |change| match change {
+            Change::Frontend(key) => Some(key),
+            Change::LocalEndpoint(_) => None,
+        };
+        Some(self.changes_since(base)?.into_iter().filter_map(frontend).collect())
+    }
+
+    /// Returns the local endpoints that may have been added or removed since version `base`. Returns `None` whenever
+    /// [`changed_frontends`](Self::changed_frontends) does.
+    #[must_use]
+    pub fn changed_local_endpoints(&self, base: Option<Version>) -> Option<Vec<IpAddr>> {
+        let endpoint = |change| match change {
+            Change::LocalEndpoint(address) => Some(address),
+            Change::Frontend(_) => None,
+        };
+        Some(self.changes_since(base)?.into_iter().filter_map(endpoint).collect())
+    }
+
+    pub(crate) fn changes_since(&self, base: Option<Version>) -> Option<BTreeSet<Change>> {
         self.journal.since(base)
     }
 }

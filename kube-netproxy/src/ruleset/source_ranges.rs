@@ -22,8 +22,7 @@ pub struct SourceRangeFilter {
 
 impl SourceRangeFilter {
     /// Restricts `frontend` to the given source CIDRs, which may overlap.
-    #[must_use]
-    pub fn new(frontend: Arc<Frontend>, sources: &[IpNet]) -> Self {
+    pub(crate) fn new(frontend: Arc<Frontend>, sources: &[IpNet]) -> Self {
         let mut sources = IpNet::aggregate(&sources.to_vec());
         sources.sort_unstable();
         Self { frontend, sources: sources.into() }

@@ -16,10 +16,8 @@ const MAX_SCALED_ENTRIES: u64 = 1 << 20;
 const SECTION: &str = "KubeProxyConntrackConfiguration";
 
 /// The conntrack settings of a configuration. Omitted or zero values leave the host's settings unchanged.
-#[doc(alias = "conntrack")]
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct ConntrackSettings {
+pub(super) struct ConntrackSettings {
     per_core: u64,
     least: u64,
     fixed: Vec<(&'static str, u64)>,
@@ -47,9 +45,7 @@ impl ConntrackSettings {
         Self { per_core, least, fixed }
     }
 
-    /// Returns the sysctls under `/proc/sys/net/netfilter` and their values, for a host with `cores` CPU cores.
-    #[must_use]
-    pub fn parameters(&self, cores: u64) -> Vec<(&'static str, u64)> {
+    pub(super) fn parameters(&self, cores: u64) -> Vec<(&'static str, u64)> {
         let max_entries = (self.per_core > 0).then(|| {
             ("nf_conntrack_max", self.per_core.saturating_mul(cores).min(MAX_SCALED_ENTRIES).max(self.least))
         });

@@ -11,11 +11,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use k8s_openapi::api::core::v1::Node;
 use kube_api_values::yaml;
 use serde_json::Value;
 
+use crate::cidrs::pod_cidrs;
 use crate::{Config, Error, Result};
-pub use conntrack::ConntrackSettings;
+use conntrack::ConntrackSettings;
 use document::{API_VERSION, KIND, KubeProxyConfiguration, ProxyModeConfig};
 
 /// The settings of a proxy and its process, from a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
@@ -27,11 +29,8 @@ use document::{API_VERSION, KIND, KubeProxyConfiguration, ProxyModeConfig};
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The configuration for [`Proxy::new`](crate::Proxy::new); the process has to fill in the node's name and
-    /// addresses.
+    /// The configuration for [`Proxy::new`](crate::Proxy::new), without what [`config_for`](Self::config_for) adds.
     pub proxy: Config,
-    /// The proxy mode.
-    pub mode: Mode,
     /// The path of the kubeconfig for connecting to the API server.
     pub kubeconfig: Option<PathBuf>,
     /// The node name, if it differs from the hostname.
@@ -44,21 +43,18 @@ pub struct Settings {
     pub metrics_address: SocketAddr,
     /// Whether the process exits if it cannot bind the health check or metrics address.
     pub bind_hard_fail: bool,
-    /// The method for detecting cluster-internal traffic.
-    pub local_traffic: LocalTraffic,
-    /// The node addresses on which node ports are served.
-    pub node_ports: NodePorts,
     /// The sync period. The proxy is unhealthy if a change stays unsynced for twice this long.
     pub sync_period: Duration,
-    /// The conntrack sysctls that the process should set.
-    pub tracking: ConntrackSettings,
+    mode: Mode,
+    local_traffic: LocalTraffic,
+    node_ports: NodePorts,
+    tracking: ConntrackSettings,
     config_file: KubeProxyConfiguration,
 }
 
 /// The proxy mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub enum Mode {
+enum Mode {
     /// Programs nftables rules. The other kube-proxy modes, such as `iptables` and `ipvs`, also select this
     /// mode, as they behave alike.
     #[default]
@@ -68,10 +64,8 @@ pub enum Mode {
 }
 
 /// The method for detecting cluster-internal traffic (`detectLocalMode`).
-#[doc(alias = "detectLocalMode")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LocalTraffic {
+enum LocalTraffic {
     /// Traffic is internal if its source address is in [`Config::cluster_cidrs`].
     ClusterCidr,
     /// Traffic is internal if its source address is in the Node's pod CIDRs.
@@ -81,10 +75,8 @@ pub enum LocalTraffic {
 }
 
 /// The node addresses on which node ports are served (`nodePortAddresses`).
-#[doc(alias = "nodePortAddresses")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum NodePorts {
+enum NodePorts {
     /// Serves node ports on the addresses in [`Config::node_port_addresses`].
     Listed,
     /// Serves node ports on the Node's primary addresses.
@@ -121,6 +113,46 @@ impl Settings {
         }
     }
 
+    /// Whether the mode is `userspace`, for [`Userspace`](crate::Userspace). All other modes, such as `iptables` and
+    /// `ipvs`, mean nftables.
+    #[must_use]
+    pub fn is_userspace(&self) -> bool {
+        self.mode == Mode::Userspace
+    }
+
+    /// Whether a setting depends on the Node, so that the proxy must not start before that exists.
+    #[must_use]
+    pub fn needs_node(&self) -> bool {
+        self.node_ports == NodePorts::Primary || self.local_traffic == LocalTraffic::NodeCidr
+    }
+
+    /// Returns the proxy's configuration, completed with the name, addresses and pod CIDRs of its Node.
+    #[must_use]
+    pub fn config_for(&self, node: &Node) -> Config {
+        let mut config = self.proxy.clone();
+        config.node_name = node.metadata.name.clone().unwrap_or_default();
+        config.node_ips = internal_ips(node);
+        if let Some(ip) = self.node_ip {
+            config.node_ips.retain(|other| other.is_ipv4() != ip.is_ipv4());
+            config.node_ips.push(ip);
+        }
+
+        if self.node_ports == NodePorts::Primary {
+            config.node_port_addresses = config.node_ips.iter().copied().map(IpNet::from).collect();
+        }
+        if self.local_traffic == LocalTraffic::NodeCidr {
+            config.cluster_cidrs = pod_cidrs(node).collect();
+        }
+        config
+    }
+
+    /// Returns the sysctls under `/proc/sys/net/netfilter` that the process should set, for a host with `cores` CPU
+    /// cores. Omitted or zero settings have none.
+    #[must_use]
+    pub fn conntrack_sysctls(&self, cores: u64) -> Vec<(&'static str, u64)> {
+        self.tracking.parameters(cores)
+    }
+
     /// Serializes the configuration as YAML, with defaults filled in.
     ///
     /// # Errors
@@ -136,6 +168,19 @@ impl Settings {
     pub fn to_configz(&self) -> String {
         serde_json::json!({"kubeproxy.config.k8s.io": self.config_file}).to_string()
     }
+}
+
+/// Returns the Node's first `InternalIP` of each IP family.
+fn internal_ips(node: &Node) -> Vec<IpAddr> {
+    let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    let internal = listed.filter(|address| address.type_ == "InternalIP");
+    let mut addresses: Vec<IpAddr> = Vec::new();
+    for address in internal.filter_map(|address| address.address.parse::<IpAddr>().ok()) {
+        if addresses.iter().all(|known| known.is_ipv4() != address.is_ipv4()) {
+            addresses.push(address);
+        }
+    }
+    addresses
 }
 
 fn settings_error(error: impl std::fmt::Display) -> Error {

@@ -70,3 +70,18 @@ fn proxy_config_validation_errors_match_upstream() {
     assert!(reason("mode: fast").contains("ProxyMode"));
     assert_eq!(Settings::from_yaml("a: b").unwrap_err().to_string(), "Object 'Kind' is missing");
 }
+
+#[test]
+fn proxy_config_takes_addresses_and_pod_cidrs_from_the_node() {
+    let settings = parse_config("nodePortAddresses: [primary]\ndetectLocalMode: NodeCIDR").unwrap();
+    let addresses =
+        ["192.0.2.1", "192.0.2.2"].map(|ip| serde_json::json!({"type": "InternalIP", "address": ip}));
+    let node = serde_json::json!({"metadata": {"name": "n"}, "spec": {"podCIDRs": ["10.244.1.0/24"]},
+        "status": {"addresses": addresses}});
+
+    let config = settings.config_for(&serde_json::from_value(node).unwrap());
+    assert!(settings.needs_node());
+    assert_eq!(config.node_name, "n");
+    assert_eq!(config.node_port_addresses, ["192.0.2.1/32".parse::<IpNet>().unwrap()]);
+    assert_eq!(config.cluster_cidrs, ["10.244.1.0/24".parse::<IpNet>().unwrap()]);
+}

@@ -5,11 +5,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use crate::{Change, Changes, Dataplane, Error, Frontend, FrontendKey, Result, Ruleset, SyncStats, Version};
+use crate::dataplane::PolicyDataplane;
+use crate::ruleset::{Change, PolicyRules};
+use crate::{
+    Dataplane, Error, Frontend, FrontendKey, Result, Ruleset, SourceRangeFilter, SyncStats, Version,
+};
 
-/// An in-memory dataplane that records the rules, updating them incrementally like a real one.
+/// An in-memory dataplane that records the rules of Services and NetworkPolicies, and affects no traffic.
 #[derive(Debug, Default)]
 pub struct FakeDataplane {
     state: Mutex<FakeDataplaneState>,
@@ -18,9 +23,17 @@ pub struct FakeDataplane {
 #[derive(Debug, Default)]
 struct FakeDataplaneState {
     version: Option<Version>,
-    entries: BTreeMap<Change, Option<Arc<Frontend>>>,
+    entries: BTreeMap<Change, Entry>,
+    service_cidrs: Vec<IpNet>,
+    policy_rules: PolicyRules,
     history: Vec<SyncStats>,
     failures: usize,
+}
+
+#[derive(Debug, PartialEq)]
+enum Entry {
+    Frontend(Arc<Frontend>, Option<SourceRangeFilter>),
+    LocalEndpoint,
 }
 
 impl FakeDataplane {
@@ -28,9 +41,9 @@ impl FakeDataplane {
     #[must_use]
     pub fn frontends(&self) -> BTreeMap<FrontendKey, Arc<Frontend>> {
         let state = self.state.lock();
-        let frontend = |(change, frontend): (&Change, &Option<Arc<Frontend>>)| match change {
-            Change::Frontend(key) => Some((*key, frontend.clone()?)),
-            Change::LocalEndpoint(_) => None,
+        let frontend = |entry: (&Change, &Entry)| match entry {
+            (Change::Frontend(key), Entry::Frontend(frontend, _)) => Some((*key, frontend.clone())),
+            _ => None,
         };
         state.entries.iter().filter_map(frontend).collect()
     }
@@ -45,13 +58,25 @@ impl FakeDataplane {
         self.state.lock().entries.keys().filter_map(address).collect()
     }
 
-    /// Returns the statistics of every sync so far.
+    /// Returns the currently applied Service CIDRs.
+    #[must_use]
+    pub fn service_cidrs(&self) -> Vec<IpNet> {
+        self.state.lock().service_cidrs.clone()
+    }
+
+    /// Returns the currently applied rules of NetworkPolicies.
+    #[must_use]
+    pub fn policy_rules(&self) -> PolicyRules {
+        self.state.lock().policy_rules.clone()
+    }
+
+    /// Returns the statistics of every sync of Services so far.
     #[must_use]
     pub fn history(&self) -> Vec<SyncStats> {
         self.state.lock().history.clone()
     }
 
-    /// Makes the next `count` syncs fail.
+    /// Makes the next `count` syncs of Services fail.
     pub fn fail(&self, count: usize) {
         self.state.lock().failures = count;
     }
@@ -69,6 +94,18 @@ impl Dataplane for FakeDataplane {
     }
 }
 
+#[async_trait]
+impl PolicyDataplane for FakeDataplane {
+    async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
+        let old = std::mem::replace(&mut self.state.lock().policy_rules, rules.clone());
+        if old == *rules {
+            return Ok(SyncStats::default());
+        }
+        let count = |rules: &PolicyRules| rules.ingress.len() + rules.egress.len();
+        Ok(SyncStats { rebuilt: true, added: count(rules), removed: count(&old) })
+    }
+}
+
 impl FakeDataplaneState {
     fn apply(&mut self, ruleset: &Ruleset) -> Result<SyncStats> {
         if self.failures > 0 {
@@ -79,8 +116,8 @@ impl FakeDataplaneState {
         }
         let mut applied = SyncStats { rebuilt: self.version.is_none(), ..SyncStats::default() };
         let changes = match ruleset.changes_since(self.version) {
-            Changes::These(these) => these,
-            Changes::All => {
+            Some(these) => these,
+            None => {
                 let frontends = ruleset.frontends().map(|(key, _)| Change::Frontend(*key));
                 let endpoints = ruleset.local_endpoints().map(|address| Change::LocalEndpoint(*address));
                 frontends.chain(endpoints).chain(self.entries.keys().copied()).collect()
@@ -89,6 +126,7 @@ impl FakeDataplaneState {
         for change in changes {
             self.apply_change(change, ruleset, &mut applied);
         }
+        self.service_cidrs = ruleset.service_cidrs().to_vec();
         self.version = Some(ruleset.version());
         self.history.push(applied);
         Ok(applied)
@@ -96,8 +134,13 @@ impl FakeDataplaneState {
 
     fn apply_change(&mut self, change: Change, ruleset: &Ruleset, applied: &mut SyncStats) {
         let desired = match change {
-            Change::Frontend(key) => ruleset.frontend(&key).map(|frontend| Some(frontend.clone())),
-            Change::LocalEndpoint(address) => ruleset.is_local_endpoint(&address).then_some(None),
+            Change::Frontend(key) => {
+                let filter = ruleset.source_range_filter(&key).cloned();
+                ruleset.frontend(&key).map(|frontend| Entry::Frontend(frontend.clone(), filter))
+            }
+            Change::LocalEndpoint(address) => {
+                ruleset.is_local_endpoint(&address).then_some(Entry::LocalEndpoint)
+            }
         };
         let current = self.entries.get(&change);
         if current == desired.as_ref() {

@@ -25,8 +25,9 @@ impl RoundRobinBalancer {
         Self { frontend, next: 0, clients: HashMap::new() }
     }
 
-    pub(super) fn update(&mut self, frontend: Arc<Frontend>) {
-        self.frontend = frontend;
+    /// Replaces the frontend, and returns whether it has changed.
+    pub(super) fn update(&mut self, frontend: Arc<Frontend>) -> bool {
+        std::mem::replace(&mut self.frontend, frontend) != self.frontend
     }
 
     /// Whether `backend` is still an endpoint of the frontend.

@@ -14,8 +14,7 @@ use super::balancer::RoundRobinBalancer;
 use super::{UserspaceConfig, tcp, udp};
 use crate::limits::open_file_limit;
 use crate::{
-    Change, Changes, Dataplane, Destination, Error, Family, FrontendKey, Protocol, Result, Ruleset,
-    SyncStats, Version,
+    Dataplane, Destination, Error, Family, FrontendKey, Protocol, Result, Ruleset, SyncStats, Version,
 };
 
 /// Leaves most of the ephemeral ports to other namespaces and to outgoing connections.
@@ -23,7 +22,7 @@ const MAX_NAMESPACE_ENTRIES: usize = 32_768;
 
 /// A dataplane that proxies Services through listeners on the loopback interface. Dropping it closes the listeners.
 ///
-/// SCTP is not supported, because no SCTP socket type is available here.
+/// SCTP and `loadBalancerSourceRanges` are not supported: such frontends serve nobody.
 #[derive(Debug)]
 pub struct Userspace {
     config: UserspaceConfig,
@@ -81,8 +80,7 @@ impl Userspace {
         };
         if let Some(listener) = self.listeners.lock().get_mut(&key) {
             listener.service = frontend.service.clone();
-            listener.balancer.lock().update(frontend.clone());
-            applied.added += 1;
+            applied.added += usize::from(listener.balancer.lock().update(frontend.clone()));
             return Ok(());
         }
         let balancer = Arc::new(Mutex::new(RoundRobinBalancer::new(frontend.clone())));
@@ -153,9 +151,9 @@ impl Dataplane for Userspace {
     async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         let mut state = self.state.lock().await;
         let mut applied = SyncStats { rebuilt: state.is_none(), ..SyncStats::default() };
-        let keys: Vec<FrontendKey> = match ruleset.changes_since(state.take()) {
-            Changes::These(these) => these.into_iter().filter_map(frontend_key).collect(),
-            Changes::All => {
+        let keys = match ruleset.changed_frontends(state.take()) {
+            Some(keys) => keys,
+            None => {
                 let mut keys: Vec<_> = self.listeners.lock().keys().copied().collect();
                 keys.extend(ruleset.frontends().map(|(key, _)| *key));
                 keys.sort_unstable();
@@ -163,11 +161,15 @@ impl Dataplane for Userspace {
                 keys
             }
         };
+        let mut unsupported = BTreeMap::new();
         for key in keys {
             self.sync_frontend(key, ruleset, &mut applied).await?;
+            if let Some(feature) = missing_feature(ruleset, &key) {
+                unsupported.insert(key, feature);
+            }
         }
         *state = Some(ruleset.version());
-        Ok(applied)
+        if unsupported.is_empty() { Ok(applied) } else { Err(Error::UnsupportedFrontends(unsupported)) }
     }
 
     /// A frontend counts for four entries and takes a socket, so one namespace gets at most a quarter of the descriptors.
@@ -182,9 +184,9 @@ impl Dataplane for Userspace {
     }
 }
 
-fn frontend_key(change: Change) -> Option<FrontendKey> {
-    match change {
-        Change::Frontend(key) => Some(key),
-        Change::LocalEndpoint(_) => None,
+fn missing_feature(ruleset: &Ruleset, key: &FrontendKey) -> Option<&'static str> {
+    if key.protocol == Protocol::Sctp && ruleset.frontend(key).is_some() {
+        return Some("SCTP");
     }
+    ruleset.source_range_filter(key).map(|_| "loadBalancerSourceRanges")
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kube_netproxy::{Compiler, Dataplane, Nftables};
+use kube_netproxy::internal::Compiler;
+use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 
 use crate::network::{NetNs, TestNetwork, probe_tcp};

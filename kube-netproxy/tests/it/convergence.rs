@@ -7,7 +7,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube_netproxy::{Compiler, Config, Dataplane, Nftables, Proxy, compile};
+use kube_netproxy::internal::Compiler;
+use kube_netproxy::{Config, Dataplane, Nftables, Proxy, compile};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -128,7 +129,7 @@ async fn as_root_incremental_syncs_match_full_rebuild() {
         if change % 100 == 50 {
             let edit = EXTERNAL_EDITS[change / 100 % EXTERNAL_EDITS.len()];
             network.node.sh(edit);
-            let noticed = tokio::time::timeout(Duration::from_secs(60), old.disturbed()).await;
+            let noticed = tokio::time::timeout(Duration::from_secs(60), old.modified()).await;
             assert!(noticed.is_ok(), "{edit}");
             assert!(old.apply(model.compiler.refresh()).await.expect("applied").rebuilt, "{edit}");
         }
@@ -190,7 +191,7 @@ async fn as_root_proxy_restores_flushed_rules_and_follows_service_cidrs() {
     }
     let dataplane = Arc::new(network.node.run(|| Nftables::new(config()).expect("netlink")));
     let cluster = apiserver_with_service_cidr(json!("10.96.0.0/12"));
-    let proxy = Proxy::new(cluster.client(), dataplane, config()).with_service_cidrs();
+    let proxy = Proxy::new(cluster.client(), dataplane, config());
     let mut status = proxy.status();
     let shutdown = CancellationToken::new();
     let task = tokio::spawn(proxy.run(shutdown.clone()));

@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kube_netproxy::testing::{FakeDataplane, dataplane_suite};
-use kube_netproxy::{
-    Dataplane, Error, HealthPorts, Metrics, Proxy, ProxySyncStatus, Result, Ruleset, SyncStats,
-};
+use kube_netproxy::testing::{FakeDataplane, dataplane_suite, policy_dataplane_suite};
+use kube_netproxy::{Dataplane, Error, Metrics, Proxy, ProxySyncStatus, Result, Ruleset, SyncStats};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -130,9 +128,8 @@ async fn health_check_node_port_reports_local_endpoints() {
         )
     };
     let cluster = FakeApiServer::new(vec![with_resource_version(&load_balancer("Local"), 1)], vec![]);
-    let ports = HealthPorts::new(vec![free.ip()], Duration::from_secs(60));
-    let proxy =
-        Proxy::new(cluster.client(), Arc::<FakeDataplane>::default(), config()).with_health_checks(ports);
+    let proxy = Proxy::new(cluster.client(), Arc::<FakeDataplane>::default(), config())
+        .with_health_checks(vec![free.ip()], Duration::from_secs(60));
     let mut status = proxy.status();
     let shutdown = CancellationToken::new();
     tokio::spawn(proxy.run(shutdown.clone()));
@@ -200,13 +197,30 @@ async fn proxy_metrics_use_upstream_names() {
     running.shutdown.cancel();
 }
 
+#[tokio::test(start_paused = true)]
+async fn proxy_follows_service_cidrs_and_its_node_by_default() {
+    let range = json!({"metadata": {"name": "kubernetes"}, "spec": {"cidrs": ["10.96.0.0/12"]}});
+    let cluster = FakeApiServer::new(vec![], vec![]).with_service_cidrs(vec![range]);
+    let cluster = cluster.with_nodes(vec![json!({"metadata": {"name": "here"}})]);
+    let dataplane = Arc::<FakeDataplane>::default();
+    let proxy = Proxy::new(cluster.client(), dataplane.clone(), config());
+    let mut status = proxy.status();
+    tokio::spawn(proxy.run(CancellationToken::new()));
+
+    let wait = status.wait_for(|status| status.ready);
+    let status =
+        tokio::time::timeout(Duration::from_secs(60), wait).await.expect("in time").expect("running");
+    assert_eq!(status.node_eligible, Some(true));
+    assert_eq!(dataplane.service_cidrs(), ["10.96.0.0/12".parse::<ipnet::IpNet>().expect("a range")]);
+}
+
 /// A dataplane whose `prepare` fails and whose `apply` succeeds.
 #[derive(Debug)]
 struct FailingPrepareDataplane;
 
 #[async_trait]
 impl Dataplane for FailingPrepareDataplane {
-    async fn prepare(&self) -> Result<()> {
+    async fn prepare(&self, _: &[ipnet::IpNet]) -> Result<()> {
         Err(Error::Io { action: "prepare", source: std::io::ErrorKind::Interrupted.into() })
     }
 
@@ -235,4 +249,5 @@ async fn proxy_continues_after_prepare_fails() {
 #[tokio::test]
 async fn fake_dataplane_passes_conformance_suite() {
     dataplane_suite(&FakeDataplane::default()).await;
+    policy_dataplane_suite(&FakeDataplane::default()).await;
 }

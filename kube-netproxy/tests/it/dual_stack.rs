@@ -6,7 +6,7 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::RecordType;
 use k8s_openapi::api::core::v1::Service;
 use kube_netproxy::dns::{self, Dns};
-use kube_netproxy::policy::Policies;
+use kube_netproxy::policy::{Policies, PolicyDataplane};
 use kube_netproxy::{Config, Dataplane, Nftables, compile};
 use serde_json::{from_value, json};
 use test_support::retry_on_interrupt;

@@ -14,6 +14,7 @@ pub(crate) struct FakeApiServer {
     services: Arc<FakeResource>,
     slices: Arc<FakeResource>,
     service_cidrs: Arc<FakeResource>,
+    nodes: Arc<FakeResource>,
     pods: Arc<FakeResource>,
     config_maps: Arc<FakeResource>,
 }
@@ -35,12 +36,24 @@ impl FakeApiServer {
     pub(crate) fn new(services: Vec<Value>, slices: Vec<Value>) -> Self {
         let [services, slices, ranges, pods, maps] =
             [services, slices, vec![], vec![], vec![]].map(FakeResource::new);
-        Self { services, slices, service_cidrs: ranges, pods, config_maps: maps }
+        Self {
+            services,
+            slices,
+            service_cidrs: ranges,
+            nodes: FakeResource::new(vec![]),
+            pods,
+            config_maps: maps,
+        }
     }
 
     /// Sets the initial ServiceCIDRs.
     pub(crate) fn with_service_cidrs(self, ranges: Vec<Value>) -> Self {
         Self { service_cidrs: FakeResource::new(ranges), ..self }
+    }
+
+    /// Sets the initial Nodes.
+    pub(crate) fn with_nodes(self, nodes: Vec<Value>) -> Self {
+        Self { nodes: FakeResource::new(nodes), ..self }
     }
 
     pub(crate) fn client(&self) -> kube::Client {
@@ -68,6 +81,7 @@ impl FakeApiServer {
         let kind = match () {
             () if uri.contains("/servicecidrs") => &self.service_cidrs,
             () if uri.contains("/services") => &self.services,
+            () if uri.contains("/nodes") => &self.nodes,
             () if uri.contains("/pods") => &self.pods,
             () if uri.contains("/configmaps") => &self.config_maps,
             () => &self.slices,

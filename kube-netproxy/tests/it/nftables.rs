@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use k8s_openapi::api::core::v1::Service;
-use kube_netproxy::testing::dataplane_suite;
-use kube_netproxy::{Compiler, Config, Dataplane, Nftables, Ruleset};
+use kube_netproxy::internal::Compiler;
+use kube_netproxy::policy::{PolicyDataplane, PolicyRules};
+use kube_netproxy::testing::{dataplane_suite, policy_dataplane_suite};
+use kube_netproxy::{Config, Dataplane, Nftables, Ruleset, compile};
 use serde_json::json;
 
 use crate::network::{NetNs, TestNetwork, probe_tcp, probe_udp, udp_client, wait_until};
-use crate::objects::{config, named_slice, rules, service, slice, slice_for_service};
+use crate::objects::{config, named_service, named_slice, rules, service, slice, slice_for_service};
 use crate::tables::has_nft;
 
 const VIP: &str = "10.96.0.10:80";
@@ -19,10 +21,15 @@ fn dataplane(node: &NetNs) -> Nftables {
     node.run(|| Nftables::new(config()).expect("netlink"))
 }
 
-/// Creates a dataplane that is configured with the Service CIDR.
-fn dataplane_with_service_cidr(node: &NetNs) -> Nftables {
-    let service_cidrs = vec!["10.96.0.0/12".parse().expect("a range")];
-    node.run(|| Nftables::new(Config { service_cidrs, ..config() }).expect("netlink"))
+fn config_with_service_cidr() -> Config {
+    Config { service_cidrs: vec!["10.96.0.0/12".parse().expect("a range")], ..config() }
+}
+
+/// Creates a dataplane that blocks the Service CIDR until its first sync.
+async fn prepared_dataplane(node: &NetNs) -> Nftables {
+    let dataplane = dataplane(node);
+    dataplane.prepare(&config_with_service_cidr().service_cidrs).await.expect("prepared");
+    dataplane
 }
 
 fn web_service() -> Service {
@@ -154,10 +161,7 @@ async fn as_root_load_balancer_source_ranges_block_other_clients() {
         (vec!["10.0.1.0/24"], [false, true, false]),
     ] {
         let compiled = rules(&other(&ranges), Some(&slice("TCP", 8080, &PODS[..2])));
-        let key = *compiled.frontends().nth(1).expect("the balancer").0;
-        let guarded = compiled.guarded(&key).expect("not for everybody").clone();
-        ruleset.set("default/web", compiled.service("default/web").cloned());
-        ruleset.set_guarded("default/web", [(key, guarded)].into());
+        ruleset.update_service("default/web", &compiled);
         dataplane.apply(&ruleset).await.expect("applied");
         let clients = [&network.client, &network.pods[0], &network.pods[1]];
         assert_eq!(clients.map(|client| probe_tcp(client, "192.168.77.7:80").is_ok()), allowed, "{ranges:?}");
@@ -225,17 +229,17 @@ async fn as_root_unmatched_service_cidr_traffic_never_leaves_node() {
     // The default gateway accepts connections to every address in the Service CIDR.
     network.client.sh("ip route add local 10.96.0.0/12 dev lo");
     network.client.run(|| crate::network::serve(9, 80));
-    let dataplane = dataplane_with_service_cidr(&network.node);
     let ask_both =
         |target: &'static str| [&network.node, &network.pods[0]].map(|from| probe_tcp(from, target));
     assert!(ask_both(VIP).iter().all(Result::is_ok), "the gateway answers");
 
-    dataplane.prepare().await.expect("prepared");
+    let dataplane = prepared_dataplane(&network.node).await;
     for answer in ask_both(VIP) {
         assert_eq!(answer.expect_err("nobody knows the services").kind(), ErrorKind::TimedOut);
     }
     network.serve(8080);
-    dataplane.apply(&rules(&web_service(), Some(&slice("TCP", 8080, &PODS[..1])))).await.expect("applied");
+    let ruleset = compile([&web_service()], [&slice("TCP", 8080, &PODS[..1])], &config_with_service_cidr());
+    dataplane.apply(&ruleset).await.expect("applied");
     assert!(ask_both(VIP).iter().all(|answer| answer.as_ref().is_ok_and(|(pod, _)| *pod == 1)));
     for answer in ask_both("10.96.0.10:81") {
         assert_eq!(answer.expect_err("no such port").kind(), ErrorKind::ConnectionRefused);
@@ -244,12 +248,21 @@ async fn as_root_unmatched_service_cidr_traffic_never_leaves_node() {
         assert_eq!(answer.expect_err("no such service").kind(), ErrorKind::TimedOut);
     }
     // A restarted proxy leaves the installed rules in place.
-    dataplane_with_service_cidr(&network.node).prepare().await.expect("prepared");
+    prepared_dataplane(&network.node).await;
     assert!(ask_both(VIP).iter().all(Result::is_ok));
-    dataplane.apply(&Ruleset::default()).await.expect("applied");
+    dataplane.apply(&compile([], [], &config_with_service_cidr())).await.expect("applied");
     for answer in ask_both("10.96.0.10:81") {
         assert_eq!(answer.expect_err("the service is gone").kind(), ErrorKind::TimedOut);
     }
+}
+
+#[tokio::test]
+async fn as_root_host_subnet_inside_service_cidr_stays_reachable() {
+    let Some(network) = TestNetwork::new(1) else { return };
+    network.client.run(|| crate::network::serve(9, 80));
+    let config = Config { service_cidrs: vec!["192.168.0.0/16".parse().expect("a range")], ..config() };
+    dataplane(&network.node).apply(&compile([], [], &config)).await.expect("applied");
+    probe_tcp(&network.node, "192.168.9.2:80").expect("an answer from the node's own subnet");
 }
 
 /// A node-local DNS cache binds the cluster DNS IP on each node.
@@ -258,7 +271,7 @@ async fn as_root_cluster_ip_bound_on_node_is_reachable() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.node.sh("ip address add 10.96.0.53/32 dev lo");
     network.node.run(|| crate::network::serve(9, 80));
-    dataplane_with_service_cidr(&network.node).prepare().await.expect("prepared");
+    prepared_dataplane(&network.node).await;
     for from in [&network.node, &network.pods[0]] {
         probe_tcp(from, "10.96.0.53:80").expect("an answer");
     }
@@ -275,8 +288,9 @@ async fn as_root_nft_cli_can_list_and_load_rules() {
         json!({"type": "NodePort", "clusterIP": "10.96.0.10", "externalTrafficPolicy": "Local",
         "clusterIPs": ["10.96.0.10", "fd00:96::10"], "sessionAffinity": "ClientIP", "ports": [{"port": 80, "nodePort": 30080}]}),
     );
-    let dataplane = dataplane_with_service_cidr(&network.node);
-    dataplane.apply(&rules(&service, Some(&slice("TCP", 8080, &PODS[..1])))).await.expect("applied");
+    let dataplane = dataplane(&network.node);
+    let ruleset = compile([&service], [&slice("TCP", 8080, &PODS[..1])], &config_with_service_cidr());
+    dataplane.apply(&ruleset).await.expect("applied");
     network.serve(8080);
     probe_tcp(&network.client, "192.168.9.1:30080").expect("an answer");
     let listed = network.node.sh("nft list ruleset");
@@ -352,14 +366,14 @@ async fn as_root_udp_conntrack_is_cleared_for_removed_endpoint() {
         }
         let remaining = PODS[2 - pod];
         let fewer = rules(&dns, Some(&slice("UDP", 5353, &[remaining])));
-        ruleset.set("default/web", fewer.service("default/web").cloned());
+        ruleset.update_service("default/web", &fewer);
         dataplane.apply(&ruleset).await.expect("applied");
         wait_until("the other endpoint answers", || {
             probe_udp(socket).is_ok_and(|(other, _)| other == 3 - pod)
         })
         .await;
         let both = rules(&dns, Some(&slice("UDP", 5353, &PODS[..2])));
-        ruleset.set("default/web", both.service("default/web").cloned());
+        ruleset.update_service("default/web", &both);
         dataplane.apply(&ruleset).await.expect("applied");
     }
 }
@@ -421,13 +435,10 @@ async fn as_root_incremental_sync_touches_only_changed_elements() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
-    let service_rules = |addresses: &[&str]| {
-        rules(&web, Some(&slice("TCP", 8080, addresses))).service("default/web").cloned()
-    };
     let mut ruleset = Ruleset::default();
     let dataplane = dataplane(&network.node);
     let mut cost = async |pods: &[&str]| {
-        ruleset.set("default/web", service_rules(pods));
+        ruleset.update_service("default/web", &rules(&web, Some(&slice("TCP", 8080, pods))));
         let applied = dataplane.apply(&ruleset).await.expect("applied");
         let answered: Vec<_> = count_by_endpoint(&network.client, VIP, 40).into_keys().collect();
         (applied.rebuilt, applied.removed, applied.added, answered)
@@ -461,8 +472,9 @@ async fn as_root_tables_outlive_dataplane_and_rebuild_after_deletion() {
     // Another process deletes the table, and the next sync restores it.
     dataplane(&network.node).cleanup().await.expect("cleaned");
     assert!(probe_tcp(&network.client, VIP).is_err());
-    let other = rules(&service(json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]})), None);
-    ruleset.set("default/other", other.service("default/web").cloned());
+    let other =
+        rules(&named_service("other", json!({"clusterIP": "10.96.0.11", "ports": [{"port": 80}]})), None);
+    ruleset.update_service("default/other", &other);
     assert!(second.apply(&ruleset).await.expect("applied").rebuilt);
     assert!(probe_tcp(&network.client, VIP).is_ok());
 
@@ -484,13 +496,10 @@ async fn as_root_external_table_changes_are_detected_and_restored() {
     let dataplane = dataplane(&network.node);
     let ruleset = rules(&web_service(), Some(&slice("TCP", 8080, &PODS[..1])));
     dataplane.apply(&ruleset).await.expect("applied");
-    let noticed = async || {
-        tokio::time::timeout(std::time::Duration::from_secs(60), dataplane.disturbed()).await.is_ok()
-    };
+    let noticed =
+        async || tokio::time::timeout(std::time::Duration::from_secs(60), dataplane.modified()).await.is_ok();
     network.node.sh("nft add table ip somebodys; nft add chain ip somebodys c");
-    assert!(
-        tokio::time::timeout(std::time::Duration::from_millis(200), dataplane.disturbed()).await.is_err()
-    );
+    assert!(tokio::time::timeout(std::time::Duration::from_millis(200), dataplane.modified()).await.is_err());
     let edits = [
         "nft flush ruleset",
         "nft flush chain ip kube-netproxy dispatch",
@@ -506,7 +515,25 @@ async fn as_root_external_table_changes_are_detected_and_restored() {
 }
 
 #[tokio::test]
+async fn as_root_external_change_wakes_both_proxy_and_enforcer_of_a_shared_dataplane() {
+    let Some(network) = TestNetwork::new(0) else { return };
+    if !has_nft() {
+        return;
+    }
+    let dataplane = dataplane(&network.node);
+    dataplane.apply(&rules(&web_service(), None)).await.expect("applied");
+    let mut policies = PolicyRules::default();
+    policies.ingress.insert([10, 0, 1, 2].into(), Default::default());
+    dataplane.apply_policies(&policies).await.expect("applied");
+
+    network.node.sh("nft flush ruleset");
+    let both = futures::future::join(dataplane.modified(), dataplane.policies_modified());
+    tokio::time::timeout(std::time::Duration::from_secs(60), both).await.expect("both notice");
+}
+
+#[tokio::test]
 async fn as_root_nftables_passes_conformance_suite() {
     let Some(network) = TestNetwork::new(0) else { return };
     dataplane_suite(&dataplane(&network.node)).await;
+    policy_dataplane_suite(&dataplane(&network.node)).await;
 }

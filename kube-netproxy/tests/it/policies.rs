@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fastrand::Rng;
-use kube_netproxy::policy::{Enforcer, EnforcerConfig, Flow, NewPod, Policies, PolicyRules};
-use kube_netproxy::{Config, Dataplane, Error, Nftables, Protocol, Result, Ruleset, SyncStats};
+use kube_netproxy::policy::{Enforcer, EnforcerConfig, Flow, NewPod, Policies, PolicyDataplane, PolicyRules};
+use kube_netproxy::{Config, Dataplane, Error, Nftables, Protocol, Result, SyncStats};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -244,11 +244,11 @@ async fn as_root_network_policy_allows_node_and_established_connections() {
     assert!(probe_tcp(&network.pods[0], "10.0.2.2:8080").is_err(), "a new connection");
     crate::network::probe_udp(&socket).expect("an answer over the connection that exists");
     assert!(probe_tcp(&network.node, "10.0.1.2:8080").is_ok(), "a probe");
-    assert!(probe_tcp(&network.pods[0], "192.168.9.1:8081").is_ok(), "the pod's node");
+    assert!(probe_tcp(&network.pods[0], "192.168.9.1:8081").is_err(), "the pod's node");
     if has_nft() {
         network.node.sh("nft flush ruleset");
         assert!(probe_tcp(&network.pods[0], "10.0.2.2:8080").is_ok(), "nothing holds it back");
-        tokio::time::timeout(Duration::from_secs(60), dataplane.disturbed()).await.expect("noticed");
+        tokio::time::timeout(Duration::from_secs(60), dataplane.policies_modified()).await.expect("noticed");
         dataplane.apply_policies(&deny_all(json!(["Ingress"])).rules_for("here")).await.expect("applied");
         assert!(probe_tcp(&network.pods[0], "10.0.2.2:8080").is_err());
     }
@@ -262,7 +262,6 @@ async fn as_root_egress_policy_restricts_pod_to_node_traffic() {
     let dataplane = dataplane(&network.node);
     let mut state = deny_all(json!(["Ingress", "Egress"]));
     dataplane.apply_policies(&state.rules_for("here")).await.expect("applied");
-    state.restrict_egress_to_node();
     let rule = json!({"to": [{"ipBlock": {"cidr": "192.168.9.1/32"}}], "ports": [{"port": 8081}]});
     let policy = json!({"metadata": {"name": "node", "namespace": "a"}, "spec": {"policyTypes": ["Egress"], "egress": [rule]}});
     state.set_policy(&serde_json::from_value(policy).expect("a policy"));
@@ -281,21 +280,13 @@ struct RecordingDataplane {
 }
 
 #[async_trait]
-impl Dataplane for RecordingDataplane {
-    async fn apply(&self, _: &Ruleset) -> Result<SyncStats> {
-        Ok(SyncStats::default())
-    }
-
+impl PolicyDataplane for RecordingDataplane {
     async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
         if self.fails.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(Error::Malformed { what: "luck" });
         }
         self.applied.lock().push(rules.clone());
         Ok(SyncStats::default())
-    }
-
-    async fn cleanup(&self) -> Result<()> {
-        Ok(())
     }
 }
 

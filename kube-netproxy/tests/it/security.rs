@@ -4,8 +4,9 @@ use std::io::Write;
 use std::net::TcpListener;
 
 use fastrand::Rng;
-use kube_netproxy::policy::Policies;
-use kube_netproxy::{Compiler, Config, Dataplane, Nftables, compile};
+use kube_netproxy::internal::Compiler;
+use kube_netproxy::policy::{Policies, PolicyDataplane};
+use kube_netproxy::{Config, Dataplane, Nftables, compile};
 use serde_json::json;
 
 use crate::network::{NetNs, TestNetwork, probe_tcp, probe_udp, udp_client, wait_until};

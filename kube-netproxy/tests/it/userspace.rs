@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kube_netproxy::testing::dataplane_suite;
-use kube_netproxy::{Dataplane, Userspace, UserspaceConfig};
+use kube_netproxy::{Dataplane, Ruleset, Userspace, UserspaceConfig};
 use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -58,12 +58,12 @@ async fn userspace_tcp_balances_and_follows_rule_changes() {
         "{answers:?}"
     );
 
-    ruleset.set("default/web", rules(&web, None).service("default/web").cloned());
+    ruleset.update_service("default/web", &rules(&web, None));
     dataplane.apply(&ruleset).await.unwrap();
     assert_eq!(dataplane.address_of("default/web", 80), Some(address), "the listener stays");
     assert!(read_reply(address).await.is_err(), "no endpoint, no answer");
 
-    ruleset.set("default/web", None);
+    ruleset.update_service("default/web", &Ruleset::default());
     dataplane.apply(&ruleset).await.unwrap();
     assert_eq!(dataplane.address_of("default/web", 80), None);
 }

@@ -2,10 +2,17 @@ use serde_json::{Value, json};
 
 use super::*;
 
+impl Records {
+    fn apply_slice(&mut self, slice: EndpointSlice) {
+        self.stage_slice(slice);
+        self.refresh_outdated();
+    }
+}
+
 fn records(services: &[Value], slices: &[Value]) -> Records {
     let mut records = Records::new(&Config::default()).unwrap();
     for slice in slices {
-        records.set_slice(serde_json::from_value(slice.clone()).unwrap());
+        records.apply_slice(serde_json::from_value(slice.clone()).unwrap());
     }
     for service in services {
         records.set_service(serde_json::from_value(service.clone()).unwrap());
@@ -160,7 +167,8 @@ fn external_name_cname_loop_stops_at_chain_limit() {
 fn removing_services_and_slices_removes_dns_records() {
     let mut cluster = sample_records();
     let before = cluster.serial;
-    cluster.remove_slice("default/db-IPv4");
+    cluster.stage_slice_removal("default/db-IPv4");
+    cluster.refresh_outdated();
     assert_eq!(lookup_summary(&cluster, "db.default.svc.cluster.local.", RecordType::A), "");
     assert_eq!(lookup_summary(&cluster, "2.1.0.10.in-addr.arpa.", RecordType::PTR), "foreign");
     assert_ne!(cluster.serial, before);
@@ -195,7 +203,7 @@ fn oversized_service_loses_its_endpoint_records_until_there_is_room() {
     };
     let mut records = Records::new(&Config { namespace_records: 10, ..Config::default() }).unwrap();
     for (name, ip, count) in [("large", "None", 4), ("small", "None", 2), ("web", "10.96.0.10", 100)] {
-        records.set_slice(serde_json::from_value(slice(name, "IPv4", endpoints(count))).unwrap());
+        records.apply_slice(serde_json::from_value(slice(name, "IPv4", endpoints(count))).unwrap());
         records.set_service(serde_json::from_value(service(name, json!({"clusterIP": ip}))).unwrap());
     }
     let count_addresses = |records: &Records, name: &str| {

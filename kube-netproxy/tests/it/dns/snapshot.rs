@@ -1,6 +1,6 @@
 //! Tests of serving DNS from a snapshot.
 
-use kube_netproxy::dns::serve_snapshot;
+use kube_netproxy::internal::dns::{serve_snapshot, with_deferred_start, with_snapshots};
 
 use super::custom::with_custom;
 use super::watches::WEB;
@@ -12,7 +12,7 @@ async fn dns_snapshot_answers_like_the_stopped_server() {
     let (sender, mut snapshots) = tokio::sync::watch::channel(Vec::new());
     let config = Config { upstreams: vec![upstream], ..Config::default() };
     let server =
-        start_with(config, |dns| with_custom(dns).with_snapshots(sender).with_deferred_start()).await;
+        start_with(config, |dns| with_deferred_start(with_snapshots(with_custom(dns), sender))).await;
     server.send_config_map("ADDED", json!({"a.override": format!("rewrite name login.test {WEB}")}));
     server.wait_for_answer("login.test.", &["10.96.0.10"]).await;
     drop(server);

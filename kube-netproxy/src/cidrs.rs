@@ -1,11 +1,16 @@
-//! Excludes the host's own networks from the Service CIDRs.
+//! Reads and subtracts lists of CIDRs.
 
 use std::collections::BTreeSet;
 
 use ipnet::IpNet;
+use k8s_openapi::api::core::v1::Node;
+
+pub(crate) fn pod_cidrs(node: &Node) -> impl Iterator<Item = IpNet> {
+    node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten()).filter_map(|cidr| cidr.parse().ok())
+}
 
 /// Subtracts the `excluded` networks from `ranges`, and returns the remaining CIDRs, sorted.
-pub(super) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[IpNet]) -> Vec<IpNet> {
+pub(crate) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[IpNet]) -> Vec<IpNet> {
     let mut pending: Vec<_> = ranges.collect();
     let mut remaining = BTreeSet::new();
     while let Some(range) = pending.pop() {
